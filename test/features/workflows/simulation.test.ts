@@ -131,11 +131,7 @@ function violationsOf({ tables, effects: all }, id, { steps }) {
     const needsUndoing = task.status === 'succeeded' && tables.runs.get(id).progress.stop !== undefined
     check(needsUndoing === count(`${key}:compensate`) > 0, `${key} is ${task.status} in a run that is ${status}`)
     const hasRun = effects.some((effect) => effect.task === key && tookEffect(effect))
-    if (hasRun && !steps[step].idempotent)
-      check(
-        task.status === 'succeeded' || task.error?.code === 'outcome-unknown',
-        `the effect of ${key} went unnoticed`,
-      )
+    if (hasRun) check(task.status === 'succeeded', `the effect of ${key} remains in a run that is ${status}`)
   }
   if (status === 'succeeded')
     for (const step of Object.keys(steps)) check(tasks.get(step)?.status === 'succeeded', `${step} is missing`)

@@ -54,6 +54,7 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   // A cancelled child would be replaced by a new one, which starts from its first step.
   const isUnrepeatable = outcome.hasUnrepeatableTask || status === 'cancelled'
   if (isUnrepeatable) draft.update(ref, { isUnrepeatable })
+  if (outcome.isInDoubt && !ref.isCompensation) draft.update(ref, { isInDoubt: true })
   if (status === 'compensation-failed') draft.fail(ref, error)
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
   else if (status === 'succeeded') draft.finish(ref, 'succeeded', { result: draft.ports.store(outputs) })

@@ -18,6 +18,8 @@ export type Turn = { readonly update: RunUpdate | null; readonly weight: number;
 /** The timer of the run's own `timeoutMs`. No step can have this name. */
 const runTimer = ''
 
+const resolvedAsFailed = { code: 'resolved-failed', message: 'an operator resolved the unknown outcome as failed' }
+
 export class RunEngine {
   readonly #draft: Draft
   readonly #events: RunEvent[] = []
@@ -176,7 +178,7 @@ export class RunEngine {
     if (control.kind === 'reject') draft.fail(ref, { code: 'rejected', message: control.message })
     else if (control.kind === 'approve' || control.outcome === 'succeeded')
       draft.finish(ref, 'succeeded', { result: control.result })
-    else if (control.outcome === 'retry') delay(draft, ref, 0)
-    else draft.fail(ref, { code: 'resolved-failed', message: 'an operator resolved the unknown outcome as failed' })
+    else if (control.outcome === 'retry') delay(draft, ref, 0, { isInDoubt: true })
+    else draft.fail(ref, resolvedAsFailed, { isInDoubt: undefined })
   }
 }

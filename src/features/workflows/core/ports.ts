@@ -41,6 +41,7 @@ export type ChildOutcome = {
   readonly outputs: unknown
   readonly error: Failure | undefined
   readonly hasUnrepeatableTask: boolean
+  readonly isInDoubt: boolean
 } | null
 
 export type RunEvent = { readonly task: string } & (

@@ -5,6 +5,7 @@ import { limits } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import { advanceChild, startChildRollback } from './child-task.ts'
+import { compensationObstacle, needsCompensation } from './compensation.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluate, evaluateCondition, unexpected } from './evaluate.ts'
 import { advanceTool } from './tool-task.ts'
@@ -44,20 +45,13 @@ function verdictOf(draft: Draft, key: string): Verdict | null {
   return status === 'succeeded' || status === 'failed' || status === 'cancelled' ? status : null
 }
 
-function needsCompensation(draft: Draft, ref: TaskRef, item: number | null): boolean {
-  const { status, items, child, polls, result, startedAt } = draft.get(taskKey(ref.step.name, item))
-  if (items !== undefined) return Array.from({ length: items }).some((_, index) => needsCompensation(draft, ref, index))
-  if (ref.step.compensate === null)
-    return child !== undefined && startedAt !== undefined && draft.ports.needsRollback(child)
-  // A job that answered a poll exists, even if it never finished.
-  return status === 'succeeded' || (polls !== undefined && result !== undefined)
-}
-
 function startCompensation(draft: Draft, ref: TaskRef): void {
   const { items } = draft.get(taskKey(ref.step.name, ref.item))
-  if (items !== undefined) draft.update(ref, { status: 'running', items, startedAt: draft.now })
-  else if (ref.action.kind === 'workflow') startChildRollback(draft, ref)
-  else startAction(draft, ref)
+  if (items !== undefined) return draft.update(ref, { status: 'running', items, startedAt: draft.now })
+  if (ref.action.kind === 'workflow') return startChildRollback(draft, ref)
+  const obstacle = compensationObstacle(draft, ref)
+  if (obstacle === null) startAction(draft, ref)
+  else draft.fail(ref, obstacle)
 }
 
 function start(draft: Draft, ref: TaskRef): void {

@@ -23,7 +23,8 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
   const mayNeedUndoing = ref.step.compensate !== null
   if (task.attempt !== undefined) {
     const isInterrupted = draft.isStopping && draft.progress.stop === 'cancelled' && !mayNeedUndoing
-    if (isInterrupted || draft.abandoned.delete(key)) draft.finish(ref, 'cancelled', { error: task.error })
+    const isInDoubt = task.status === 'unknown' || task.isInDoubt
+    if (isInterrupted || draft.abandoned.delete(key)) draft.finish(ref, 'cancelled', { error: task.error, isInDoubt })
     else draft.watch({ kind: 'attempt', task: key, attempt: task.attempt, call: null })
   } else if (draft.isStopping && !(task.isInDoubt && mayNeedUndoing)) draft.finish(ref, 'cancelled')
   else if (draft.isDue(key, task.wakeAt ?? 0) && !draft.hold(key)) sendAttempt(draft, ref, task)
@@ -103,11 +104,13 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { k
   const { action } = ref
   const { losses = 0, callMs = 0 } = draft.get(ref.key)
   const error = { code: 'outcome-unknown', message: outcome.error.message }
-  draft.update(ref, { isInDoubt: true, blockedSince: undefined, callMs: callMs + ('ms' in outcome ? outcome.ms : 0) })
-  if (!(action.idempotent ?? draft.ports.isIdempotent(action.tool))) {
-    if (action.onUnknown === 'fail') draft.fail(ref, error, { isUnrepeatable: true })
-    else draft.update(ref, { status: 'unknown', error })
-  } else if (outcome.kind === 'lost' && losses < lossesMax) delay(draft, ref, 0, { losses: losses + 1, error })
+  draft.update(ref, { blockedSince: undefined, callMs: callMs + ('ms' in outcome ? outcome.ms : 0) })
+  const isIdempotent = action.idempotent ?? draft.ports.isIdempotent(action.tool)
+  // The attempt stays open, so its node or an operator can still settle it.
+  if (!isIdempotent && action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })
+  draft.update(ref, { isInDoubt: true })
+  if (!isIdempotent) draft.fail(ref, error, { isUnrepeatable: true })
+  else if (outcome.kind === 'lost' && losses < lossesMax) delay(draft, ref, 0, { losses: losses + 1, error })
   else retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
 }
 

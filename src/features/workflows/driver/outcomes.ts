@@ -33,12 +33,13 @@ export async function toAttemptOutcome(
   switch (outcome.kind) {
     case 'result': {
       const result = toPayload(outcome.result)
+      const isError = jsonScalarAt(outcome.result, 'isError') === true
       if (sizeOf(result) > limits.valueBytes) {
-        const message = `the call finished, but its result exceeds ${limits.valueBytes} bytes; return a resource link instead`
-        return { kind: 'error', error: failure('too-large', message), ms }
+        const message = `the call ${isError ? 'failed' : 'finished'}, and its result exceeds ${limits.valueBytes} bytes; return a resource link instead`
+        return { kind: 'error', error: failure(isError ? 'tool-error' : 'too-large', message), ms }
       }
       if (typeof result !== 'string') await files.write(blobKey(run, result), outcome.result)
-      if (jsonScalarAt(outcome.result, 'isError') !== true) return { kind: 'result', result, ms }
+      if (!isError) return { kind: 'result', result, ms }
       const error = failure('tool-error', textOf(JSON.parse(outcome.result)) || 'the tool returned isError')
       return { kind: 'error', error, result, ms }
     }

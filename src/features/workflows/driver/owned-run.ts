@@ -3,6 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { BlobStore } from '../blobs/store.ts'
+import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine } from '../core/engine.ts'
 import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { ValueError } from '../definition/value.ts'
@@ -163,7 +164,9 @@ export class OwnedRun {
     const child = tables.runs.get(id)
     if (child === undefined) return null
     const { status, outputs = 'null', error } = child.progress
-    const hasUnrepeatableTask = tables.tasks.values({ prefix: `${id}/` }).some((task) => task.isUnrepeatable)
-    return { status, error, hasUnrepeatableTask, outputs: JSON.parse(await blobs.text(id, outputs)) }
+    const tasks = tasksOf(tables, id)
+    const isInDoubt = isRunInDoubt(child.progress, tasks)
+    const hasUnrepeatableTask = [...tasks.values()].some((task) => task.isUnrepeatable)
+    return { status, error, hasUnrepeatableTask, isInDoubt, outputs: JSON.parse(await blobs.text(id, outputs)) }
   }
 }
