@@ -123,7 +123,11 @@ function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]):
     { title: 'WORKFLOW', text: (row) => row.name, max: 64 },
     { title: 'VERSION', text: (row) => String(row.version) },
     { title: 'STEPS', text: (row) => String(row.steps) },
-    { title: 'NEXT RUN', text: ({ schedule }) => (schedule?.paused ? 'paused' : timeText(schedule?.nextAt)) },
+    {
+      title: 'NEXT RUN',
+      text: ({ schedule }) =>
+        schedule?.paused ? 'paused' : schedule?.deferred ? 'deferred' : timeText(schedule?.nextAt),
+    },
     { title: 'DESCRIPTION', text: (row) => row.description },
   ])
 }

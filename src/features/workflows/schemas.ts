@@ -17,7 +17,17 @@ export const workflowSummary = z.object({
   steps: z.int(),
   concurrencyMax: z.int(),
   expose: z.boolean(),
-  schedule: z.object({ paused: z.boolean(), nextAt: timestamp.nullable(), lastRun: z.string().nullable() }).optional(),
+  schedule: z
+    .object({
+      paused: z.boolean(),
+      deferred: z
+        .boolean()
+        .optional()
+        .describe('The tick at nextAt waits because the cluster has too many unfinished runs.'),
+      nextAt: timestamp.nullable(),
+      lastRun: z.string().nullable(),
+    })
+    .optional(),
 })
 
 const stepOutline = z.object({

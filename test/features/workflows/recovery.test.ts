@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { limits } from '../../../src/features/workflows/limits.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
@@ -40,6 +40,24 @@ describe('automatic retries', () => {
     cluster.serve = () => ({ structuredContent: { text: 'x'.repeat(limits.valueBytes) } })
     const { error } = await cluster.run({ steps: { pay: { tool: 't', retry } } })
     expect([error.code, cluster.keys()]).toEqual(['too-large', ['pay']])
+  })
+})
+
+describe('a schedule at the limit of unfinished runs', () => {
+  it('defers its tick, also when another schedule takes the last place', async () => {
+    const original = { ...limits }
+    onTestFinished(() => void Object.assign(limits, original))
+    Object.assign(limits, { unfinishedRuns: 1 })
+    const tick = cluster.now + 60_000
+    for (const name of ['a', 'b']) await cluster.apply({ name, schedule: '1 * * * *', steps: { ok: { approval: {} } } })
+    await cluster.advance(70_000)
+    const [first] = cluster.tables.specs.values()
+    const { schedule } = await cluster.call('workflow.show', { name: first.workflow === 'a' ? 'b' : 'a' })
+    expect(schedule).toMatchObject({ deferred: true, nextAt: tick })
+    expect(cluster.log.filter(({ command }) => command === 'fire')).toHaveLength(2)
+    await cluster.call('run.approve', { id: first.id })
+    await cluster.advance(5000)
+    expect(cluster.tables.specs.values().map(({ scheduledAt }) => scheduledAt)).toEqual([tick, tick])
   })
 })
 

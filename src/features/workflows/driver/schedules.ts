@@ -2,13 +2,18 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import { nextFiring, scheduleOf } from '../definition/schedule.ts'
 import type { Schedule } from '../definition/schema.ts'
+import { limits } from '../limits.ts'
 import type { NewRun, ScheduleState } from '../state/records.ts'
 import type { RunServices } from './owned-run.ts'
+
+/** How often a firing that is still due is tried again. */
+const recheckMs = 1000
 
 export class Schedules {
   readonly #services: RunServices
   /** Records are immutable, and applying a definition replaces its schedule's record. */
   readonly #nextFirings = new WeakMap<ScheduleState, number>()
+  readonly #reportedDeferrals = new WeakSet<ScheduleState>()
 
   constructor(services: RunServices) {
     this.#services = services
@@ -22,6 +27,13 @@ export class Schedules {
     return at
   }
 
+  /** Whether a firing is due, but the cluster has no room for another run. */
+  isDeferred(name: string, record: ScheduleState): boolean {
+    const { tables, options } = this.#services
+    const isFull = tables.unfinished.size >= limits.unfinishedRuns
+    return isFull && this.nextAt(name, record) <= options.clock.now() && !this.#skipsOverlap(name, record)
+  }
+
   /** Returns the time until the next firing. */
   async fireDue(): Promise<number | null> {
     const { isLeader, state, clock } = this.#services.options
@@ -29,11 +41,27 @@ export class Schedules {
     let earliest = Infinity
     const firings = state.tables.schedules.entries().map(async ([name, record]) => {
       const at = this.nextAt(name, record)
-      if (at > clock.now()) earliest = Math.min(earliest, at)
+      const now = clock.now()
+      earliest = Math.min(earliest, at > now ? at : now + recheckMs)
+      if (at > now) return
+      if (this.isDeferred(name, record)) this.#reportDeferral(name, record)
       else await state.propose('fire', { name, at, run: await this.#prepare(name, record, at) })
     })
     await Promise.all(firings)
     return earliest - clock.now()
+  }
+
+  #reportDeferral(workflow: string, record: ScheduleState): void {
+    if (this.#reportedDeferrals.has(record)) return
+    this.#reportedDeferrals.add(record)
+    const reason = `the limit of ${limits.unfinishedRuns} unfinished runs is reached; finish or cancel some`
+    this.#services.options.log.warn('schedule-deferred', { workflow, reason })
+  }
+
+  #skipsOverlap(name: string, { lastRun }: ScheduleState): boolean {
+    return (
+      lastRun !== null && this.#services.tables.unfinished.has(lastRun) && this.#scheduleOf(name).overlap === 'skip'
+    )
   }
 
   #scheduleOf(name: string): Schedule {
@@ -42,14 +70,14 @@ export class Schedules {
   }
 
   /** Null skips the firing. */
-  async #prepare(name: string, { context, lastRun }: ScheduleState, scheduledAt: number): Promise<NewRun | null> {
-    const { definitions, blobs, liveness, tables, options } = this.#services
+  async #prepare(name: string, record: ScheduleState, scheduledAt: number): Promise<NewRun | null> {
+    const { definitions, blobs, liveness, options } = this.#services
     const schedule = this.#scheduleOf(name)
-    if (schedule.overlap === 'skip' && lastRun !== null && tables.unfinished.has(lastRun)) return null
+    if (this.#skipsOverlap(name, record)) return null
     try {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {})
       const stored = await blobs.put(spec.id, JSON.stringify(inputs))
-      return { spec: { ...spec, context, scheduledAt, inputs: stored }, owner: liveness.nextOwner() }
+      return { spec: { ...spec, context: record.context, scheduledAt, inputs: stored }, owner: liveness.nextOwner() }
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'bad-request') throw error
       options.log.warn('schedule-skipped', { workflow: name, error })

@@ -45,7 +45,12 @@ export class WorkflowService {
     const at = schedules.nextAt(workflow.name, record)
     return {
       ...workflow,
-      schedule: { paused: record.isPaused, nextAt: at === Infinity ? null : at, lastRun: record.lastRun },
+      schedule: {
+        paused: record.isPaused,
+        deferred: schedules.isDeferred(workflow.name, record) || undefined,
+        nextAt: at === Infinity ? null : at,
+        lastRun: record.lastRun,
+      },
     }
   }
 

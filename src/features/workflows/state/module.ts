@@ -79,6 +79,8 @@ function fire(context: Context, { name, at, run }: { name: string; at: number; r
   const schedule = tables.schedules.get(name)
   if (schedule === undefined || schedule.isPaused || at <= schedule.firedUntil) return
   const started = run === null ? null : startRun(context, run)
+  // The firing stays due, and the leader proposes it again.
+  if (started !== null && 'refused' in started) return
   const lastRun = started !== null && 'id' in started ? started.id : schedule.lastRun
   tables.schedules.set(name, { ...schedule, firedUntil: Math.max(at, time), lastRun })
 }
