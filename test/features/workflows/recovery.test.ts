@@ -61,6 +61,23 @@ describe('a schedule at the limit of unfinished runs', () => {
   })
 })
 
+describe('the timeout of a run', () => {
+  it.each([
+    ['a pause', (id) => cluster.call('run.pause', { id })],
+    ['a restore', () => cluster.restoreBackup()],
+  ])('continues with the remaining time after %s', async (_, interrupt) => {
+    const id = await cluster.start({ timeoutMs: 10_000, steps: { nap: { sleepMs: 4000 }, ok: { approval: {} } } })
+    await cluster.advance(4100)
+    await interrupt(id)
+    await cluster.advance(30_000)
+    await cluster.call('run.resume', { id })
+    const resumedAt = cluster.now
+    cluster.kill(cluster.tables.runs.get(id).owner.node)
+    const { error, finishedAt } = await cluster.reach(id)
+    expect([error.code, Math.round((finishedAt - resumedAt) / 1000)]).toEqual(['timeout', 6])
+  })
+})
+
 describe('polled jobs', () => {
   it('are compensated with the last good result after a failed poll', async () => {
     cluster.serve = ({ key }) => (key.includes('poll') ? { isError: true } : { structuredContent: { job: 7 } })

@@ -20,6 +20,10 @@ const runTimer = ''
 
 const resolvedAsFailed = { code: 'resolved-failed', message: 'an operator resolved the unknown outcome as failed' }
 
+function pausedMsOf({ progress: { status, pausedMs = 0 }, updatedAt }: Run, now: number): number {
+  return status === 'paused' ? pausedMs + Math.max(0, now - updatedAt) : pausedMs
+}
+
 export class RunEngine {
   readonly #draft: Draft
   readonly #events: RunEvent[] = []
@@ -67,7 +71,16 @@ export class RunEngine {
       run: draft.spec.id,
       epoch: run.epoch,
       sequence: run.sequence + 1,
-      progress: { status, phase, isPaused, needsApproval, stop, error, outputs },
+      progress: {
+        status,
+        phase,
+        isPaused,
+        pausedMs: pausedMsOf(run, now) || undefined,
+        needsApproval,
+        stop,
+        error,
+        outputs,
+      },
       wantsSlot,
       controlsHandled,
       tasks: [...draft.changed],
@@ -139,7 +152,8 @@ export class RunEngine {
     const draft = this.#draft
     const { timeoutMs } = draft.workflow.definition
     if (timeoutMs === undefined || draft.progress.phase !== 'steps' || draft.isStopping || draft.isPaused) return
-    if (draft.isDue(runTimer, (draft.run.retriedAt ?? draft.spec.createdAt) + timeoutMs))
+    const startedAt = draft.run.retriedAt ?? draft.spec.createdAt
+    if (draft.isDue(runTimer, startedAt + pausedMsOf(draft.run, draft.now) + timeoutMs))
       draft.stop('failed', { code: 'timeout', message: `the run timed out after ${timeoutMs} ms` })
   }
 

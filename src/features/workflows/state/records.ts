@@ -99,6 +99,8 @@ export type Progress = {
   readonly status: RunStatus
   readonly phase: Phase
   readonly isPaused?: true | undefined
+  /** Time spent paused up to the run's `updatedAt`. It does not count toward the run's timeout. */
+  readonly pausedMs?: number | undefined
   /** Nothing is running, and a step waits for approval. */
   readonly needsApproval?: true | undefined
   /** Why the run starts no further steps. */
