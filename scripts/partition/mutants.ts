@@ -29,15 +29,15 @@ const ownMutants: readonly Mutant[] = [
     replace: '',
   },
   {
-    // Who leaves ends without having been taken out.
+    // A leaving node exits without removing itself from the configuration.
     name: 'leaver-stays-a-voter',
     file: 'features/membership/draining.ts',
-    search: 'await leave()',
-    replace: 'await Promise.resolve(leave)',
+    search: 'await this.#options.leave()',
+    replace: 'await Promise.resolve()',
   },
 ]
 
-const all: readonly Mutant[] = [
+export const mutants: readonly Mutant[] = [
   ...ownMutants,
   ...[...raftMutants, ...gossipMutants, ...autopilotMutants].map(({ name, file, search, replace }) => ({
     name,
@@ -48,12 +48,12 @@ const all: readonly Mutant[] = [
 ]
 
 export function isMutant(name: string): boolean {
-  return all.some((mutant) => mutant.name === name)
+  return mutants.some((mutant) => mutant.name === name)
 }
 
 /** The command line of the build with this bug; `remove` it when its last node has ended. */
 export async function buildMutant(name: string): Promise<{ cli: string; remove: () => Promise<void> }> {
-  const mutant = all.find((each) => each.name === name)
+  const mutant = mutants.find((each) => each.name === name)
   if (mutant === undefined) throw new Error(`there is no mutant ${name}`)
   const dir = await mkdtemp(path.join(tmpdir(), 'quorate-mutant-'))
   return { cli: await buildPatched(dir, [mutant]), remove: () => rm(dir, { recursive: true, force: true }) }

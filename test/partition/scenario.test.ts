@@ -1,7 +1,7 @@
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { isMutant } from '../../scripts/partition/mutants.ts'
+import { isMutant, mutants } from '../../scripts/partition/mutants.ts'
 import { parseScenario, type Action } from '../../scripts/partition/scenario.ts'
 import { weakenings } from '../../scripts/partition/types.ts'
 
@@ -124,4 +124,12 @@ describe('a scenario', () => {
       expect(failsWith !== null && (isMutant(failsWith) || failsWith in weakenings), `${file}: ${failsWith}`).toBe(true)
     }
   })
+})
+
+it('matches the source exactly once with every mutant', () => {
+  const stale = mutants.filter(
+    ({ file, search }) =>
+      readFileSync(path.join(import.meta.dirname, '../../src', file), 'utf8').split(search).length !== 2,
+  )
+  expect(stale).toEqual([])
 })
