@@ -130,6 +130,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const linkWaitMs = (other: NodeId): number => patience.linkWaitMs(other)
   const lane = new CallsLane({
     ...callsLaneDefaults,
+    // Readiness depends on the consensus links, which can open before these.
+    expectsLink: (peer) => agreement.status().reached.includes(peer) || transport.isDialing,
     supportsRpc: (peer) => levels.current > 1 || (linked.get(peer)?.featureLevel ?? 1) > 1,
     node,
     transport,

@@ -39,7 +39,7 @@ export class CallsLane {
   readonly #served: ServedCalls
   readonly #mail: PeerMail
   readonly #handed: HandedMessages
-  readonly #handoffWaits: LinkWaits
+  readonly #linkWaits: LinkWaits
   readonly #sender: LaneSender
   readonly #unreadable: Paced
   readonly #counters = { framesIgnored: 0, framesMalformed: 0 }
@@ -47,15 +47,23 @@ export class CallsLane {
   constructor(options: CallsLaneOptions) {
     this.#options = options
     this.#unreadable = new Paced(options.clock)
-    const { node, boxes } = options
+    const { node, boxes, expectsLink, rpcLinkWaitMs = 1000 } = options
     this.#sender = new LaneSender(options)
     const sender = this.#sender
     this.#asked = new AskedCalls({ ...options, sender })
     this.#served = new ServedCalls({ ...options, sender })
     this.#mail = new PeerMail({ ...options, sender, mailroom: () => this.mailroom })
-    this.#handoffWaits = new LinkWaits(options)
-    this.#handed = new HandedMessages({ sender, linkWaits: this.#handoffWaits, clock: options.clock })
-    this.rpc = new PeerRpc({ ...options, sender })
+    this.#linkWaits = new LinkWaits(options)
+    this.#handed = new HandedMessages({ sender, linkWaits: this.#linkWaits, clock: options.clock })
+    this.rpc = new PeerRpc({
+      ...options,
+      sender,
+      awaitLink: (peer, limitMs, cancelled) => {
+        if (peer === node || sender.isOpen(peer) || !expectsLink?.(peer)) return null
+        const waitMs = Math.min(limitMs, rpcLinkWaitMs)
+        return this.#linkWaits.wait(peer, { cancelled, left: null }, () => (expectsLink(peer) ? waitMs : 0))
+      },
+    })
     this.mailroom = new ClusterMailroom({ self: node, boxes, links: this.#mail })
   }
 
@@ -80,7 +88,7 @@ export class CallsLane {
   /** `generation`: of the peer's process. */
   peerOpened(peer: NodeId, generation: number): void {
     this.#asked.peerOpened(peer)
-    this.#handoffWaits.opened(peer)
+    this.#linkWaits.opened(peer)
     this.#mail.peerOpened(peer, generation)
   }
 
@@ -97,7 +105,7 @@ export class CallsLane {
   /** Nobody waits for a link that may come back any more. */
   stop(): void {
     this.#asked.stop()
-    this.#handoffWaits.stop()
+    this.#linkWaits.stop()
     this.rpc.stop()
   }
 
@@ -177,6 +185,10 @@ export type CallsLaneOptions = CallLimits & {
   readonly transport: Pick<Transport, 'send' | 'isOpen'>
   /** Whether the peer understands RPC frames. Default: every peer does. */
   readonly supportsRpc?: (peer: NodeId) => boolean
+  /** Whether a link to the peer may open soon. Only then does an RPC wait for it, so a dead peer delays nobody. */
+  readonly expectsLink?: (peer: NodeId) => boolean
+  /** The longest such wait. Default: 1 s. */
+  readonly rpcLinkWaitMs?: number
   readonly serve: ServeCalls
   /** Of this node. */
   readonly boxes: Pick<Mailboxes, 'open'>

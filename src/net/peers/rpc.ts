@@ -16,7 +16,8 @@ export type Rpc = {
   handle<Input, Output>(method: RpcMethod<Input, Output>, handler: RpcHandler<Input, Output>): void
   /**
    * `node` may be this node. Rejects with the handler's OperatingError; with `server-unavailable`, `overloaded` or `too-large`
-   * if the handler certainly did not run; and with `outcome-unknown` or `cancelled` if it may have run.
+   * if the handler certainly did not run; and with `outcome-unknown` or `cancelled` if it may have run. It waits briefly for
+   * a link that is still opening, within `timeoutMs`.
    */
   request<Input, Output>(
     node: NodeId,
@@ -41,6 +42,8 @@ export type PeerRpcOptions = {
   readonly node: NodeId
   readonly sender: LaneSender
   readonly supportsRpc?: (peer: NodeId) => boolean
+  /** Resolves within `limitMs`, whether or not the link has opened. Null if there is no link to wait for. */
+  readonly awaitLink?: (peer: NodeId, limitMs: number, signal: Signal) => Promise<void> | null
   readonly clock: Clock
   readonly log: Log
 }
@@ -57,6 +60,7 @@ export class PeerRpc implements Rpc {
   readonly #handlers = new Map<string, RpcHandler<never, unknown>>()
   readonly #pending = new Map<number, Pending>()
   readonly #serving = new Map<NodeId, Map<number, LightSignal>>()
+  #awaitingLinks = 0
   #lastId = 0
   #isStopped = false
 
@@ -72,11 +76,29 @@ export class PeerRpc implements Rpc {
     node: NodeId,
     { name }: RpcMethod<Input, Output>,
     input: Input,
-    { timeoutMs = defaultTimeoutMs, signal }: RpcOptions = {},
+    { timeoutMs = defaultTimeoutMs, signal = new LightSignal() }: RpcOptions = {},
+  ): Promise<Output> {
+    const { awaitLink, clock } = this.#options
+    const opening = this.#awaitingLinks < pendingMax ? awaitLink?.(node, timeoutMs / 2, signal) : null
+    if (!opening) return this.#request(node, name, input, { timeoutMs, signal })
+    const deadline = clock.monotonic() + timeoutMs
+    this.#awaitingLinks += 1
+    return opening.then(() => {
+      this.#awaitingLinks -= 1
+      const remainingMs = Math.ceil(Math.max(timeoutMs / 2, deadline - clock.monotonic()))
+      return this.#request(node, name, input, { timeoutMs: remainingMs, signal })
+    })
+  }
+
+  #request<Output>(
+    node: NodeId,
+    name: string,
+    input: unknown,
+    { timeoutMs, signal }: Required<RpcOptions>,
   ): Promise<Output> {
     return new Promise((resolve, reject) => {
       const cancelled = (): OperatingError => new OperatingError('cancelled', `${name} on node ${node} was cancelled`)
-      if (signal?.aborted) throw cancelled()
+      if (signal.aborted) throw cancelled()
       if (this.#pending.size >= pendingMax)
         throw new OperatingError('overloaded', `${pendingMax} requests to other nodes are already pending`, retrySoon)
       const id = (this.#lastId += 1)
@@ -94,11 +116,11 @@ export class PeerRpc implements Rpc {
       const settle = (response: Response): void => {
         this.#pending.delete(id)
         timer.cancel()
-        signal?.removeEventListener('abort', onAbort)
+        signal.removeEventListener('abort', onAbort)
         if (response.kind === 'rpc-result') resolve(response.value as Output)
         else reject(response.error)
       }
-      signal?.addEventListener('abort', onAbort)
+      signal.addEventListener('abort', onAbort)
       this.#pending.set(id, { node, settle })
     })
   }

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import type { Signal } from '../../../src/std/signal.ts'
-import { pair, stopNodes } from '../../mcp/forwarding/lane-rig.ts'
+import { pair, startNode, stopNodes } from '../../mcp/forwarding/lane-rig.ts'
 import { waitFor } from '../../wait.ts'
 
 afterEach(stopNodes)
@@ -51,5 +51,34 @@ describe('peer RPC', () => {
     if (how === 'disconnect') await a.links.close()
     expect(await failure).toMatchObject({ code })
     await waitFor('the abort', () => signals[0]?.aborted)
+  })
+})
+
+describe('a request to a peer whose link is still opening', () => {
+  const limits = { expectsLink: () => true, rpcLinkWaitMs: 60_000 }
+  const patient = { timeoutMs: 600_000 }
+
+  it('is delivered once the link opens, unless it was cancelled', async () => {
+    const a = await startNode('a', { limits })
+    const controller = new AbortController()
+    const outcomes = Promise.allSettled([
+      a.lane.rpc.request('b', method, 'cancelled', { ...patient, signal: controller.signal }),
+      a.lane.rpc.request('b', method, 'wanted', patient),
+    ])
+    controller.abort()
+    const b = await startNode('b', { join: [a.address] })
+    const received = []
+    b.lane.rpc.handle(method, (input) => received.push(input))
+    expect(await outcomes).toMatchObject([{ reason: { code: 'cancelled' } }, { value: 1 }])
+    expect(received).toEqual(['wanted'])
+  })
+
+  it.each(['timeout', 'stop', 'failed dial'])('fails as never sent after a %s', async (how) => {
+    let isDialing = true
+    const a = await startNode('a', { limits: { ...limits, expectsLink: () => isDialing } })
+    const request = a.lane.rpc.request('b', method, 1, how === 'timeout' ? { timeoutMs: 20 } : patient)
+    if (how === 'stop') a.lane.stop()
+    isDialing = how !== 'failed dial'
+    await expect(request).rejects.toMatchObject({ code: 'server-unavailable' })
   })
 })
