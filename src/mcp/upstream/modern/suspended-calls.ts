@@ -57,7 +57,7 @@ type SuspendedOptions = {
   readonly node: NodeId
   readonly upstreams: Upstreams
   readonly respond: (question: QuestionId, response: { result: JsonText } | { error: JsonText }) => void
-  /** Makes a drain wait for suspended calls. */
+  /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
   readonly clock: Clock
 }
@@ -72,6 +72,8 @@ type Round = {
 }
 
 const suspendedMax = 4096
+/** A stateless client cannot say that it has given up, so a drain waits only this long after the request for input. */
+const drainHoldMs = 10_000
 
 class OpenCall implements CallListener {
   readonly #options: SuspendedOptions
@@ -81,6 +83,7 @@ class OpenCall implements CallListener {
   #inputs: Map<QuestionId, JsonText> | null = null
   #round: Round | null = null
   #suspension: { readonly id: string; readonly timer: Timer } | null = null
+  #drainHold: Timer | null = null
   /** Set if the server finished while the client was away. */
   #outcome: Outcome | null = null
   #flow: Flow | null = null
@@ -162,6 +165,7 @@ class OpenCall implements CallListener {
     const id = randomUUID()
     this.#registry.set(id, this)
     this.#options.unattended.begin()
+    this.#drainHold = this.#options.clock.after(drainHoldMs, () => this.#releaseDrain())
     this.#suspension = { id, timer: this.#options.clock.after(inputTimeoutMs, this.cancel) }
     this.#flow?.release()
     this.#reply(withContinuationPart({ kind: 'result', result: inputRequired(this.#inputs) }, 'suspended', id))
@@ -172,6 +176,13 @@ class OpenCall implements CallListener {
     this.#suspension.timer.cancel()
     this.#registry.delete(this.#suspension.id)
     this.#suspension = null
+    this.#releaseDrain()
+  }
+
+  #releaseDrain(): void {
+    if (this.#drainHold === null) return
+    this.#drainHold.cancel()
+    this.#drainHold = null
     this.#options.unattended.end()
   }
 

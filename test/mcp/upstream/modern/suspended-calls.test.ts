@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { Traffic } from '../../../../src/features/membership/traffic.ts'
 import { continuationOf, inputTimeoutMs } from '../../../../src/mcp/calls/stateless.ts'
 import { SuspendedCalls } from '../../../../src/mcp/upstream/modern/suspended-calls.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
@@ -6,6 +7,7 @@ import { LightSignal } from '../../../../src/std/signal.ts'
 /** A call whose server has asked for the client's roots. */
 async function suspend() {
   const [started, responses, timers, heard] = [[], [], [], []]
+  const traffic = new Traffic({ monotonic: () => 0 })
   const calls = new SuspendedCalls({
     node: 'n1',
     upstreams: {
@@ -15,7 +17,7 @@ async function suspend() {
         }),
     },
     respond: (_, response) => responses.push(response),
-    unattended: { begin: () => undefined, end: () => undefined },
+    unattended: traffic,
     clock: { after: (ms, run) => timers.push({ ms, run }) && { cancel: () => undefined } },
   })
   const send = (params, continuation?) =>
@@ -28,7 +30,7 @@ async function suspend() {
   started[0].listener.hear('{"id":"q","method":"roots/list"}')
   const continuation = continuationOf((await first).result)
   const retry = () => send({ inputResponses: { q: { roots: [] } }, _meta: { progressToken: 'second' } }, continuation)
-  return { calls, started, responses, timers, heard, retry }
+  return { calls, started, responses, timers, heard, retry, traffic }
 }
 
 const done = { kind: 'result', result: '{}' }
@@ -58,4 +60,15 @@ it('cancels an abandoned call, and does not start it again for a late retry', as
   expect(started.map(({ cancelled }) => cancelled.aborted)).toEqual([true])
   expect(responses).toEqual([{ error: expect.any(String) }])
   expect(calls.size).toBe(0)
+})
+
+it('stops holding a drain when the client stays away, but still accepts its retry', async () => {
+  const { started, timers, retry, traffic } = await suspend()
+  expect(traffic.active).toBe(1)
+  for (const { ms, run } of timers) if (ms <= 10_000) run()
+  expect(traffic.active).toBe(0)
+  const outcome = retry()
+  started[0].resolve(done)
+  expect(await outcome).toEqual(done)
+  expect(traffic.active).toBe(0)
 })
