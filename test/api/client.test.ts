@@ -76,9 +76,13 @@ it('verifies TLS certificates, and knows that a failed handshake sent nothing', 
 describe('the CLI', () => {
   it('accepts the MCP URL and sends QUORATE_API_KEY', async () => {
     const node = await nodeThat({ body: written })
+    node.answers.set('GET /mcp/v1/status', refuse(404, 'not-found'))
     const env = { QUORATE_API_KEY: 'secret\n' }
     expect(await runAgainst(`${node.url}/mcp`, ['kv', 'put', 'a', '1'], { env })).toMatchObject({ code: 0 })
-    expect(node.seen).toMatchObject([{ url: '/v1/kv/a', headers: { authorization: 'Bearer secret' } }])
+    expect(node.seen).toMatchObject([
+      { url: '/mcp/v1/status' },
+      { url: '/v1/kv/a', headers: { authorization: 'Bearer secret' } },
+    ])
   })
 
   it('exits with 5 on ETIMEDOUT after a write was sent', async () => {
@@ -97,5 +101,25 @@ describe('the CLI', () => {
     const node = await nodeThat({})
     expect(await runAgainst(`${node.url},${node.url}/other`, ['node', 'leave'])).toMatchObject({ code: 2 })
     expect(node.seen).toEqual([])
+  })
+})
+
+describe('a URL that ends in /mcp', () => {
+  it.each([
+    ['answers', { body: {} }],
+    ['is forbidden', refuse(403, 'forbidden')],
+  ])("is a proxy's prefix if the status below it %s", async (_, status) => {
+    const proxy = await nodeThat({ body: { key: 'of another cluster', revision: 9 } })
+    proxy.answers.set('GET /mcp/v1/status', status)
+    proxy.answers.set('PUT /mcp/v1/kv/a', { body: written })
+    expect(await put(connect(`${proxy.url}/mcp/`))).toEqual(written)
+  })
+
+  it('is otherwise the MCP URL, which is checked once', async () => {
+    const node = await nodeThat({ body: written })
+    node.answers.set('GET /mcp/v1/status', refuse(404, 'not-found'))
+    const client = connect(`${node.url}/mcp`)
+    expect([await put(client), await put(client)]).toEqual([written, written])
+    expect([node.seen.length, client.url]).toEqual([3, node.url])
   })
 })

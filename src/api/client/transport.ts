@@ -17,6 +17,8 @@ export class Transport {
   readonly #connectErrors = new WeakSet<Error>()
   /** The node that answered last comes first. */
   #urls: readonly string[]
+  /** Where the API of each URL that ends in `/mcp` turned out to be. */
+  readonly #bases = new Map<string, string>()
 
   constructor(options: TransportOptions) {
     this.#options = options
@@ -38,7 +40,8 @@ export class Transport {
   }
 
   get url(): string {
-    return this.#urls[0] ?? ''
+    const [url = ''] = this.#urls
+    return this.#bases.get(url) ?? url
   }
 
   /** Passes the body of a successful response to `read`. */
@@ -48,7 +51,8 @@ export class Transport {
     for (const url of this.#urls) {
       let error: OperatingError
       try {
-        const { status, body } = await this.#exchange(url, request)
+        const base = url.endsWith(mcpPath) ? (this.#bases.get(url) ?? (await this.#findBase(url, request))) : url
+        const { status, body } = await this.#exchange(base, request)
         if (status >= 200 && status < 300) {
           this.#urls = [url, ...this.#urls.filter((other) => other !== url)]
           return await read(body)
@@ -73,6 +77,16 @@ export class Transport {
 
   close(): Promise<void> {
     return this.#agent.destroy()
+  }
+
+  /** A final `/mcp` is a reverse proxy's prefix or a node's MCP path. A read decides, so that no write goes astray. */
+  async #findBase(url: string, request: TransportRequest): Promise<string> {
+    const probe = { ...request, method: 'GET', path: '/v1/status', headers: {}, body: null, mutates: false } as const
+    const { status, body } = await this.#exchange(url, probe)
+    await readText(body)
+    const base = status === 404 ? url.slice(0, -mcpPath.length) : url
+    if (status === 404 || status === 200) this.#bases.set(url, base)
+    return base
   }
 
   async #exchange(url: string, request: TransportRequest): Promise<{ status: number; body: Body }> {
@@ -128,6 +142,7 @@ export type TransportRequest = EncodedRequest & {
 
 type Body = AsyncIterable<Uint8Array>
 
+const mcpPath = '/mcp'
 const connectTimeoutMs = 3000
 /** Lists are paged, but a tool result can be large. */
 const responseBytesMax = 64 * 1024 * 1024
@@ -144,7 +159,7 @@ export async function readText(body: Body): Promise<string> {
   return Buffer.concat(chunks).toString()
 }
 
-/** Keeps the path prefix of a reverse proxy, and drops the final `/mcp` of the URL that a node prints. */
+/** Keeps the path prefix of a reverse proxy. */
 function baseUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url === null || !/^https?:$/.test(url.protocol))
@@ -152,7 +167,7 @@ function baseUrl(text: string): string {
       'bad-request',
       `invalid URL ${JSON.stringify(text)}: expected http://HOST:PORT or https://HOST:PORT`,
     )
-  return `${url.origin}${url.pathname.replace(/(?:\/mcp)?\/*$/, '')}`
+  return `${url.origin}${url.pathname.replace(/\/+$/, '')}`
 }
 
 async function* mapErrors(body: Body, failure: (cause: unknown) => OperatingError): Body {
