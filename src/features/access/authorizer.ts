@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Call } from '../../mcp/calls/call.ts'
+import type { Call, Mail } from '../../mcp/calls/call.ts'
 import type { GatewayAccess } from '../../mcp/gateway/access-port.ts'
 import type { Catalog } from '../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../mcp/routing/listing.ts'
@@ -7,6 +7,7 @@ import type { UnknownName } from '../../mcp/routing/unknown-names.ts'
 import type { SessionId } from '../../model/ids.ts'
 import type { Principal, RequestContext } from '../../model/principal.ts'
 import { sha256Hex } from '../../std/hash.ts'
+import { jsonScalarAt } from '../../std/json-text.ts'
 import type { Operation, Permission } from '../operations/operation.ts'
 import type { OperationRegistry } from '../operations/registry.ts'
 import { CatalogView } from './core/catalog-view.ts'
@@ -50,6 +51,20 @@ export class Authorizer implements GatewayAccess {
   mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const grants = this.grantsOf(call.context)
     return grants === allGrants || this.#view(grants).allowsCall(call)
+  }
+
+  mayReceive(context: RequestContext, { server, message }: Mail): boolean {
+    const grants = this.grantsOf(context)
+    if (grants.isUnrestricted) return true
+    const method = jsonScalarAt(message, 'method')
+    if (method === 'notifications/message') return grants.mentions(server) || this.catalog(context).servers.has(server)
+    if (method !== 'notifications/resources/updated') return true
+    const uri = jsonScalarAt(message, 'params', 'uri')
+    return typeof uri === 'string' && grants.allowsUri(uri)
+  }
+
+  rolesRevision(): number {
+    return Math.max(0, ...this.policies.state.tables.declarations.values().map(({ index }) => index))
   }
 
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */

@@ -58,10 +58,12 @@ export class OpenResponses {
     const policy = this.#policies.current
     const { principal, keyHash, issuer, expiresAt = Infinity } = identity
     if (principal === null) return policy.isEnabled
-    if (keyHash !== undefined && policy.principalOfKey(keyHash) === undefined) return true
+    // A file key can gain roles while its stream is open.
+    const current = keyHash === undefined ? principal : policy.principalOfKey(keyHash)
+    if (current === undefined) return true
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
-    return expiresAt <= this.#clock.now() || policy.grantsOf(principal).signature !== signature
+    return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
 }
 

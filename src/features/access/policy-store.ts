@@ -9,7 +9,7 @@ import type { accessState, Declaration } from './state.ts'
 export class PolicyStore {
   readonly state: ModuleHandle<typeof accessState>
   readonly #options: PolicyStoreOptions
-  readonly #listeners: (() => void)[] = []
+  readonly #listeners = new Set<() => void>()
   #own: OwnDeclaration
   #policy: Policy | null = null
 
@@ -31,8 +31,10 @@ export class PolicyStore {
     return (this.#policy = new Policy(this.state.tables, this.#own, clock.now()))
   }
 
-  onChanged(listener: () => void): void {
-    this.#listeners.push(listener)
+  /** Returns a function that unsubscribes. */
+  onChanged(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
   }
 
   reload(auth: AuthConfig): void {

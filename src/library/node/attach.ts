@@ -16,7 +16,7 @@ import { anonymousContext } from '../../model/principal.ts'
 
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
-  const { operations, traffic, log } = parts
+  const { access, operations, traffic, log } = parts
   const sessions = new NodeSessions(parts, {
     emit(name, event) {
       // A server hears of its own errors only.
@@ -29,6 +29,7 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
   })
   parts.stops.add('library-sessions', () => sessions.stop())
   const local: LocalNode = {
+    access,
     operations,
     traffic,
     closed,

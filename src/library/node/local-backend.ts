@@ -1,3 +1,5 @@
+import type { Authorizer } from '../../features/access/authorizer.ts'
+import { denial } from '../../features/access/enforcement.ts'
 import { operationContext, type OperationRegistry } from '../../features/operations/registry.ts'
 import { timeoutDefaultMs, type Operation } from '../../features/operations/operation.ts'
 import { stringifyJson } from '../../features/operations/raw-json.ts'
@@ -11,7 +13,7 @@ import type { CallOptions } from '../cluster/types.ts'
 
 /** Invokes this node's operations on behalf of `request`. `cancelled` is the default signal of its calls. */
 export function localBackend(node: LocalNode, request: RequestContext, cancelled?: AbortSignal): Backend {
-  const { operations, traffic, closed, failed } = node
+  const { access, operations, traffic, closed, failed } = node
   const invoke = async (operation: Operation, input: unknown, options: CallOptions = {}): Promise<unknown> => {
     const { signal = cancelled, timeoutMs = timeoutDefaultMs, idempotencyKey: key } = options
     if (closed.aborted) throw nodeClosed()
@@ -39,9 +41,19 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
       const close = (): void => stream.feed.close()
       if (signal.aborted) return close()
       signal.addEventListener('abort', close)
+      const isAllowed = (): boolean => access.mayInvoke(request, operation)
+      const unwatch = access.policies.onChanged(() => {
+        if (!isAllowed()) close()
+      })
       try {
-        for await (const { event, data } of stream) yield { event, data: stringifyJson(data) }
+        for await (const { event, data } of stream) {
+          // A key expires without a policy change, and a closed stream may still hold events.
+          if (!isAllowed()) break
+          yield { event, data: stringifyJson(data) }
+        }
+        if (!isAllowed()) throw denial(request, `invoke ${operation.name}`)
       } finally {
+        unwatch()
         signal.removeEventListener('abort', close)
       }
     },
@@ -49,6 +61,7 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
 }
 
 export type LocalNode = {
+  readonly access: Authorizer
   readonly operations: OperationRegistry
   readonly traffic: Pick<Traffic, 'during'>
   readonly closed: AbortSignal

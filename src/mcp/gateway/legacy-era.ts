@@ -17,6 +17,7 @@ import type { Refusal } from './refusal.ts'
 import { BodyReader } from './request-body.ts'
 import { SessionFeed } from './session-feed.ts'
 import type { FeedSink } from './session-feed.ts'
+import type { RequestContext } from '../../model/principal.ts'
 import { ShownLists } from './shown-lists.ts'
 import { messageToClient } from './translation.ts'
 
@@ -100,10 +101,12 @@ export class LegacyEra {
   }
 
   /** Attached by its transport when the stream stands, and opened when the session has begun. */
-  makeFeed(session: LocalSession, from: FeedEventId | null, sink: FeedSink): SessionFeed {
-    const { mailroom, sessions } = this.#options
+  makeFeed(session: LocalSession, context: RequestContext, from: FeedEventId | null, sink: FeedSink): SessionFeed {
+    const { access, mailroom, sessions } = this.#options
     return new SessionFeed({
       session,
+      context,
+      access,
       mailroom,
       shown: this.#shown,
       catchUp: () => sessions.catchUp(),

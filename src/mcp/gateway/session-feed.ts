@@ -2,7 +2,9 @@ import type { Mail, MailPosition, Mailroom } from '../calls/call.ts'
 import { evenIfRefused } from '../calls/ignore-refusal.ts'
 import type { JsonText } from '../../std/json-text.ts'
 import type { NodeId } from '../../model/ids.ts'
+import type { RequestContext } from '../../model/principal.ts'
 import { notificationText } from '../protocol/json-rpc.ts'
+import type { GatewayAccess } from './access-port.ts'
 import { positionsMax, printFeedEventId } from './event-ids.ts'
 import type { FeedEventId, ListDigests } from './event-ids.ts'
 import { changingLists } from './list-digests.ts'
@@ -16,6 +18,9 @@ import type { ShownLists } from './shown-lists.ts'
  */
 export type SessionFeedOptions = {
   readonly session: LocalSession
+  /** The request that opened the stream. */
+  readonly context: RequestContext
+  readonly access: Pick<GatewayAccess, 'mayReceive'>
   readonly mailroom: Mailroom
   readonly shown: Pick<ShownLists, 'digestsOf' | 'knownTo' | 'noteTold'>
   /** Resolves when this node knows all that any node did before; rejects when it can not find that out soon. */
@@ -48,7 +53,7 @@ export class SessionFeed implements ListeningStream {
   constructor(options: SessionFeedOptions) {
     this.#options = options
     this.#positions = new Map(options.from?.positions)
-    this.#told = options.from?.told ?? options.shown.knownTo(options.session)
+    this.#told = options.from?.told ?? options.shown.knownTo(options.session, options.context)
   }
 
   /** Where the client is now. */
@@ -64,9 +69,9 @@ export class SessionFeed implements ListeningStream {
   /** Its client has the answer to initialize: from now on it is told what has come, and what comes. */
   open(): void {
     if (this.#closed) return
-    const { session, mailroom, from, shown } = this.#options
+    const { session, context, mailroom, from, shown } = this.#options
     // The session may have begun only now.
-    if (from === null) this.#told = shown.knownTo(session)
+    if (from === null) this.#told = shown.knownTo(session, context)
     if (from === null || this.#changed().length === 0) this.#tellLists()
     else void this.#tellWhenCaughtUp()
     this.#stopReading = mailroom.read(session.id, new Map(this.#positions), {
@@ -82,18 +87,18 @@ export class SessionFeed implements ListeningStream {
   /** Tells each list that is another one than the client was told of. */
   catalogChanged(): void {
     if (!this.#isTelling || this.#closed) return
-    const { session, shown } = this.#options
-    const now = shown.digestsOf(session)
+    const { session, context, shown } = this.#options
+    const now = shown.digestsOf(session, context)
     for (const list of this.#changed()) {
       this.#told = { ...this.#told, [list]: now[list] }
       this.#send(notificationText(`notifications/${list}/list_changed`))
     }
-    shown.noteTold(session)
+    shown.noteTold(session, context)
   }
 
   #changed(): readonly ChangingList[] {
-    const { session, shown } = this.#options
-    const now = shown.digestsOf(session)
+    const { session, context, shown } = this.#options
+    const now = shown.digestsOf(session, context)
     return changingLists.filter((list) => now[list] !== this.#told[list])
   }
 
@@ -126,7 +131,8 @@ export class SessionFeed implements ListeningStream {
   #mail(node: NodeId, epoch: number, mail: Mail): void {
     if (this.#closed) return
     this.#move(node, { epoch, seq: mail.seq })
-    this.#send(this.#options.translate(mail))
+    const { access, context } = this.#options
+    if (access.mayReceive(context, mail)) this.#send(this.#options.translate(mail))
   }
 
   #move(node: NodeId, position: MailPosition): void {

@@ -1,7 +1,8 @@
 import { catalogDiff, emptyScope } from '../routing/catalog.ts'
 import type { Catalog, CatalogScope } from '../routing/catalog.ts'
-import type { GatewayOptions } from './gateway-options.ts'
+import type { EraOptions } from './gateway-options.ts'
 import type { ListDigests } from './event-ids.ts'
+import type { RequestContext } from '../../model/principal.ts'
 import type { Revision } from '../../model/revision.ts'
 import { changingLists, digestLists } from './list-digests.ts'
 import type { ChangingList } from './list-digests.ts'
@@ -29,19 +30,21 @@ export class ShownLists {
     this.#changedAt = options.revision()
   }
 
-  digestsOf({ id, scope }: Pick<LocalSession, 'id' | 'scope'>): ListDigests {
-    return digestLists(shownAt(withoutServers(this.#options.catalog(), this.#options.unmounted?.(id)), scope))
+  digestsOf({ id, scope }: Pick<LocalSession, 'id' | 'scope'>, context: RequestContext): ListDigests {
+    return digestLists(
+      shownAt(withoutServers(this.#options.access.catalog(context), this.#options.unmounted?.(id)), scope),
+    )
   }
 
   /** To the client of a session that begins to listen here, and does not say up to where it has been told. */
-  knownTo({ id, scope, told }: LocalSession): ListDigests {
-    const now = this.digestsOf({ id, scope })
+  knownTo({ id, scope, told }: LocalSession, context: RequestContext): ListDigests {
+    const now = this.digestsOf({ id, scope }, context)
     const since = this.#sinceOf(scope)
     const opened = this.#options.sessions.find(id)?.revision ?? Infinity
     const hasDefaultMounts = this.#options.unmounted?.(id) === undefined
     const isKnown = (list: ChangingList): boolean =>
       told === null
-        ? hasDefaultMounts && since[list] <= opened
+        ? hasDefaultMounts && Math.max(since[list], this.#options.access.rolesRevision()) <= opened
         : told.since[list] === since[list] && told.lists[list] === now[list]
     const known = { ...now }
     for (const list of changingLists) if (!isKnown(list)) known[list] = unknown
@@ -49,8 +52,8 @@ export class ShownLists {
   }
 
   /** The client knows all as it is now. */
-  noteTold(session: LocalSession): void {
-    session.told = { lists: this.digestsOf(session), since: this.#sinceOf(session.scope) }
+  noteTold(session: LocalSession, context: RequestContext): void {
+    session.told = { lists: this.digestsOf(session, context), since: this.#sinceOf(session.scope) }
   }
 
   /** The catalog may be another one now. */
@@ -77,7 +80,7 @@ export class ShownLists {
   }
 }
 
-type ShownListsOptions = Pick<GatewayOptions, 'catalog' | 'revision' | 'sessions' | 'unmounted'>
+type ShownListsOptions = Pick<EraOptions, 'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted'>
 
 /** At which revision each list became what it is, or at most a few later. */
 export type Since = Readonly<Record<ChangingList, Revision>>

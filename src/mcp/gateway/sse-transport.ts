@@ -121,7 +121,7 @@ export class SseTransport {
       limits,
       overflowed: () => log.info('mcp-client-too-slow', { session: id.slice(0, 8) }),
     })
-    const feed = this.#era.makeFeed(session, null, {
+    const feed = this.#era.makeFeed(session, context, null, {
       send: (message) => stream.send(message),
       move: () => undefined,
       end: () => stream.end(),

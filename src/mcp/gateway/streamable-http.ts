@@ -149,21 +149,17 @@ export class StreamableHttp {
     if (record === undefined || res.destroyed) return
     const session = this.#era.use(record)
     if (from?.kind === 'call') return this.#resume({ record, session, context: client.context }, from, res)
-    return this.#listen({ record, session }, from, res)
+    return this.#listen({ record, session, context: client.context }, from, res)
   }
 
-  #listen(
-    { record, session }: { readonly record: SessionRecord; readonly session: LocalSession },
-    from: FeedEventId | null,
-    res: ServerResponse,
-  ): void {
+  #listen({ record, session, context }: InSession, from: FeedEventId | null, res: ServerResponse): void {
     const { streamsMax } = this.#options.limits
     if (this.#streams >= streamsMax) return this.#era.refuse(res, tooManyStreams(streamsMax))
     const stream = this.#makeStream(session, res)
     const prime = (id: string): void => {
       if (primes(record.protocolVersion)) stream.prime(id)
     }
-    const feed = this.#era.makeFeed(session, from, {
+    const feed = this.#era.makeFeed(session, context, from, {
       send: (message, id) => stream.send(message, id),
       move: prime,
       end: () => stream.end(),
