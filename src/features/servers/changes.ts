@@ -4,6 +4,7 @@ import { inputDepthMax, isDeeperThan } from '../../state/machine/frozen-json.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { OperationContext } from '../operations/operation.ts'
 import { quoted } from '../operations/validation.ts'
+import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry } from './registry.ts'
 import { registrationsMax, type Registration } from './state/registry.ts'
@@ -19,11 +20,11 @@ export class RegistryChanges {
   /** Returns warnings about the entry. */
   async add(name: string, entry: Entry, { timeoutMs, idempotencyKey }: Write): Promise<readonly string[]> {
     checkInput(entry)
-    const { warnings, ...put } = await this.#prepare(name, entry)
+    const { warnings, registration, disabled } = await this.#prepare(name, entry)
     const isTaken = this.#registry.own(name) !== undefined
     const result = isTaken
       ? 'taken'
-      : await this.#registry.state.propose('add', { name, ...put }, { timeoutMs, idempotencyKey })
+      : await this.#registry.state.propose('add', { name, registration, disabled }, { timeoutMs, idempotencyKey })
     if (result === 'taken')
       throw new OperatingError('conflict', `server "${name}" already exists; update it or choose another name`)
     if (result === 'full')
@@ -50,10 +51,14 @@ export class RegistryChanges {
       const current = registry.state.tables.registered.get(name)
       if (source === undefined) throw notFound(name)
       if (source !== 'api' || current === undefined) throw notRegistered(name)
-      const { registration, warnings } = await this.#prepare(
-        name,
-        mergePatch(openEntry(name, current, registry), patch),
-      )
+      const stored = openEntry(name, current, registry)
+      const { registration, warnings, written } = await this.#prepare(name, mergePatch(stored, patch))
+      const redirected = redirectedCredentials(stored, written, patch)
+      if (redirected.length > 0)
+        throw new OperatingError(
+          'bad-request',
+          `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
+        )
       const update = { name, registration, disabled: disabled ?? null, revision: current.revision }
       if ((await registry.state.propose('update', update, { timeoutMs })) === 'done') return warnings
     }
@@ -75,13 +80,14 @@ export class RegistryChanges {
   async #prepare(name: string, { disabled, ...entry }: Entry): Promise<Prepared> {
     const checked = checkEntry(name, entry, this.#registry)
     const registration = await toRegistration(checked, this.#registry)
-    return { registration, disabled: disabled === true || checked.config.disabled, warnings: checked.warnings }
+    const { config, warnings, written } = checked
+    return { registration, disabled: disabled === true || config.disabled, warnings, written }
   }
 }
 
 type Entry = Readonly<Record<string, unknown>>
 type Write = Pick<OperationContext, 'timeoutMs' | 'idempotencyKey'>
-type Prepared = { registration: Registration; disabled: boolean; warnings: readonly string[] }
+type Prepared = { registration: Registration; disabled: boolean; warnings: readonly string[]; written: Entry }
 
 const updateAttemptsMax = 32
 const entryBytesMax = 512 * 1024

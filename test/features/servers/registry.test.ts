@@ -63,3 +63,46 @@ it('ignores a plan from an outdated record, and a report about an earlier assign
   state.apply('report', [{ server: 's', node: 'a', epoch: 4, kind: 'stopped' }])
   expect(state.tables.placements.get('s').assignments).toMatchObject([{ node: 'a', leaseMs: 1000 }])
 })
+
+const withHeader = { url: 'https://old.test/mcp', headers: { Authorization: 'Bearer stored' } }
+const withClient = {
+  url: 'https://old.test/mcp',
+  oauth: { grant: 'client_credentials', clientId: 'c', clientSecret: 'stored', issuer: 'https://id.test' },
+}
+
+async function patched(entry, patch) {
+  const changes = new RegistryChanges(await cluster().join('a'))
+  await changes.add('s', entry, {})
+  return changes.update('s', patch, {})
+}
+
+it.each([
+  [{ url: 'https://new.test/mcp' }, withHeader, 'headers.Authorization'],
+  [{ url: 'http://old.test:443/mcp' }, withHeader, 'headers.Authorization'],
+  [{ url: null, serverUrl: 'https://new.test', headers: { Other: 'x' } }, withHeader, 'headers.Authorization'],
+  [
+    { url: null, endpoints: [{ url: withHeader.url }, { url: 'https://new.test' }] },
+    withHeader,
+    'headers.Authorization',
+  ],
+  [{ headers: { HOST: 'new.test' } }, withHeader, 'headers.Authorization'],
+  [{ url: 'https://new.test/mcp' }, withClient, 'oauth.clientSecret'],
+  [{ oauth: { tokenUrl: 'https://new.test/token' } }, withClient, 'oauth.clientSecret'],
+  [{ oauth: { tokenUrl: 'https://old.test/token' } }, withClient, 'oauth.clientSecret'],
+])('refuses the patch %j, which would send a stored credential elsewhere', async (patch, entry, field) => {
+  await expect(patched(entry, patch)).rejects.toMatchObject({
+    code: 'bad-request',
+    message: expect.stringContaining(field),
+  })
+})
+
+it.each([
+  [{ url: 'https://OLD.test:443/v2' }, withHeader],
+  [{ url: 'https://new.test', headers: { Authorization: 'Bearer stored' } }, withHeader],
+  [{ url: 'https://new.test', headers: { Authorization: null } }, withHeader],
+  [{ url: 'https://new.test', headers: null }, withHeader],
+  [{ oauth: { issuer: 'https://new.test', clientSecret: 'new' } }, withClient],
+  [{ timeoutMs: 5000 }, withClient],
+])('accepts the patch %j', async (patch, entry) => {
+  expect(await patched(entry, patch)).toEqual([])
+})
