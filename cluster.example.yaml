@@ -408,6 +408,8 @@ auth:
   jwt: null # default: none
   # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, operations, rateLimit}}
   roles: {} # default: {}
+  # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.
+  staleMaxMs: null # default: none; unit: milliseconds
 
 audit:
   # true or false. If unset, the log is written whenever authentication is on.

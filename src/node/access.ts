@@ -8,6 +8,7 @@ import type { Authenticate } from '../features/access/hook.ts'
 import { OpenResponses } from '../features/access/open-responses.ts'
 import { PolicyStore } from '../features/access/policy-store.ts'
 import { RateLimiter } from '../features/access/rate-limiter.ts'
+import { StalenessGate } from '../features/access/staleness-gate.ts'
 import { recheckAfterCatchUp, StartGate } from '../features/access/start-gate.ts'
 import { accessState } from '../features/access/state.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -40,14 +41,16 @@ export function startAccess(
   calls.before(authorizeCalls(access, limiter, (server) => servers.policyOf(server)))
   handleAccess(operations, { access, members, rpc, clock })
   replicateSettings(parts)
-  const responses = new OpenResponses(policies, clock)
+  const staleness = new StalenessGate(policies, { clock, log })
+  stops.add('access-staleness', () => staleness.stop())
+  const responses = new OpenResponses(policies, staleness, clock)
   stops.add('open-responses', () => responses.stop())
   const authenticator = new Authenticator({ policies, hook, clock, log })
   return {
     access,
     tracer: parts.tracer,
     authenticator,
-    startGate,
+    startGate: { wait: () => startGate.wait()?.then(() => staleness.wait() ?? undefined) ?? staleness.wait() },
     responses,
     gateway,
     onRefused: (context, ...denial) => audit.denied(context, 'authenticate', ...denial),

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
-import { filled, optionalText, requiredText, structure, text, textList } from '../keys.ts'
+import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
 import { rateLimitKey } from './rate-limit.ts'
 
@@ -59,6 +59,12 @@ export const authSection = z.strictObject({
     about: 'custom roles',
     expected: 'a map of role names to {tools, resources, prompts, operations, rateLimit}',
   }),
+  staleMaxMs: optionalWholeNumber({
+    about: 'how long a node serves requests without confirming its access rules with a quorum; 0 for no limit',
+    unit: 'milliseconds',
+    min: 0,
+    max: 30 * 86_400_000,
+  }),
 })
 
 export type AuthConfig = z.output<typeof authSection>
@@ -81,6 +87,8 @@ export function checkAuth(auth: AuthConfig, source: Pick<Source, 'reject' | 'war
     for (const each of roles)
       if (!known.includes(each)) source.reject(path, `unknown role "${each}"; expected one of ${known.join(', ')}`)
   }
+  if (auth.staleMaxMs !== null && auth.staleMaxMs > 0 && auth.staleMaxMs < 1000)
+    source.reject(['auth', 'staleMaxMs'], 'expected at least 1000 milliseconds, or 0 for no limit')
   const secrets = new Set<string | null>()
   for (const [index, { key, sha256, roles }] of auth.apiKeys.entries()) {
     const path = ['auth', 'apiKeys', index]

@@ -2,20 +2,23 @@ import type { ServerResponse } from 'node:http'
 import type { Clock, Timer } from '../../std/clock.ts'
 import type { Identity } from './authenticator.ts'
 import type { PolicyStore } from './policy-store.ts'
+import type { StalenessGate } from './staleness-gate.ts'
 
 /**
- * Closes responses that outlive their credential. Revocation closes all of them. An expired token or a changed role closes
- * only subscriptions, so that a long call still gets its result.
+ * Closes responses that outlive their credential. Revocation closes all of them. An expired token, a changed role or
+ * unconfirmed rules close only subscriptions, so that a long call still gets its result.
  */
 export class OpenResponses {
   readonly #policies: PolicyStore
+  readonly #staleness: StalenessGate
   readonly #clock: Clock
   /** An array with swap removal: a Set would be rehashed all the time at this turnover. */
   readonly #open: Open[] = []
   #timer: Timer | null = null
 
-  constructor(policies: PolicyStore, clock: Clock) {
+  constructor(policies: PolicyStore, staleness: StalenessGate, clock: Clock) {
     this.#policies = policies
+    this.#staleness = staleness
     this.#clock = clock
     policies.onChanged(() => this.#sweep())
   }
@@ -39,7 +42,9 @@ export class OpenResponses {
   }
 
   #schedule(): void {
-    if (this.#timer !== null || this.#open.length === 0 || !this.#policies.current.isEnabled) return
+    if (this.#timer !== null || this.#open.length === 0) return
+    const { isEnabled, staleMaxMs } = this.#policies.current
+    if (!isEnabled && staleMaxMs === 0) return
     this.#timer = this.#clock.after(sweepMs, () => {
       this.#timer = null
       this.#sweep()
@@ -57,12 +62,13 @@ export class OpenResponses {
   #isStale({ response: { req }, identity, signature }: Open): boolean {
     const policy = this.#policies.current
     const { principal, keyHash, issuer, expiresAt = Infinity } = identity
-    if (principal === null) return policy.isEnabled
+    if (principal === null && policy.isEnabled) return true
     // A file key can gain roles while its stream is open.
     const current = keyHash === undefined ? principal : policy.principalOfKey(keyHash)
     if (current === undefined) return true
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
+    if (this.#staleness.isClosed) return true
     return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
 }

@@ -19,7 +19,8 @@ export class PolicyStore {
     this.state = state
     const declaration = declarationOf(auth, hasHook)
     // A start without the section, as after a restore, must not lock everybody out.
-    const isEmpty = !declaration.enablesAuthentication && Object.keys(auth.roles).length === 0
+    const isEmpty =
+      !declaration.enablesAuthentication && Object.keys(auth.roles).length === 0 && auth.staleMaxMs === null
     this.#own = { node, declaration: isEmpty ? null : declaration }
     state.watch(() => this.#changed())
   }
@@ -91,5 +92,12 @@ function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
     hash: key === null ? (sha256 ?? '').toLowerCase() : sha256Hex(key.trim()),
     roles,
   }))
-  return { enablesAuthentication: hasHook || hasAuthentication(auth), keys, jwt: auth.jwt, roles: auth.roles }
+  const { jwt, roles, staleMaxMs } = auth
+  return {
+    enablesAuthentication: hasHook || hasAuthentication(auth),
+    keys,
+    jwt,
+    roles,
+    ...(staleMaxMs !== null && { staleMaxMs }),
+  }
 }

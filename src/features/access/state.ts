@@ -17,6 +17,7 @@ export type Declaration = {
   readonly keys: readonly FileKey[]
   readonly jwt: JwtConfig | null
   readonly roles: Readonly<Record<string, Role>>
+  readonly staleMaxMs?: number
 }
 
 export const createdKeysMax = 10_000

@@ -14,6 +14,8 @@ export class Policy {
   readonly jwt: JwtConfig | null
   readonly roles: ReadonlyMap<string, Role>
   readonly keys: readonly KnownKey[]
+  /** 0 means no limit. */
+  readonly staleMaxMs: number
   /** When the next key expires. */
   readonly validUntil: number = Infinity
   readonly #principalByHash = new Map<string, Principal>()
@@ -26,6 +28,7 @@ export class Policy {
     const declarations = oldestFirst(tables, own)
     this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
     this.jwt = declarations.findLast(({ jwt }) => jwt !== null)?.jwt ?? null
+    this.staleMaxMs = declarations.findLast(({ staleMaxMs }) => staleMaxMs !== undefined)?.staleMaxMs ?? 0
     this.roles = resolveRoles(declarations.flatMap(({ roles }) => Object.entries(roles)))
     const keys = new Map<string, KnownKey>()
     for (const key of declarations.flatMap((declaration) => declaration.keys))
