@@ -177,7 +177,7 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
   })
 
   it('backs up a large result, restores and recovers its run paused, and deletes the file with the run', async () => {
-    const steps = chain([act({ bytes: 3e6 }), { approval: {} }])
+    const steps = chain([act({ bytes: 3e6 }, { until: 'true' }), { approval: {} }])
     const { id } = await start(
       'large',
       { steps, outputs: 'size(steps.s0.output.data)', schedule: '0 0 1 1 *' },

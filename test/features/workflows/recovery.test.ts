@@ -86,6 +86,17 @@ describe('polled jobs', () => {
     expect([status, cluster.effects.at(-1).args]).toEqual(['compensated', { job: 7 }])
   })
 
+  it('keep only their latest large result, even if results repeat or another step has the same', async () => {
+    const log = (count) => String(count % 3).repeat(5000)
+    cluster.serve = () => ({ structuredContent: { log: log(cluster.effects.length) } })
+    const until = { condition: 'false', maxPolls: 10, intervalMs: 20_000 }
+    const { id } = await cluster.run({ steps: { a: { tool: 't' }, b: { tool: 't', dependsOn: 'a', until } } })
+    await cluster.advance(120_000)
+    expect([cluster.tables.blobs.size, ...cluster.nodes.map(({ disk }) => disk.size)]).toEqual([2, 2, 2, 2])
+    const { steps } = await cluster.call('run.show', { id })
+    expect([steps.a.output.log, steps.b.output.log]).toEqual([log(1), log(11)])
+  })
+
   it('get maxPolls more polls when the run is retried', async () => {
     const { id } = await cluster.run({ steps: { a: { tool: 't', until: { condition: 'false', maxPolls: 3 } } } })
     await cluster.call('run.retry', { id })

@@ -279,6 +279,7 @@ function memoryFiles(disk) {
     readRange: async (key, offset, length) => disk.get(key)?.subarray(offset, offset + length) ?? new Uint8Array(),
     has: async (key) => disk.has(key),
     runs: async () => [...new Set([...disk.keys()].map((key) => key.split('/')[0]))],
+    remove: async (key) => void disk.delete(key),
     removeRun: async (run) => disk.forEach((_, key) => key.startsWith(`${run}/`) && disk.delete(key)),
   }
 }

@@ -7,11 +7,11 @@ import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { readRange } from '../../../std/read-range.ts'
 
-/** `RUN/HASH`, the key of the `blobs` table. */
+/** `RUN/HASH` or `RUN/TAG-HASH`, the key of the `blobs` table. */
 export type BlobKey = string
 
 export const hashOf = (data: Uint8Array | string): string => createHash('sha256').update(data).digest('hex')
-export const matchesKey = (key: BlobKey, data: Uint8Array): boolean => key.endsWith(`/${hashOf(data)}`)
+export const matchesKey = (key: BlobKey, data: Uint8Array): boolean => key.endsWith(hashOf(data))
 
 export class BlobFiles {
   readonly #root: string
@@ -74,13 +74,17 @@ export class BlobFiles {
     return readdir(this.#root).catch(() => [])
   }
 
+  remove(key: BlobKey): Promise<void> {
+    return rm(this.#pathOf(key), { force: true })
+  }
+
   removeRun(run: string): Promise<void> {
     return rm(path.join(this.#root, path.basename(run)), { recursive: true, force: true })
   }
 
   /** Keys also come from backup files. */
   #pathOf(key: BlobKey): string {
-    if (!/^[\w-]+\/[0-9a-f]{64}$/.test(key))
+    if (!/^[\w-]+\/(?:[0-9a-f]{16}-)?[0-9a-f]{64}$/.test(key))
       throw new OperatingError('storage-failed', `invalid blob key ${JSON.stringify(key)}`)
     return path.join(this.#root, key)
   }

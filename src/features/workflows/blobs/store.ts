@@ -5,7 +5,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import { copyBlob, readBlob } from '../driver/messages.ts'
 import { limits } from '../limits.ts'
-import type { BlobRef, Payload } from '../state/records.ts'
+import { blobKey, type Payload } from '../state/records.ts'
 import { hashOf, matchesKey, type BlobFiles, type BlobKey } from './files.ts'
 
 export type BlobStoreOptions = {
@@ -19,12 +19,10 @@ export type BlobStoreOptions = {
 const chunkBytes = 1024 * 1024
 const copyTimeoutMs = 120_000
 
-export function toPayload(text: string): Payload {
+export function toPayload(text: string, tag?: string): Payload {
   const bytes = Buffer.byteLength(text)
-  return bytes <= limits.inlineBytes ? text : { hash: hashOf(text), bytes }
+  return bytes <= limits.inlineBytes ? text : { hash: hashOf(text), bytes, ...(tag !== undefined && { tag }) }
 }
-
-export const blobKey = (run: string, { hash }: BlobRef): BlobKey => `${run}/${hash}`
 
 export class BlobStore {
   readonly files: BlobStoreOptions['files']

@@ -7,6 +7,8 @@ import type { BlobStore } from './store.ts'
 const repairIntervalMs = 5000
 /** A run's inputs are stored before the run exists, so files without a run are deleted only when two sweeps find them. */
 const sweepIntervalMs = 600_000
+/** A backup or a response in progress may still read a replaced poll result, so its file stays for at least this long. */
+const replacedGraceMs = 60_000
 
 export class BlobUpkeep {
   readonly #options: RuntimeOptions
@@ -14,6 +16,9 @@ export class BlobUpkeep {
   readonly #changed = new Set<BlobKey>()
   readonly #reconciling: Job
   readonly #sweeping: Job
+  readonly #removing: Job
+  /** When each replaced poll result may be deleted, earliest first. */
+  readonly #replaced = new Map<BlobKey, number>()
   #orphans = new Set<string>()
 
   constructor(options: RuntimeOptions, store: BlobStore) {
@@ -21,6 +26,7 @@ export class BlobUpkeep {
     this.#store = store
     this.#reconciling = new Job('blob-repair', options, () => this.#reconcile())
     this.#sweeping = new Job('blob-sweep', options, () => this.#sweep())
+    this.#removing = new Job('blob-removal', options, () => this.#removeReplaced())
     this.#sweeping.runWithin(repairIntervalMs)
   }
 
@@ -32,6 +38,7 @@ export class BlobUpkeep {
   stop(): void {
     this.#reconciling.stop()
     this.#sweeping.stop()
+    this.#removing.stop()
   }
 
   async #reconcile(): Promise<number | null> {
@@ -42,10 +49,28 @@ export class BlobUpkeep {
       // A learner keeps the key, since it may become a voter.
       if (bytes !== undefined && !isVoter) continue
       this.#changed.delete(key)
-      if (bytes === undefined) await files.removeRun(key.slice(0, key.indexOf('/')))
+      if (bytes === undefined) await this.#release(key)
       else if (!(await files.has(key))) await this.#store.fetch(key, bytes).catch(() => this.#changed.add(key))
     }
     return this.#changed.size > 0 ? repairIntervalMs : null
+  }
+
+  async #release(key: BlobKey): Promise<void> {
+    const { state, files, clock } = this.#options
+    const run = key.slice(0, key.indexOf('/'))
+    if (!state.tables.runs.has(run)) return files.removeRun(run)
+    this.#replaced.set(key, clock.monotonic() + replacedGraceMs)
+    this.#removing.runWithin(replacedGraceMs)
+  }
+
+  async #removeReplaced(): Promise<number | null> {
+    const { files, clock } = this.#options
+    for (const [key, dueAt] of this.#replaced) {
+      if (dueAt > clock.monotonic()) return dueAt - clock.monotonic()
+      this.#replaced.delete(key)
+      await files.remove(key)
+    }
+    return null
   }
 
   async #sweep(): Promise<number> {

@@ -6,6 +6,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
+import { hashOf } from '../blobs/files.ts'
 import type { BlobStore } from '../blobs/store.ts'
 import type { AttemptOutcome } from '../core/ports.ts'
 import type { AttemptRequest } from './messages.ts'
@@ -103,7 +104,7 @@ export class Executor {
   }
 
   async #execute(
-    { run, task }: AttemptRequest,
+    { run, task, id }: AttemptRequest,
     call: ToolCall,
     owner: NodeId,
     cancelled: LightSignal,
@@ -116,13 +117,14 @@ export class Executor {
       const key = `${run}/${task}`
       if (call.isPolled && !this.#reservations.has(key)) {
         const reservation = await tools.reserve(call, cancelled)
-        if (reservation.kind !== 'reserved') return await toAttemptOutcome(reservation, 0, run, this.#blobs)
+        if (reservation.kind !== 'reserved') return await toAttemptOutcome(reservation, 0, { run }, this.#blobs)
         if (cancelled.aborted || this.#reservations.has(key)) reservation.release()
         else this.#reservations.set(key, reservation)
       }
+      const tag = call.isPolled ? hashOf(`${task}/${id}`).slice(0, 16) : undefined
       const startedAt = clock.monotonic()
       const outcome = await tools.call(call, text, cancelled)
-      return await toAttemptOutcome(outcome, Math.round(clock.monotonic() - startedAt), run, this.#blobs)
+      return await toAttemptOutcome(outcome, Math.round(clock.monotonic() - startedAt), { run, tag }, this.#blobs)
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }

@@ -2,11 +2,11 @@
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
-import { blobKey, toPayload, type BlobStore } from '../blobs/store.ts'
+import { toPayload, type BlobStore } from '../blobs/store.ts'
 import type { AttemptOutcome, NotSent } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
-import { sizeOf, type Failure } from '../state/records.ts'
+import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 
 const permanentCodes = new Set(['bad-request', 'not-found', 'denied', 'unauthenticated', 'too-large'])
 const busyCodes = new Set(['overloaded', 'rate-limited'])
@@ -27,12 +27,12 @@ export const lost = (message: string): AttemptOutcome => ({ kind: 'lost', error:
 export async function toAttemptOutcome(
   outcome: Outcome,
   ms: number,
-  run: string,
+  { run, tag }: { run: string; tag?: string | undefined },
   { files }: BlobStore,
 ): Promise<AttemptOutcome> {
   switch (outcome.kind) {
     case 'result': {
-      const result = toPayload(outcome.result)
+      const result = toPayload(outcome.result, tag)
       const isError = jsonScalarAt(outcome.result, 'isError') === true
       if (sizeOf(result) > limits.valueBytes) {
         const message = `the call ${isError ? 'failed' : 'finished'}, and its result exceeds ${limits.valueBytes} bytes; return a resource link instead`

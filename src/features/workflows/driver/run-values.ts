@@ -1,10 +1,10 @@
 /** Gives the synchronous engine access to the values of one run, and makes new large values durable before a commit. */
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { BlobKey } from '../blobs/files.ts'
-import { blobKey, toPayload, type BlobStore } from '../blobs/store.ts'
+import { toPayload, type BlobStore } from '../blobs/store.ts'
 import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
-import { blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
+import { blobKey, blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
 import type { ValueCache } from './value-cache.ts'
 
 type Shared = { readonly blobs: BlobStore; readonly values: ValueCache<unknown>; readonly tables: WorkflowTables }

@@ -6,7 +6,7 @@ import { limits } from '../limits.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RunUpdate, Workflow } from './records.ts'
 import { requestRun } from './requests.ts'
-import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, startRun } from './runs.ts'
+import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, saveTask, startRun } from './runs.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -93,7 +93,7 @@ function updateRun(context: Context, update: RunUpdate): boolean {
   if (spec === undefined || run?.epoch !== update.epoch) return false
   if (sequence !== run.sequence + 1) return sequence <= run.sequence
 
-  for (const [key, task] of update.tasks) tables.tasks.set(`${id}/${key}`, task)
+  for (const [key, task] of update.tasks) saveTask(context, id, key, task)
   for (const blob of blobsOf(update)) retainBlob(context, id, blob)
   const controls = progress.phase === 'done' ? [] : run.controls.slice(update.controlsHandled)
   saveRun(context, spec, { ...run, progress, sequence, controls, updatedAt: time }, update.wantsSlot)

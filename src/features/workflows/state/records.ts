@@ -14,7 +14,7 @@ export const tables = {
   runs: table<Run>(),
   /** By `RUN/TASK`. A task that has not started usually has no record. */
   tasks: table<Task>(),
-  /** Sizes by `RUN/HASH`. */
+  /** Sizes by `blobKey`. */
   blobs: table<number>(),
   /** Run ids by hashed idempotency key. */
   runKeys: table<string>(),
@@ -51,7 +51,16 @@ export type ScheduleState = {
   readonly lastRun: string | null
 }
 
-export type BlobRef = { readonly hash: string; readonly bytes: number }
+export type BlobRef = {
+  readonly hash: string
+  readonly bytes: number
+  /** Unique to one poll. No other value shares such a blob, so it can be deleted when the next poll replaces it. */
+  readonly tag?: string
+}
+
+export const blobKey = (run: string, { hash, tag }: BlobRef): string =>
+  `${run}/${tag === undefined ? '' : `${tag}-`}${hash}`
+
 /** JSON text, or a reference to it in the run's blobs. */
 export type Payload = string | BlobRef
 

@@ -1,6 +1,15 @@
 /** Creates, saves and deletes runs, and keeps the slots and indexes consistent with them. */
 import { limits } from '../limits.ts'
-import { isFinished, type Context, type NewRun, type Payload, type Run, type RunSpec } from './records.ts'
+import {
+  blobKey,
+  isFinished,
+  type Context,
+  type NewRun,
+  type Payload,
+  type Run,
+  type RunSpec,
+  type Task,
+} from './records.ts'
 
 export type StartResult =
   | { readonly id: string }
@@ -90,8 +99,16 @@ export function finishedKey(id: string, { progress, updatedAt }: Run): string {
 
 export function retainBlob({ tables }: Context, run: string, payload: Payload): void {
   if (typeof payload === 'string') return
-  const key = `${run}/${payload.hash}`
+  const key = blobKey(run, payload)
   if (!tables.blobs.has(key)) tables.blobs.set(key, payload.bytes)
+}
+
+/** Releases the result of an earlier poll that the task no longer refers to. */
+export function saveTask({ tables }: Context, run: string, key: string, task: Task): void {
+  const earlier = tables.tasks.get(`${run}/${key}`)?.result
+  tables.tasks.set(`${run}/${key}`, task)
+  if (typeof earlier !== 'object' || earlier.tag === undefined) return
+  if (typeof task.result !== 'object' || task.result.tag !== earlier.tag) tables.blobs.delete(blobKey(run, earlier))
 }
 
 export function countDefinitionUse({ tables }: Context, digest: string, change: 1 | -1): void {
