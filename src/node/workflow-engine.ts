@@ -26,6 +26,7 @@ export function startWorkflowEngine(
   const tools = makeTools({
     ...membership,
     catalog: () => catalog.current(),
+    registered: () => servers.registry.entries,
     admission: servers.admission,
     isWorkflowServer: (server) => exposed.isServer(server),
     calls,

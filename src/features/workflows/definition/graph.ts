@@ -6,7 +6,7 @@ export type Edges = ReadonlyMap<string, readonly string[]>
 /** For each tool of a workflow, the other tools of that workflow that must run first. */
 export type Requirements = readonly (readonly [tool: string, required: readonly string[]])[]
 
-export function reverseEdges(edges: Edges): Edges {
+export function reverseEdges(edges: Edges): Map<string, string[]> {
   const reversed = new Map([...edges.keys()].map((name) => [name, [] as string[]]))
   for (const [name, targets] of edges) for (const target of targets) reversed.get(target)?.push(name)
   return reversed
@@ -56,7 +56,7 @@ export function requirementsAmong(
 }
 
 /**
- * Makes each step depend on the steps that call a tool it requires. A step that is explicitly ordered later is exempt
+ * Makes each step depend on the steps that call a tool it requires. A step that is already ordered later is exempt
  * as long as another one meets the requirement, so "clean, train, clean again" is not a cycle.
  */
 export function withRequirements(
@@ -75,6 +75,7 @@ export function withRequirements(
         const earlier = callers.filter((caller) => !later.has(caller))
         return earlier.length > 0 ? earlier : callers
       })
+      for (const caller of added) dependents.get(caller)?.push(step)
       result.set(step, [...new Set([...(edges.get(step) ?? []), ...added])])
     }
   }

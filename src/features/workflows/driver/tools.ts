@@ -11,9 +11,11 @@ import { asJsonText } from '../../../std/json-text.ts'
 import type { AttemptOutcome, StepCall } from '../core/ports.ts'
 import type { RuntimeOptions, Tools } from './options.ts'
 import { notSent } from './outcomes.ts'
+import { requiredTools, type RegisteredServers } from './required-tools.ts'
 
 export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining'> & {
   readonly catalog: () => Catalog
+  readonly registered: () => RegisteredServers
   readonly calls: Dispatch
   readonly admission: Admission
   readonly nextCallId: () => CallId
@@ -52,7 +54,7 @@ export function makeTools(options: ToolsOptions): Tools {
   return {
     has: (tool) => find(tool) !== undefined,
     isIdempotent: (tool) => isRepeatable(toolPolicy(tool)),
-    requires: (tool) => toolPolicy(tool)?.requires ?? [],
+    requires: (tool) => requiredTools(tool, catalog().all.tools, options.registered()),
     latencyOf(tool) {
       const entry = find(tool)
       return entry === undefined ? null : calls.latencyOf(entry.server, entry.own)
