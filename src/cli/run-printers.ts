@@ -1,7 +1,7 @@
 /** Prints runs and their reports. */
-import type { ReportView, RunSummary, RunView, StepView, TaskView } from '../features/workflows/schemas.ts'
+import type { ReportView, RunSummary, RunView, StepView } from '../features/workflows/schemas.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
-import { shellWord, type Terminal } from './terminal.ts'
+import type { Terminal } from './terminal.ts'
 
 export function durationText(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return '-'
@@ -23,20 +23,6 @@ export function stepDetail({ items, attempts, polls, node, childRun, message, er
     (compensation?.error ?? error)?.message ?? message,
   ]
   return details.filter(Boolean).join(', ')
-}
-
-/** The commands that would move the run on. */
-export function nextCommands({ id, status, steps }: RunView): string[] {
-  const commands = Object.values(steps).flatMap((step) =>
-    (step.items ?? [step]).flatMap((task: TaskView) => {
-      const { key, status: current } = task.compensation ?? task
-      if (current === 'unknown') return [`run resolve ${id} ${shellWord(key)} --outcome succeeded|failed|retry`]
-      return step.kind === 'approval' && task.status === 'waiting' ? [`run approve ${id} ${shellWord(key)}`] : []
-    }),
-  )
-  if (commands.length > 0) return commands.slice(0, 10)
-  if (status === 'paused') return [`run resume ${id}`]
-  return ['failed', 'compensated', 'compensation-failed'].includes(status) ? [`run retry ${id}`] : []
 }
 
 export function errorText({ error }: RunSummary): string {

@@ -8,7 +8,8 @@ import { pause } from '../std/pause.ts'
 import { onward, type NodeOptions } from './command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from './exit-codes.ts'
 import { printJson } from './printers.ts'
-import { elapsedText, errorText, nextCommands, stepDetail } from './run-printers.ts'
+import { nextCommands } from './run-hints.ts'
+import { elapsedText, errorText, stepDetail } from './run-printers.ts'
 import { hasColour, oneLine, say, type Terminal } from './terminal.ts'
 
 const pollMs = 200
@@ -29,7 +30,7 @@ export async function watchRun(
     try {
       const run = await client.call(runShow, { id, values: false }, { signal })
       answeredAt = performance.now()
-      display.update(run)
+      display.update(run, await nextCommands(client, run, signal))
       if (run.finishedAt !== undefined) {
         const whole = await client.call(runShow, { id }, { signal })
         if (options.json === true) printJson(terminal, whole)
@@ -71,7 +72,7 @@ class Display {
     this.#notes.add(text)
   }
 
-  update(run: RunView): void {
+  update(run: RunView, commands: readonly string[]): void {
     const terminal = this.#terminal
     const { stderr } = terminal
     const isLive = stderr.isTTY === true && terminal.env.TERM !== 'dumb'
@@ -94,7 +95,7 @@ class Display {
     const elapsed = elapsedText(run.createdAt, run.finishedAt)
     if (run.finishedAt !== undefined)
       this.note(`${run.status} after ${elapsed}${run.error ? `: ${errorText(run)}` : ''}`)
-    for (const command of nextCommands(run)) this.note(`to continue: ${onward(terminal, this.#options, command)}`)
+    for (const command of commands) this.note(`to continue: ${onward(terminal, this.#options, command)}`)
     if (!isLive || run.finishedAt !== undefined) return
 
     const finished = steps.filter(({ finishedAt }) => finishedAt !== undefined).length

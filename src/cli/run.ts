@@ -10,7 +10,8 @@ import { argumentText, onward, talksToNode, wholeNumberOption, withClient } from
 import type { CommandContext, NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { printJson } from './printers.ts'
-import { nextCommands, printReport, printRun, printRuns } from './run-printers.ts'
+import { nextCommands } from './run-hints.ts'
+import { printReport, printRun, printRuns } from './run-printers.ts'
 import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from './terminal.ts'
 
@@ -51,13 +52,14 @@ export function addRun(program: Command, context: CommandContext): void {
       ),
     )
   command('show <id>', { summary: 'show a run and its steps' }).action((id: string, options: NodeOptions) =>
-    remote(
-      options,
-      (client) => client.call(operations.runShow, { id }),
-      (shown) => {
+    context.run(() =>
+      withClient(context, options, async (client) => {
+        const shown = await client.call(operations.runShow, { id })
+        if (options.json === true) return printJson(terminal, shown)
         printRun(terminal, shown)
-        for (const next of nextCommands(shown)) say(terminal, `to continue: ${onward(terminal, options, next)}`)
-      },
+        for (const next of await nextCommands(client, shown, terminal.interrupted))
+          say(terminal, `to continue: ${onward(terminal, options, next)}`)
+      }),
     ),
   )
   command('step <id> <step>', operations.runStep).action((id: string, step: string, options: NodeOptions) =>

@@ -77,6 +77,22 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     expect(metrics.join('').match(/^quorate_workflow_runs_total.*succeeded.* 1$/gm)).toHaveLength(1)
   })
 
+  it('names the approval that a nested run waits for', async () => {
+    await api(n1, 'PUT /v1/workflows/inner', { steps: { ok: { approval: {} } } })
+    await api(n1, 'PUT /v1/workflows/middle', { steps: { a: { workflow: 'inner', forEach: [1] } } })
+    const { id } = await start('outer', { steps: { a: { workflow: 'middle' } } }, '?wait=true')
+    const [inner] = (await api(n1, 'GET /v1/runs?workflow=inner')).runs
+    const hint = `run approve ${inner.id} ok`
+    expect((await cli('run', 'show', id)).stderr).toContain(hint)
+    const watch = execFile(process.execPath, [builtCli, 'run', 'watch', id, '--url', n3.url])
+    onTestFinished(() => void watch.kill())
+    let progress = ''
+    watch.stderr.on('data', (chunk) => (progress += chunk))
+    await waitFor('the hint', () => progress.includes(hint))
+    await api(n1, `POST /v1/runs/${inner.id}/approve`)
+    await waitForRun(n1, id, 'succeeded')
+  })
+
   it('refuses a bad definition by line, and fails a step that can never be sent', async () => {
     const client = new ApiClient({ urls: n1.url })
     onTestFinished(() => client.close())
