@@ -3,25 +3,21 @@ import type { Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'
 import * as operations from '../features/workflows/operations.ts'
 import type { PlanView, WorkflowView } from '../features/workflows/schemas.ts'
-import { OperatingError } from '../model/operating-error.ts'
-import { isObject } from '../std/is-object.ts'
-import { isJson } from '../std/json-syntax.ts'
 import { onward, printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { printJson, printRows, timeText } from './printers.ts'
 import { watchRun } from './run-watch.ts'
-import { jsonArgument } from './run.ts'
 import { harmless, say, warn, type Terminal } from './terminal.ts'
 import { isFileArgument, readWorkflowFile } from './workflow-file.ts'
+import { readInputs, typedInputs, type InputOptions } from './workflow-inputs.ts'
 import { printPlan, toMermaid } from './workflow-plan.ts'
 
 type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
-type RunOptions = NodeOptions & {
-  readonly inputs?: string
-  readonly input?: readonly string[]
-  readonly detach?: boolean
-  readonly idempotencyKey?: string
-}
+type RunOptions = NodeOptions &
+  InputOptions & {
+    readonly detach?: boolean
+    readonly idempotencyKey?: string
+  }
 
 export function addWorkflow(program: Command, context: CommandContext): void {
   const { terminal } = context
@@ -160,13 +156,13 @@ async function planFile(terminal: Terminal, file: string): Promise<PlanView> {
 
 async function run(context: CommandContext, target: string, options: RunOptions): Promise<ExitCode> {
   const { terminal } = context
-  const inputs = await inputsOf(terminal, options)
+  const given = await readInputs(terminal, options)
   let exit: ExitCode = exitCodes.done
   await withClient(context, options, async (client) => {
     const name = isFileArgument(target) ? (await apply(terminal, client, target)).name : target
     const started = await client.call(
       operations.workflowRun,
-      { name, inputs },
+      { name, inputs: await typedInputs(client, name, given) },
       { idempotencyKey: options.idempotencyKey },
     )
     if (options.detach !== true) exit = await watchRun(terminal, client, started.id, options)
@@ -174,21 +170,4 @@ async function run(context: CommandContext, target: string, options: RunOptions)
     else terminal.stdout.write(`${started.id}\n`)
   })
   return exit
-}
-
-async function inputsOf(terminal: Terminal, { inputs = '{}', input = [] }: RunOptions): Promise<unknown> {
-  const base = await jsonArgument(terminal, '--inputs', inputs)
-  if (input.length === 0) return base
-  if (!isObject(base))
-    throw new OperatingError('bad-request', '--inputs must be a JSON object when combined with --input')
-  const pairs = input.map((pair): [string, unknown] => {
-    const [, name, text = ''] = /^([^=]+)=(.*)$/s.exec(pair) ?? []
-    if (name === undefined)
-      throw new OperatingError(
-        'bad-request',
-        `--input expects NAME=VALUE, got ${JSON.stringify(pair)}; pass JSON with --inputs`,
-      )
-    return [name, isJson(text) ? JSON.parse(text) : text]
-  })
-  return { ...base, ...Object.fromEntries(pairs) }
 }

@@ -93,6 +93,13 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     await waitForRun(n1, id, 'succeeded')
   })
 
+  it('keeps an input from the command line as text if the schema says so', async () => {
+    const inputs = { properties: { version: { type: 'string' }, quoted: { type: 'string' } } }
+    await api(n1, 'PUT /v1/workflows/typed', { inputs, steps: { a: { sleepMs: 0 } }, outputs: 'inputs' })
+    const { stdout } = await cli('workflow', 'run', 'typed', '-i', 'version=1.10', '-i', 'quoted="7"', '-i', 'n=2.50')
+    expect(stdout).toBe('{"version":"1.10","quoted":"7","n":2.5}\n')
+  })
+
   it('refuses a bad definition by line, and fails a step that can never be sent', async () => {
     const client = new ApiClient({ urls: n1.url })
     onTestFinished(() => client.close())
