@@ -49,9 +49,22 @@ describe('expressions', () => {
     ['fromJson(toJson(inputs.list))', [1, 2, 3]],
     ['steps.a-b.output.n - 1', 4],
     ['has(steps.a-b.output.n) && !has(inputs.rows[0].b)', true],
+    ['"a😀b".substring(0, 2)', 'a😀'],
+    [
+      '["😀a😀a".indexOf("a"), "😀a😀a".indexOf("a", inputs.one + 1), "😀a😀a".lastIndexOf("a"), "😀".indexOf("a")]',
+      [1, 3, 3, -1],
+    ],
+    ['"a b c".replace(" ", "$&")', 'a$&b$&c'],
+    ['toJson({"prototype": 1, "constructor": 2})', '{"prototype":1,"constructor":2}'],
+    ['string(timestamp(inputs.price))', '1970-01-01T00:00:02.500Z'],
     ['"${{"', '${{'],
   ])('%s', (source, expected) => {
     expect(render(`\${{ ${source} }}`)).toEqual(expected)
+  })
+
+  it('refuses to round an integer', () => {
+    expect(() => render('${{ int("9007199254740993") }}')).toThrow(/use string/)
+    expect(render('${{ string(9007199254740993) }}')).toBe('9007199254740993')
   })
 
   it('interpolates values into text', () => {
@@ -62,6 +75,7 @@ describe('expressions', () => {
     `cel.bind(v0, inputs.text, ${Array.from({ length: 40 }, (_, at) => `cel.bind(v${at + 1}, ${step(`v${at}`)}, `).join('')}${last}${')'.repeat(41)}`
   it.each([
     ['nested loops', 'inputs.list.all(a, inputs.list.all(b, inputs.list.all(c, true))) || true'],
+    ['replacements', doubling((name) => `${name}.replace("a", ${name} + "a")`, 'size(v40)')],
     ['growing text', doubling((name) => `${name} + ${name}`, 'size(v40)')],
     ['shared lists', doubling((name) => `dyn([${name}, ${name}])`, 'v40')],
   ])('stops %s at the cost limit', (_, source) => {

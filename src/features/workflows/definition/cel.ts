@@ -2,6 +2,7 @@
 import { Environment, type ASTNode } from '@marcbachmann/cel-js'
 import { RE2JS } from 're2js'
 import { isObject } from '../../../std/is-object.ts'
+import { replace, search, substring } from './cel-strings.ts'
 import { Budget, costPerCharacter, costPerElement, toJson, toText, ValueError } from './value.ts'
 
 /** Scratch space of the evaluation in progress. Evaluation is synchronous, so nodes in one process can share it. */
@@ -45,6 +46,9 @@ function instrument(evaluator: Evaluator): void {
       const target = evaluator.run(tested[0], context)
       return target instanceof Map ? target.has(tested[1]) : isObject(target) && Object.hasOwn(target, tested[1])
     }
+    // The library drops keys such as "prototype" from a map literal.
+    if (node.op === 'map')
+      return Object.fromEntries(node.args.map((entry) => entry.map((part) => evaluator.run(part, context))))
     if (node.op !== 'rcall') return run(node, context)
     const [name, receiver, operands] = node.args
     const method = replacedMethods.get(name)
@@ -92,13 +96,9 @@ const replacedMethods = new Map<string, (operands: unknown[]) => unknown>([
       return program.matcher(text).find()
     },
   ],
-  [
-    'substring',
-    ([text, start, end = Infinity]) => {
-      if (typeof text !== 'string') throw new ValueError('substring() takes a string')
-      return text.slice(Number(start), Number(end))
-    },
-  ],
+  ['substring', substring],
+  ['indexOf', (operands) => search('indexOf', operands)],
+  ['lastIndexOf', (operands) => search('lastIndexOf', operands)],
   [
     'join',
     ([list, separator = '']) => {
@@ -119,6 +119,8 @@ const arithmetic: Record<string, (left: number, right: number) => number> = {
   '%': (left, right) => left % right,
 }
 
+const year10000 = 253_402_300_800
+
 function createEnvironment(): Environment {
   const created = new Environment({
     unlistedVariablesAreDyn: true,
@@ -131,6 +133,14 @@ function createEnvironment(): Environment {
   created.registerOperator('double % double', (left: number, right: number) => left % right)
   created.registerFunction('toJson(dyn): string', (value) => JSON.stringify(toJson(value, meter.budget)))
   created.registerFunction('fromJson(string): dyn', (text: string) => JSON.parse(text))
+  created.registerFunction('string.replace(string, string): string', (text: string, part: string, by: string) =>
+    replace(text, part, by, meter.budget),
+  )
+  created.registerFunction('timestamp(double): google.protobuf.Timestamp', (seconds: number) => {
+    if (Math.abs(seconds) < year10000) return new Date(Math.round(seconds * 1000))
+    throw new ValueError('timestamp() takes seconds; divide milliseconds by 1000')
+  })
+  created.registerFunction('string(google.protobuf.Timestamp): string', (time: Date) => time.toISOString())
   // A macro is the library's public way to reach its checker and evaluator.
   const adapted = new Set<object>()
   const once = <Part extends object>(part: Part, adapt: (part: Part) => void): void => {

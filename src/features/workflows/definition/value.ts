@@ -31,10 +31,15 @@ export function toText(value: unknown): string {
 export const costPerCharacter = 1 / 64
 export const costPerElement = 1 / 4
 
+function exactNumber(value: bigint): number {
+  if (Number.isSafeInteger(Number(value))) return Number(value)
+  throw new ValueError(`the integer ${value} is too large for a JSON number; use string()`)
+}
+
 export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
   if (depth > limits.valueDepth) throw new ValueError(`the value is nested deeper than ${limits.valueDepth} levels`)
   budget.charge(costPerElement + (typeof value === 'string' ? value.length * costPerCharacter : 0))
-  if (typeof value === 'bigint') return Number(value)
+  if (typeof value === 'bigint') return exactNumber(value)
   if (typeof value === 'number' && !Number.isFinite(value))
     throw new ValueError('the result is not a finite number; check for a division by zero')
   if (typeof value !== 'object' || value === null) return value ?? null
@@ -49,5 +54,5 @@ export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
   if (value instanceof Uint8Array) return convert(Buffer.from(value).toString('base64'))
   // Unsigned integers, durations and types.
   const primitive: unknown = value.valueOf()
-  return typeof primitive === 'bigint' ? Number(primitive) : (value as { toString(): string }).toString()
+  return typeof primitive === 'bigint' ? exactNumber(primitive) : (value as { toString(): string }).toString()
 }
