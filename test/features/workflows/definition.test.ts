@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { outputOf } from '../../../src/features/workflows/core/values.ts'
+import { compileWorkflow } from '../../../src/features/workflows/definition/compile.ts'
 import { parseWorkflow } from '../../../src/features/workflows/definition/parse.ts'
 import { planOf } from '../../../src/features/workflows/views/plan.ts'
 
@@ -118,6 +119,15 @@ describe('definitions', () => {
     ['  b: { tool: t, sleepMs: 1 }', /exactly one of/],
     ['  b: { sleepMs: 1, until: "true" }', /until: cannot be combined/],
     ['  b: { tool: t, resources: { gpu: lots } }', /resources.gpu: expected/],
+    ['  b: { tool: t, when: "${{ inputs.n }} > 1" }', /line 4: steps.b.when: .*whole value/],
+    ['  b: { tool: t, until: { condition: "${{ true }} && ${{ true }}" } }', /until.condition: .*whole value/],
+    ['  b: { tool: t, compensate: { tool: t, arguments: "id=${{ output }}" } }', /compensate.arguments: .*whole value/],
+    ['  b:\n    tool: t\n    when: ! inputs.dryRun', /line 6: steps.b.when: YAML drops/],
+    ['  b:\n    sleepMs: ${{ true ? 1 : 2 }}', /line 5: .*put the expression in quotes/],
+    ['  b: { tool: t, arguments: { ids: [12345678901234567890] } }', /arguments.ids\[0\]: .*quotes/],
+    ['  b: { tool: t, arguments: { max: .inf } }', /arguments.max: .*quotes/],
+    ['  b: { tool: t, arguments: { "${{ inputs.k }}": 1 } }', /a key cannot contain an expression/],
+    ['inputs: { properties: { year: integer } }', /inputs.properties.year: expected a schema/],
     ['  b c: { tool: t }', /line 4.*step name/],
     ['  __proto__: { tool: t }', /line 4/],
     ['  first: { tool: t }', /line 4/],
@@ -144,6 +154,10 @@ describe('definitions', () => {
       expect(() => checkInputs({ b: 'a' })).toThrow('inputs.b must match')
     },
   )
+
+  it('still compiles a stored definition with a mistake that is refused on apply', () => {
+    expect(compileWorkflow({ name: 'w', steps: { a: { tool: 't', when: '${{ 1 }} > 1' } } }).steps.size).toBe(1)
+  })
 
   const plan = (steps, requires = {}) =>
     planOf(parseWorkflow(JSON.stringify({ name: 'w', steps }), { requires: (tool) => requires[tool] ?? [] }), {

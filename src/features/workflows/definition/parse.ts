@@ -6,6 +6,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../limits.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from './compile.ts'
 import { requirementsAmong } from './graph.ts'
+import { lint } from './lint.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
 
 type ParseOptions = {
@@ -19,7 +20,15 @@ const problemsShownMax = 20
 /** Throws `bad-request`, with `details.problems`. */
 export function parseWorkflow(text: string, { name, requires = () => [] }: ParseOptions = {}): CompiledWorkflow {
   const { value, lines, problems } = parseDocument(text)
-  if (problems.length > 0) throw invalid(problems.map(({ line, path, text: message }) => ({ line, path, message })))
+  const source = text.split('\n')
+  if (problems.length > 0)
+    throw invalid(
+      problems.map(({ line, path, text: message }) => ({
+        line,
+        path,
+        message: withQuotingHint(message, source[line - 1]),
+      })),
+    )
   const lineOf = (path: Path): number =>
     path.length === 0 ? 1 : (lines.get(keyText(path)) ?? lineOf(path.slice(0, -1)))
   try {
@@ -29,11 +38,19 @@ export function parseWorkflow(text: string, { name, requires = () => [] }: Parse
     if (Buffer.byteLength(JSON.stringify(value)) > limits.definitionBytes)
       throw problem([], `the definition exceeds the limit of ${limits.definitionBytes} bytes as JSON`)
     const workflow = compileWorkflow({ name, ...value })
+    const mistakes = [...lint(workflow.definition, (path) => source[lineOf(path) - 1] ?? '')]
+    if (mistakes.length > 0) throw new DefinitionError(mistakes)
     return applyRequirements(workflow, requirementsAmong(workflow.tools, requires))
   } catch (error) {
     if (!(error instanceof DefinitionError)) throw error
     throw invalid(error.problems.map((each) => ({ ...each, line: lineOf(each.path) })))
   }
+}
+
+/** YAML reads the colon of `a ? b : c` or of a map literal as the end of a key. */
+function withQuotingHint(message: string, line = ''): string {
+  const isExpression = message.includes('Nested mappings') && (line.includes('${{') || line.includes(' ? '))
+  return isExpression ? `${message}; put the expression in quotes, because it contains ": "` : message
 }
 
 const problem = (path: Path, message: string): DefinitionError => new DefinitionError([{ path, message }])

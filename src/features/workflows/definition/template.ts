@@ -35,9 +35,7 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
     }
     const [first] = expressions
     if (first === undefined) return () => text
-    // A YAML block scalar adds a final newline, which must not turn the value into a string.
-    if (parts.length === 3 && parts[0] === '' && (parts[2] === '' || parts[2] === '\n'))
-      return (...scope) => first.evaluate(...scope)
+    if (!isInterpolated(text)) return (...scope) => first.evaluate(...scope)
     return (...scope) =>
       parts.map((part) => (typeof part === 'string' ? part : toText(part.evaluate(...scope)))).join('')
   }
@@ -62,6 +60,14 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
 
   const render = compile(root, rootPath)
   return { steps, variables, render: (given, budget = new Budget()) => render(given, budget) }
+}
+
+/** Whether a string has expressions that are inserted as text, rather than one that keeps its type. */
+export function isInterpolated(text: string): boolean {
+  if (!text.startsWith('${{')) return text.includes('${{')
+  const rest = text.slice(findEnd(text, 3) + 2)
+  // A YAML block scalar adds a final newline, which must not turn the value into a string.
+  return rest !== '' && rest !== '\n'
 }
 
 /** Returns literal text and expressions in turn, starting and ending with text. */
