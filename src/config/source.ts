@@ -47,7 +47,12 @@ export class Source {
 
   /** Returns false if the document is too malformed for validation to be meaningful. */
   read({ tree, problems, warnings }: ParsedTree, normalize: (root: MapEditor) => void): boolean {
-    const found: Diagnostics = { problems: [...problems], warnings: [...warnings] }
+    const found: Diagnostics = { problems: [], warnings: [...warnings] }
+    for (const { asWarning, ...problem } of problems) {
+      if (asWarning !== undefined && this.#isLenientAt(problem.path))
+        found.warnings.push({ ...problem, text: asWarning })
+      else found.problems.push(problem)
+    }
     if (tree.kind !== 'map' && plainValue(tree) !== null)
       found.problems.push({
         line: tree.line,
@@ -57,7 +62,9 @@ export class Source {
     const isWellFormed = found.problems.length === 0
     if (isWellFormed && tree.kind !== 'map') this.warn([], 'the configuration is empty')
     if (isWellFormed && tree.kind === 'map') {
-      normalize(new MapEditor(tree, [], found))
+      const root = new MapEditor(tree, [], found)
+      if (this.#isLenientAt([])) dropEmptyForeignKeys(root)
+      normalize(root)
       this.written = plainValue(tree) as Record<string, unknown>
       this.values = this.#map(tree, [])
     }
@@ -98,6 +105,11 @@ export class Source {
     if (!this.problems.has(key)) this.problems.set(key, problem)
   }
 
+  /** Files that started the first release must still load. It had no `auth` section and took no objects, so those are strict. */
+  #isLenientAt([section]: Path): boolean {
+    return this.#origin.kind === 'file' && section !== 'auth'
+  }
+
   #atLine(line: number): Place {
     return this.#origin.kind === 'file' ? { ...this.#origin, line } : this.#origin
   }
@@ -115,7 +127,11 @@ export class Source {
     for (const [name, child] of node.entries) {
       const value = this.#value(child, [...path, name])
       if (value === null && namesUnder(path).includes(name)) continue
-      if (value === null && mayHaveEmptyEntries(path)) this.warn([...path, name], 'has no value and is ignored')
+      if (value === null && (this.#isLenientAt(path) || mayHaveEmptyEntries(path)))
+        this.warn(
+          [...path, name],
+          `has no value and ${path.at(-1) === 'where' ? 'does not restrict placement' : 'is ignored'}`,
+        )
       else values[name] = value
     }
     return values
@@ -132,6 +148,20 @@ export class Source {
     const note = schema === undefined ? undefined : noteOf(schema)
     return note === undefined ? text : fromText(text, note.kind)
   }
+}
+
+/** Otherwise the dialects would translate a key such as `timeout:` and reject its missing value. */
+function dropEmptyForeignKeys(root: MapEditor): void {
+  const drop = (map: MapEditor | undefined, path: Path): void => {
+    for (const name of map?.names() ?? []) {
+      if (map?.value(name) !== null || namesUnder(path).includes(name)) continue
+      map.warn(name, 'has no value and is ignored')
+      map.remove(name)
+    }
+  }
+  drop(root, [])
+  const servers = root.child('mcpServers')
+  for (const name of servers?.names() ?? []) drop(servers?.child(name), ['mcpServers', name])
 }
 
 /** Maps in which skipping an entry cannot widen access or placement. */

@@ -125,8 +125,6 @@ describe('client files', () => {
     [{ ...db, disabledTool: ['a'] }, 'unknown key'],
     [{ ...db, disabledTools: 'a' }, 'expected a list of strings'],
     [{ ...db, timeoutMs: '500' }, 'remove the quotes'],
-    [{ ...db, denny: null }, 'did you mean deny?'],
-    [{ ...db, placement: { where: { node: null } } }, 'got nothing'],
     [{ ...db, enabled: true, disabled: true }, 'conflicts with'],
     [{ ...db, sandboxEnabled: true }, 'does not sandbox'],
     [{ ...db, envFile: 'missing.env' }, 'cannot read missing.env'],

@@ -44,3 +44,10 @@ it.each([
     expect.objectContaining({ code: 'bad-request', message: expect.stringContaining(message) }),
   )
 })
+
+it.each([
+  [{ denny: null }, 'did you mean deny'],
+  [{ placement: { where: { node: null } } }, 'got nothing'],
+])('rejects %j, which a file only warns about', (keys, error) => {
+  expect(() => parseServerEntry('s', { url, ...keys })).toThrow(error)
+})

@@ -2,7 +2,13 @@
 import { describePasted } from './pasted.ts'
 
 export type Path = readonly (string | number)[]
-export type Diagnostic = { readonly line: number; readonly path: Path; readonly text: string }
+export type Diagnostic = {
+  readonly line: number
+  readonly path: Path
+  readonly text: string
+  /** Set on a problem that leaves the tree usable: what to say if the caller tolerates it. */
+  readonly asWarning?: string
+}
 
 /** `text` is the spelling of a number or boolean in the file, such as `1.10`. */
 export type ScalarNode = { kind: 'scalar'; line: number; value: unknown; text?: string }
