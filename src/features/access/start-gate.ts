@@ -73,12 +73,16 @@ export class StartGate {
 
 /** An operation that was admitted without a leader may wait for one. It must not then succeed under the outdated rules. */
 export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolean): Interceptor {
-  const recheck: Interceptor = async ({ operation, context }, next) => {
+  const recheck: Interceptor = async ({ operation, input, context, precheck }, next) => {
     if (operation.mutates) {
       // Dispatch checks a tool call again, and a reload needs no leader.
       if (operation.name === toolCall.name || operation.name === configReload.name) return next()
       // The barrier must fail before the request's deadline does, which would report an unknown outcome.
-      await access.policies.state.barrier(Math.ceil(context.timeoutMs * 0.8))
+      await access.policies.state.barrier(Math.ceil(context.timeoutMs * 0.8)).catch((error: unknown) => {
+        // A refusal changes nothing, so the stored rules are enough, as for a read.
+        if (access.mayInvoke(context.request, operation)) precheck?.(input)
+        throw error
+      })
       return next()
     }
     const output = await next()

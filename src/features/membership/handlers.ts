@@ -40,22 +40,38 @@ export function handleMembership(operations: OperationRegistry, parts: Membershi
 
 function handleNodes(operations: OperationRegistry, { views, nodeCommands }: MembershipHandlerParts): void {
   operations.register(nodeList, () => ({ members: views.members() }))
-  operations.register(nodeDrain, async ({ id }, context) => {
-    await nodeCommands.drain(id, context)
-    return { id, wanted: 'drain' as const }
-  })
-  operations.register(nodeUndrain, async ({ id }, context) => {
-    await nodeCommands.undrain(id, context)
-    return { id, wanted: null }
-  })
-  operations.register(nodeLeave, async ({ id }, context) => {
-    await nodeCommands.leave(id, context)
-    return { id, wanted: 'leave' as const }
-  })
-  operations.register(nodeRemove, async ({ id, force }, { timeoutMs }) => {
-    await nodeCommands.remove(id, { force, timeoutMs })
-    return { id }
-  })
+  operations.register(
+    nodeDrain,
+    async ({ id }, context) => {
+      await nodeCommands.drain(id, context)
+      return { id, wanted: 'drain' as const }
+    },
+    ({ id }) => nodeCommands.checkDrain(id),
+  )
+  operations.register(
+    nodeUndrain,
+    async ({ id }, context) => {
+      await nodeCommands.undrain(id, context)
+      return { id, wanted: null }
+    },
+    ({ id }) => nodeCommands.checkUndrain(id),
+  )
+  operations.register(
+    nodeLeave,
+    async ({ id }, context) => {
+      await nodeCommands.leave(id, context)
+      return { id, wanted: 'leave' as const }
+    },
+    ({ id }) => nodeCommands.checkLeave(id),
+  )
+  operations.register(
+    nodeRemove,
+    async ({ id, force }, { timeoutMs }) => {
+      await nodeCommands.remove(id, { force, timeoutMs })
+      return { id }
+    },
+    ({ id, force }) => nodeCommands.checkRemove(id, force),
+  )
 }
 
 function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts): void {
@@ -74,10 +90,14 @@ function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts
     await cluster.change({ kind: 'promote', node: id }, timeoutMs)
     return { id }
   })
-  operations.register(raftRemove, async ({ id }, { timeoutMs }) => {
-    await nodeCommands.removeMember(id, timeoutMs)
-    return { id }
-  })
+  operations.register(
+    raftRemove,
+    async ({ id }, { timeoutMs }) => {
+      await nodeCommands.removeMember(id, timeoutMs)
+      return { id }
+    },
+    ({ id }) => nodeCommands.checkRemoveMember(id),
+  )
 }
 
 function handleTokens(operations: OperationRegistry, { tokens }: MembershipHandlerParts): void {

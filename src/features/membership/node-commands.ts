@@ -23,43 +23,64 @@ export class NodeCommands {
     this.#options = options
   }
 
-  async drain(id: string, { timeoutMs }: Limits): Promise<void> {
+  /** Like the other checks, it uses local state only and changes nothing. */
+  checkDrain(id: string): NodeId {
     const node = this.#known(id, 'drain')
     this.#refuseDead(node, 'drain')
-    await this.#want(node, 'drain', { what: 'drain', timeoutMs })
+    return node
   }
 
-  async undrain(id: string, { timeoutMs }: Limits): Promise<void> {
-    await this.#want(this.#known(id, 'drain'), null, { what: 'cancel the drain of', timeoutMs })
+  checkUndrain(id: string): NodeId {
+    return this.#known(id, 'drain')
   }
 
-  async leave(id: string, { timeoutMs }: Limits): Promise<void> {
+  checkLeave(id: string): NodeId {
     const node = this.#known(id, 'leave')
     this.#refuseDead(node, 'leave')
     this.#refuseTheLast(node)
     this.#refuseWithoutQuorum(node, 'leave')
-    await this.#want(node, 'leave', { what: 'leave', timeoutMs })
+    return node
+  }
+
+  checkRemove(id: string, force: boolean): NodeId {
+    const node = this.#known(id, 'remove')
+    if (!force) this.#refuseLive(node)
+    if (!force && this.#counts(node)) this.#refuseUnheardOf(node)
+    this.checkRemoveMember(node)
+    return node
+  }
+
+  checkRemoveMember(node: NodeId): void {
+    this.#refuseWithoutQuorum(node, 'remove')
+  }
+
+  async drain(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkDrain(id), 'drain', { what: 'drain', timeoutMs })
+  }
+
+  async undrain(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkUndrain(id), null, { what: 'cancel the drain of', timeoutMs })
+  }
+
+  async leave(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkLeave(id), 'leave', { what: 'leave', timeoutMs })
   }
 
   async remove(id: string, { force, timeoutMs }: Limits & { readonly force: boolean }): Promise<void> {
-    const node = this.#known(id, 'remove')
+    const node = this.checkRemove(id, force)
     const refuse = (): void => (force ? undefined : this.#refuseLive(node))
-    refuse()
     const { clock, newestConfiguration } = this.#options
     const endMs = clock.monotonic() + timeoutMs
-    // Whom this node does not count may have joined just now.
+    // A node that is missing from the local configuration may have just joined.
     const isCounted = this.#counts(node) || isMember(await newestConfiguration(timeoutMs), node)
-    if (!force && this.#statusOf(node) === 'unknown' && isCounted) {
-      const way = `retry shortly; if it is permanently gone: quorate node remove ${id} --force`
-      throw refused(`remove ${id}: gossip has not heard of it since this node started, so it may be alive; ${way}`)
-    }
+    if (!force && isCounted) this.#refuseUnheardOf(node)
     if (isCounted) await this.#takeOut(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse })
     this.#tellGossip(node)
   }
 
   /** By hand: whoever counts, whether it lives or not; a change that is under way is not waited for. */
   async removeMember(node: NodeId, timeoutMs: number): Promise<void> {
-    this.#refuseWithoutQuorum(node, 'remove')
+    this.checkRemoveMember(node)
     await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs)
     this.#tellGossip(node)
   }
@@ -107,6 +128,12 @@ export class NodeCommands {
     if (status !== 'dead' && status !== 'left') return
     const way = `it cannot ${what}; to remove it: quorate node remove ${node}`
     throw refused(`${what} ${node}: gossip reports that it ${status === 'dead' ? 'is dead' : 'has left'}; ${way}`)
+  }
+
+  #refuseUnheardOf(node: NodeId): void {
+    if (this.#statusOf(node) !== 'unknown') return
+    const way = `retry shortly; if it is permanently gone: quorate node remove ${node} --force`
+    throw refused(`remove ${node}: gossip has not heard of it since this node started, so it may be alive; ${way}`)
   }
 
   #refuseLive(node: NodeId): void {

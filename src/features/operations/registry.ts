@@ -15,10 +15,11 @@ export class OperationRegistry {
   register<Input extends z.ZodType, Output extends z.ZodType>(
     operation: Operation<Input, Output>,
     handler: NoInfer<Handler<Input, Output>>,
+    precheck?: NoInfer<(input: z.output<Input>) => unknown>,
   ): void {
     const clash = this.list().find((other) => other.name === operation.name || routeOf(other) === routeOf(operation))
     if (clash !== undefined) throw new Error(`operation ${operation.name} has the same name or route as ${clash.name}`)
-    this.#entries.set(operation.name, { operation, handler } as Entry)
+    this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
   }
 
   /** The first interceptor added is the outermost. */
@@ -46,13 +47,15 @@ export class OperationRegistry {
   ): Promise<View<Output>> {
     const entry = this.#entries.get(name)
     if (entry === undefined) throw new OperatingError('not-found', `operation ${name} is not available on this node`)
-    const { operation, handler } = entry
+    const { operation, handler, precheck } = entry
     const parsed = parseInput(operation.input, input)
     const valid = (parsed instanceof OperatingError ? null : parsed) as Invocation['input']
     const run = async (depth: number, context: OperationContext): Promise<unknown> => {
       const interceptor = this.#interceptors[depth]
       if (interceptor !== undefined)
-        return interceptor({ operation, input: valid, context }, (changed = context) => run(depth + 1, changed))
+        return interceptor({ operation, input: valid, context, precheck }, (changed = context) =>
+          run(depth + 1, changed),
+        )
       if (context.idempotencyKey !== null && operation.mutates && operation.idempotencyKey !== true)
         throw new OperatingError('bad-request', `${name} does not support an idempotency-key; a retry may run twice`)
       if (parsed instanceof OperatingError) throw parsed
@@ -72,6 +75,8 @@ export type Invocation = {
   /** The validated input. Null if it is invalid: `next` then rejects, so a denial takes precedence over a 400. */
   readonly input: Readonly<Record<string, unknown>> | null
   readonly context: OperationContext
+  /** Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot run. */
+  readonly precheck?: ((input: unknown) => unknown) | undefined
 }
 
 /** Throws to refuse the invocation, or returns the result of `next`, which it may filter. */
@@ -94,7 +99,9 @@ export function operationContext(
   }
 }
 
-type Entry = { readonly operation: Operation; readonly handler: (input: unknown, context: OperationContext) => unknown }
+type Entry = Pick<Invocation, 'operation' | 'precheck'> & {
+  readonly handler: (input: unknown, context: OperationContext) => unknown
+}
 
 function routeOf({ method, path, selectedBy = '' }: Operation): string {
   return `${method} ${path.replaceAll(/\{\w+\}/g, '{}')}?${selectedBy}`

@@ -9,10 +9,23 @@ import type { SessionSettings } from './session-settings.ts'
 /** Handles the session operations. */
 export function handleSessions(operations: OperationRegistry, sessions: Pick<ClientSessions, 'all' | 'close'>): void {
   operations.register(sessionList, () => ({ sessions: sessionViews(sessions.all()) }))
-  operations.register(sessionClose, async ({ id }) => {
-    if (isSessionId(id) && (await sessions.close(id))) return { id }
-    throw new OperatingError('not-found', 'session not found; it may have expired')
-  })
+  operations.register(
+    sessionClose,
+    async ({ id }) => {
+      if (await sessions.close(checkedId(id))) return { id }
+      throw notFound()
+    },
+    ({ id }) => checkedId(id),
+  )
+}
+
+function checkedId(id: string): SessionId {
+  if (isSessionId(id)) return id
+  throw notFound()
+}
+
+function notFound(): OperatingError {
+  return new OperatingError('not-found', 'session not found; it may have expired')
 }
 
 export function handleSessionMounts(operations: OperationRegistry, settings: SessionSettings): void {
