@@ -2,13 +2,14 @@
  * Values from outside the file: `QUORATE_<PATH>` variables and flags. Texts become the kind that the key takes; a list is
  * comma-separated. Maps (labels, servers) have no such form.
  */
+import { inputPrefix } from '../model/secrets.ts'
 import { closest } from 'fastest-levenshtein'
 import { unreachable } from '../std/assert.ts'
 import { keyText } from './document/tree.ts'
 import type { KeyNote } from './keys.ts'
 import { configKeys, type Key } from './schema.ts'
 import type { Place } from './source.ts'
-import { inputPrefix, type Environment } from './variables.ts'
+import type { Environment } from './variables.ts'
 
 /** A flag's value for a key, for example `{key: 'node.id', flag: '--node-id', value: 'n1'}`. */
 export type FlagOverride = { readonly key: string; readonly flag: string; readonly value: string }

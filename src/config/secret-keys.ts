@@ -1,7 +1,6 @@
-import { isSecretName, redacted, redactText } from '../model/secrets.ts'
+import { inputPrefix, isSecretName, redacted, redactText } from '../model/secrets.ts'
 import { isObject } from '../std/is-object.ts'
 import { keyText, type Path } from './document/tree.ts'
-import { inputPrefix } from './variables.ts'
 
 /** Which configuration values are secret, and how those that carry a secret inside are shown. */
 

@@ -1,4 +1,5 @@
 /** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
+import { inputPrefix } from '../model/secrets.ts'
 import { homedir } from 'node:os'
 import path from 'node:path'
 
@@ -16,9 +17,6 @@ export type Expansion = {
   readonly names: readonly string[]
   readonly errors: readonly string[]
 }
-
-/** Prefix of the environment variables that supply `${input:ID}`. */
-export const inputPrefix = 'QUORATE_INPUT_'
 
 const editorVariables = new Map<string, () => string>([
   ['workspaceFolder', () => process.cwd()],

@@ -5,6 +5,9 @@
 
 export const redacted = '[redacted]'
 
+/** The prefix of variables that supply `${input:ID}`. Their values count as secrets. */
+export const inputPrefix = 'QUORATE_INPUT_'
+
 const secretParts =
   /secret|token|passw|passphrase|authorization|cookie|apikey|credential|privatekey|accesskey|signingkey|bearer|jwt/
 const secretEnds = /(?:^|[_.-])(?:pass|pwd|pw|auth)$|[_.-]key$/i

@@ -1,14 +1,18 @@
-import { isSecretName, redacted, redactText } from '../../model/secrets.ts'
+import { unescape } from 'node:querystring'
+import { inputPrefix, isSecretName, redacted, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
+import type { Environment } from './environment.ts'
 
 /**
  * Takes a server's configured values out of what it prints: they may be secrets, and servers print their environment. Short
  * values stay: they are no secrets, and to hide `1` would hide everything.
  */
-export function makeMask(link: ConfiguredServer['link']): (text: string) => string {
+export function makeMask(link: ConfiguredServer['link'], nodeEnv: Environment = process.env): (text: string) => string {
   if (link.kind === 'in-process') return redactText
   const values =
-    link.kind === 'stdio' ? [...Object.values(link.env), ...secretArguments(link.args)] : Object.values(link.headers)
+    link.kind === 'stdio'
+      ? [...Object.values(link.env), ...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
+      : Object.values(link.headers)
   const secrets = values
     .flatMap(withParts)
     .filter((value) => value.length >= secretLengthMin)
@@ -30,6 +34,24 @@ function secretArguments(args: readonly string[]): string[] {
       /^--?([\w.-]+)(?:=(.*))?$/s.exec(arg) ?? /^([\w.-]+)[=:]\s*(.*)$/s.exec(arg) ?? []
     return name !== undefined && value !== undefined && isSecretName(name) ? [value] : []
   })
+}
+
+/** Secrets without a flag to name them: values of the node's secret variables, URL passwords and generated tokens. */
+function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[] {
+  const variables = Object.entries(nodeEnv).flatMap(([name, value = '']) =>
+    name !== 'PWD' && (isSecretName(name) || name.startsWith(inputPrefix)) ? [value] : [],
+  )
+  return args.flatMap((arg) => {
+    const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(arg) ?? []
+    const isPath = /^(?:[.~]{0,2}|[a-z]:)[/\\]/i.test(arg)
+    const tokens = isPath ? [] : (arg.match(/[\w+-]{20,}/g) ?? []).filter(looksGenerated)
+    return [...variables.filter((value) => arg.includes(value)), password, unescape(password), ...tokens]
+  })
+}
+
+/** Short lower-case words joined by separators are a name, such as that of a package. */
+function looksGenerated(word: string): boolean {
+  return /\d/.test(word) && /[a-z]/i.test(word) && /[A-Z]|[a-z\d]{12}/.test(word)
 }
 
 const secretLengthMin = 8

@@ -83,3 +83,20 @@ it('masks the parts of a secret that a server prints on their own', () => {
     expect(mask(`got ${part}`)).toBe('got [redacted]')
   expect(mask('production')).toBe('production')
 })
+
+it('masks secrets in positional arguments, but not paths and package names', () => {
+  const secrets = [
+    'live_4eC39HqLyjWDarjtT1zdp7dc',
+    '3f2b8c1e-9a4d-4e6f-8b7a-1c2d3e4f5a6b',
+    'correct horse',
+    'from-prompt',
+  ]
+  const plain = ['/srv/build-4eC39HqLyjWDarjtT1zd/index.js', 'mcp-server-neo4j-cypher@1.2.3', 'production']
+  const env = { DB_PASSWORD: 'correct horse', QUORATE_INPUT_PIN: 'from-prompt', MODE: 'production', PWD: '/srv/build' }
+  const mask = makeMask(
+    { kind: 'stdio', env: {}, args: [...plain, ...secrets, 'postgres://app:pass%40word@db/main'] },
+    env,
+  )
+  for (const secret of [...secrets, 'pass%40word', 'pass@word']) expect(mask(`got ${secret}`)).toBe('got [redacted]')
+  expect(plain.map(mask)).toEqual(plain)
+})

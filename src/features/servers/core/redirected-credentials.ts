@@ -1,7 +1,5 @@
 import { isObject } from '../../../std/is-object.ts'
 
-type Entry = Readonly<Record<string, unknown>>
-
 /**
  * The stored credentials that a merge patch would send to a new recipient without supplying or removing them. Whoever may
  * update a server cannot read its credentials, and must not obtain them this way. Both entries are normalized.
@@ -18,6 +16,8 @@ export function redirectedCredentials(stored: Entry, updated: Entry, patch: Entr
   if (hasNew(serverOrigins)) return [...kept('headers'), ...clientSecret]
   return hasNew(issuerUrls) ? clientSecret : []
 }
+
+type Entry = Readonly<Record<string, unknown>>
 
 /** A Host header can select another server behind the same address. */
 function serverOrigins(entry: Entry): string[] {
