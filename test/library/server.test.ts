@@ -164,6 +164,22 @@ describe('a standalone HTTP server', () => {
     expect(textOf(await bob.call('blue'))).toContain('denied')
   })
 
+  it.each(['authorization', 'cookie'])('binds a session to a caller without an id, who sends %s', async (header) => {
+    const own = defineServer({ name: 'own', authenticate: ({ headers }) => ({ user: headers.cookie }) })
+    await own.start({ transportType: 'httpStream', httpStream: { port: 0, enableJsonResponse: true } })
+    onTestFinished(() => own.stop())
+    const params = { protocolVersion: '2025-06-18', capabilities: {}, clientInfo: { name: 't', version: '1' } }
+    const opened = await fetch(own.url, {
+      method: 'POST',
+      headers: { [header]: 'ada', 'content-type': 'application/json', accept: 'application/json, text/event-stream' },
+      body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'initialize', params }),
+    })
+    const session = { 'mcp-session-id': opened.headers.get('mcp-session-id') }
+    const close = async (user) =>
+      (await fetch(own.url, { method: 'DELETE', headers: { [header]: user, ...session } })).status
+    expect([await close('bob'), await close('ada')]).toEqual([404, 200])
+  })
+
   it('follows a session from connect to disconnect', async () => {
     const connected = new Promise((resolve) => server.once('connect', resolve))
     const disconnected = new Promise((resolve) => server.once('disconnect', resolve))

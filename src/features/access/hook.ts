@@ -32,7 +32,7 @@ export async function askHook(hook: Authenticate, request: IncomingMessage, cloc
   return principalOf(JSON.stringify(result), request)
 }
 
-function principalOf(json: string, { headers }: IncomingMessage): Principal {
+function principalOf(json: string, request: IncomingMessage): Principal {
   if (json.length > dataLengthMax)
     throw new Error(`authenticate returned more than ${dataLengthMax} characters of JSON`)
   const data = JSON.parse(json) as Record<string, unknown>
@@ -40,8 +40,13 @@ function principalOf(json: string, { headers }: IncomingMessage): Principal {
   if (!Array.isArray(roles) || !roles.every((role) => typeof role === 'string'))
     throw new Error('authenticate returned roles that are not a list of strings')
   const hasId = typeof id === 'string' || typeof id === 'number'
+  const name = hasId ? id : callerFingerprint(request, data)
+  return { id: `custom:${name}`, roles, data }
+}
+
+/** Identifies a caller without an `id`: by its credential, or else by the JSON that the hook returned. */
+export function callerFingerprint({ headers }: IncomingMessage, data: object): string {
   // Both headers count, because a proxy may send the same value in one of them for all its users.
   const credentials = [headers.authorization, headers['x-api-key']].filter(Boolean).join('\n')
-  const name = hasId ? id : sha256Hex(credentials || json).slice(0, 24)
-  return { id: `custom:${name}`, roles, data }
+  return sha256Hex(credentials || JSON.stringify(data)).slice(0, 24)
 }

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
 import { answerError } from '../../api/error-response.ts'
 import { checkedJson, readTextBody } from '../../api/request-body.ts'
+import { callerFingerprint } from '../../features/access/hook.ts'
 import { Cors } from '../../mcp/gateway/cors.ts'
 import { errorText, rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
 import { formatAddress } from '../../model/addresses.ts'
@@ -70,7 +71,7 @@ const sessionIdleMs = 30 * 60_000
 type HttpSession = {
   readonly transport: StreamableHTTPServerTransport
   readonly connection: Connection
-  /** The `id` in the session data. Another user cannot continue the session. */
+  /** Another caller cannot continue the session. */
   readonly owner: string
   readonly idleTimer: NodeJS.Timeout
   readonly responses: Set<ServerResponse>
@@ -93,8 +94,9 @@ class HttpSessions {
       req.method === 'POST' ? JSON.parse(checkedJson(await readTextBody(req, bodyBytesMax))) : undefined
     if (res.destroyed) return
     const id = stateless ? undefined : req.headers['mcp-session-id']
-    const session = id === undefined ? await this.#open(data) : this.#sessions.get(String(id))
-    if (session?.owner !== ownerOf(data)) throw new OperatingError('not-found', 'session not found; initialize again')
+    const owner = ownerOf(req, data)
+    const session = id === undefined ? await this.#open(data, owner) : this.#sessions.get(String(id))
+    if (session?.owner !== owner) throw new OperatingError('not-found', 'session not found; initialize again')
     const { transport, connection, responses, idleTimer } = session
     const updateListening = (): void =>
       connection.setListening([...responses].some((open) => open.req.method === 'GET'))
@@ -115,7 +117,7 @@ class HttpSessions {
     await Promise.all([...this.#sessions.values()].map(({ connection }) => connection.close()))
   }
 
-  async #open(data: JsonObject | undefined): Promise<HttpSession> {
+  async #open(data: JsonObject | undefined, owner: string): Promise<HttpSession> {
     if (this.#sessions.size >= sessionsMax)
       throw new OperatingError('overloaded', `the server has reached its limit of ${sessionsMax} sessions`)
     const { stateless = false, enableJsonResponse = false } = this.#options
@@ -137,14 +139,14 @@ class HttpSessions {
         this.#sessions.delete(sessionId)
       },
     })
-    const session = { transport, connection, owner: ownerOf(data), idleTimer, responses }
+    const session = { transport, connection, owner, idleTimer, responses }
     this.#sessions.set(sessionId, session)
     return session
   }
 }
 
-function ownerOf(data: JsonObject | undefined): string {
-  return JSON.stringify(data?.['id'] ?? null)
+function ownerOf(req: IncomingMessage, data: JsonObject | undefined): string {
+  return data === undefined ? '' : JSON.stringify(data['id'] ?? [callerFingerprint(req, data)])
 }
 
 async function identify(authenticate: Authenticate, req: IncomingMessage): Promise<JsonObject> {
