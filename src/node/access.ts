@@ -2,7 +2,7 @@
 import type { AuthenticationOptions } from '../api/authentication.ts'
 import { Authenticator } from '../features/access/authenticator.ts'
 import { Authorizer } from '../features/access/authorizer.ts'
-import { authorizeCalls, authorizeOperations } from '../features/access/enforcement.ts'
+import { authorizeCalls, authorizeOperations, chargedDenial } from '../features/access/enforcement.ts'
 import { handleAccess } from '../features/access/handlers.ts'
 import type { Authenticate } from '../features/access/hook.ts'
 import { OpenResponses } from '../features/access/open-responses.ts'
@@ -39,6 +39,9 @@ export function startAccess(
   const startGate = wireStartGate(parts)
   operations.intercept(authorizeOperations(access, limiter))
   calls.before(authorizeCalls(access, limiter, (server) => servers.policyOf(server)))
+  access.onDenied((context, action, target) => {
+    void chargedDenial(access, limiter, context, action).then(({ code }) => audit.denied(context, action, target, code))
+  })
   handleAccess(operations, { access, members, rpc, clock })
   replicateSettings(parts)
   const staleness = new StalenessGate(policies, { clock, log })

@@ -24,7 +24,6 @@ export function startAudit(parts: NodeNetwork, calls: NodeParts['calls']): Audit
   operations.intercept(recorder.interceptor)
   calls.before(recorder.guard)
   calls.after((end) => recorder.callEnded(end))
-  access.onDenied((context, action, target) => recorder.denied(context, action, target))
   const members = (): NodeId[] => [...new Set([node, ...cluster.state.members().map((member) => member.node)])].sort()
   handleAudit(operations, { auditLog, files, isEnabled, members, ready: agreement.regained, rpc: peers.rpc })
 

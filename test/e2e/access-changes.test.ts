@@ -1,9 +1,10 @@
-/** What open sessions and subscriptions receive after their rights change. */
+/** Changed rights and rate limits, on one embedded node. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { z } from 'zod'
 import { openClient } from '../library/helpers.ts'
 import { waitFor } from '../wait.ts'
 
@@ -12,8 +13,20 @@ const { createNode, defineServer } = createRequire(import.meta.url)('quorate')
 const dir = mkdtempSync(path.join(tmpdir(), 'quorate-access-'))
 const file = path.join(dir, 'cluster.json')
 const anyPort = '127.0.0.1:0'
-const keyRoles = { root: ['admin'], reader: ['reader'], promoted: ['small'], watcher: ['operator'] }
+const keyRoles = {
+  root: ['admin'],
+  reader: ['reader'],
+  promoted: ['small'],
+  watcher: ['operator'],
+  ada: ['limited'],
+  bob: ['limited'],
+  cy: ['limited'],
+  dee: ['wide'],
+}
+const rateLimit = { requests: 2, perMs: 600_000 }
 const roles = {
+  limited: { tools: ['notes__first'], rateLimit },
+  wide: { tools: ['*'], prompts: ['*'], resources: ['*'], rateLimit },
   reader: { tools: ['*'], resources: ['note://*'] },
   small: { tools: ['notes__first'] },
 }
@@ -91,4 +104,30 @@ it("ends a tool's subscription when the caller's key is revoked", async () => {
   await node.state.set('job', 'after')
   await waitFor('the subscription to end', () => seen.length > 1)
   expect(seen).toEqual(['before', 'denied'])
+})
+
+it('counts denied operations against the rate limit', async () => {
+  const statuses = []
+  for (const route of ['GET /v1/keys', 'POST /v1/tools/notes__second/call', 'GET /v1/keys'])
+    statuses.push((await send('ada', route)).status)
+  expect(statuses).toEqual([403, 403, 429])
+})
+
+it.each([
+  ['denied calls', 'bob', { method: 'tools/call', params: { name: 'second' } }, 'may not'],
+  ['non-standard methods', 'dee', { method: 'notes/reindex' }, 'Method not found'],
+])('counts %s against the rate limit, but not lists', async (_, user, request, error) => {
+  const { client, toolNames } = await openClient(`${node.urls.mcp}/notes`, { user })
+  for (const expected of [error, error, 'rate limit exceeded']) {
+    expect(await toolNames()).toContain('first')
+    await expect(client.request(request, z.object({}))).rejects.toThrow(expected)
+  }
+})
+
+it('counts calls of hidden tools, and records those over the limit as rate-limited', async () => {
+  const { call } = await openClient(node.urls.mcp, { user: 'cy' })
+  for (let n = 0; n < 3; n++) await expect(call('notes__second')).rejects.toThrow('Unknown tool')
+  const { records } = await (await send('root', 'GET /v1/audit?principal=key:cy')).json()
+  expect(records.map(({ code }) => code)).toEqual(['rate-limited', 'denied', 'denied'])
+  await expect(call('notes__first')).rejects.toThrow('rate limit exceeded')
 })

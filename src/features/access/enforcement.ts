@@ -16,18 +16,38 @@ import { builtinServerName } from '../../model/builtin-server.ts'
 type Limiter = Pick<RateLimiter, 'take' | 'refund'>
 type Quota = { readonly subject: string; readonly limit: RateLimit }
 
-/** The calls that do work on a server. Lists, completions and task polling are free. */
-export const meteredMethods: ReadonlySet<string> = new Set(['tools/call', 'resources/read', 'prompts/get'])
+/** Every other method counts against rate limits, because a non-standard one can do any amount of work. */
+export const freeMethods: ReadonlySet<string> = new Set([
+  'tools/list',
+  'prompts/list',
+  'resources/list',
+  'resources/templates/list',
+  'resources/subscribe',
+  'resources/unsubscribe',
+  'completion/complete',
+  'logging/setLevel',
+  'ping',
+  'tasks/get',
+  'tasks/result',
+  'tasks/update',
+  'tasks/cancel',
+  'tasks/list',
+])
 
 export function authorizeOperations(access: Authorizer, limiter: Limiter): Interceptor {
   const authorize: Interceptor = async ({ operation, input, context }, next) => {
     const { request, idempotencyKey } = context
     if (!access.mayInvoke(request, operation))
-      throw denial(request, `invoke ${operation.name}, which needs the "${operation.permission}" permission`)
+      throw await chargedDenial(
+        access,
+        limiter,
+        request,
+        `invoke ${operation.name}, which needs the "${operation.permission}" permission`,
+      )
     if (operation.name === toolCall.name) {
       const name = input?.['name']
       if (typeof name === 'string' && access.isForbiddenName(request, 'tools', name))
-        throw denial(request, `call the tool ${quoted(name)}`)
+        throw await chargedDenial(access, limiter, request, `call the tool ${quoted(name)}`)
       // Dispatch charges the call and scopes its idempotency key.
       return next()
     }
@@ -49,10 +69,11 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     if (!access.mayCall(call)) {
       // A resource's server is not named, because it would reveal that the resource exists.
       const place = method.startsWith('resources/') ? '' : ` on server ${server}`
-      return denial(context, `use ${describeRequest(method, params)}${place}`)
+      const action = `use ${describeRequest(method, params)}${place}`
+      return call.isMediated ? denial(context, action) : chargedDenial(access, limiter, context, action)
     }
     // A built-in tool is charged as its operation.
-    if (!meteredMethods.has(method) || server === builtinServerName) return null
+    if (freeMethods.has(method) || server === builtinServerName) return null
     const quotas = call.isMediated ? [] : quotasOf(access, context)
     const limit = policyOf(server)?.rateLimit
     if (limit) quotas.push({ subject: `server ${server}`, limit })
@@ -64,6 +85,16 @@ export function denial(context: RequestContext | undefined, action: string): Ope
   const principal = context?.principal
   if (!principal) return new OperatingError('unauthenticated', `authentication is required to ${action}`)
   return new OperatingError('denied', `${principal.id} may not ${action}; "quorate whoami" shows its rights`)
+}
+
+/** A denial counts against the caller's rate limit. Over the limit, the result is the rate-limit refusal instead. */
+export async function chargedDenial(
+  access: Authorizer,
+  limiter: Limiter,
+  context: RequestContext | undefined,
+  action: string,
+): Promise<OperatingError> {
+  return (await charge(limiter, quotasOf(access, context))) ?? denial(context, action)
 }
 
 function quotasOf(access: Authorizer, context: RequestContext | undefined): Quota[] {

@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../std/clock.ts'
 import { isObject } from '../../std/is-object.ts'
 import { jsonMember, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
 import { redact } from '../../std/log/redactor.ts'
-import { meteredMethods } from '../access/enforcement.ts'
+import { freeMethods } from '../access/enforcement.ts'
 import { keyCreate, keyRevoke } from '../access/operations.ts'
 import type { Interceptor, Invocation } from '../operations/registry.ts'
 import { configReload } from '../reload/operations.ts'
@@ -166,7 +166,7 @@ const argumentsParsedMax = 65_536
 
 function isAudited(method: string): boolean {
   return (
-    meteredMethods.has(method) || !/\/list$|^(?:ping|tasks\/get|completion\/complete|logging\/setLevel)$/.test(method)
+    !freeMethods.has(method) || !/\/list$|^(?:ping|tasks\/get|completion\/complete|logging\/setLevel)$/.test(method)
   )
 }
 
