@@ -34,6 +34,12 @@ export class AuditLog {
     return this.#isFailing || this.#queue.length >= queuedMax
   }
 
+  /** The last record that was rotated out. The log may have been opened before the latest rotation was replayed. */
+  get start(): Link {
+    const committed = this.#options.state.tables.chains.get(this.#options.node)?.start ?? genesis
+    return committed.seq > this.#start.seq ? committed : this.#start
+  }
+
   record(event: AuditEvent): void {
     if (this.#queue.length >= queuedMax) {
       this.counters.dropped += 1
@@ -62,7 +68,7 @@ export class AuditLog {
     const { node, files, state, config } = this.#options
     const all = await files.list()
     const { filesMax } = config()
-    const start = (all.length > filesMax && this.#verifications === 0 ? all.at(-filesMax) : null) ?? this.#start
+    const start = (all.length > filesMax && this.#verifications === 0 ? all.at(-filesMax) : null) ?? this.start
     const rotateOut = async (): Promise<void> => {
       if (start.seq > this.#start.seq) this.#start = start
       for (const file of all) if (file.seq < start.seq && this.#verifications === 0) await files.remove(file)
@@ -78,7 +84,7 @@ export class AuditLog {
     try {
       await this.flush()
       if (this.#current === null) throw new OperatingError('storage-failed', 'cannot open the audit log')
-      return await this.#verify(this.#start, this.#head)
+      return await this.#verify(this.start, this.#head)
     } finally {
       this.#verifications -= 1
     }
@@ -106,8 +112,9 @@ export class AuditLog {
           // Either the log has grown meanwhile, or somebody else has appended to it.
           await this.flush()
           const verdict = verifier.finish()
-          const seq = head.seq + 1
-          if (this.#head.seq > head.seq) return verdict
+          const foreign = this.#head.seq > head.seq ? retained.find((file) => file.seq > this.#head.seq) : head
+          if (foreign === undefined) return verdict
+          const seq = foreign.seq + 1
           return { ...verdict, status: 'altered', seq, message: `record ${seq} was not written by this node` }
         }
         const fault = verifier.check(line)

@@ -30,7 +30,7 @@ export function handleAudit(operations: OperationRegistry, parts: AuditParts): v
   rpc.handle(searchLog, async (query, { signal }) => {
     await ready
     await auditLog.flush()
-    return search(files, query, signal)
+    return search(files, query, signal, auditLog.start)
   })
   const selected = (node: NodeId | undefined): readonly NodeId[] => {
     if (node === undefined) return members()

@@ -1,4 +1,5 @@
 import { matchesPattern } from '../access/core/patterns.ts'
+import type { Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditFilter, AuditRecord } from './operations.ts'
 import type { Signal } from '../../std/signal.ts'
@@ -6,10 +7,12 @@ import type { Signal } from '../../std/signal.ts'
 /** A scan of one node's log, from the newest record below the sequence number `before`. */
 export type Search = { readonly filter: AuditFilter; readonly before: number; readonly limit: number }
 
+/** Skips the files before `start`, which verification does not cover. */
 export async function search(
   files: AuditFiles,
   { filter, before, limit }: Search,
   signal: Signal,
+  start: Link,
 ): Promise<AuditRecord[]> {
   const { from = 0, to = Infinity, ...fields } = filter
   const patterns = Object.entries(fields).flatMap(([name, pattern]) =>
@@ -18,7 +21,7 @@ export async function search(
   // A substring test rejects most lines without parsing them.
   const literals = patterns.flatMap(({ pattern }) => JSON.stringify(pattern).slice(1, -1).split('*'))
   const found: AuditRecord[] = []
-  const candidates = (await files.list()).filter(({ seq }) => seq + 1 < before)
+  const candidates = (await files.list()).filter(({ seq }) => seq >= start.seq && seq + 1 < before)
   for await (const lines of files.lines(candidates, 'newest-first')) {
     if (signal.aborted || (parse(lines[0] ?? '')?.time ?? Infinity) < from - clockStepMaxMs) break
     for (const line of lines) {

@@ -1,7 +1,7 @@
 import { appendFileSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { AuditLog } from '../../../src/features/audit/audit-log.ts'
 import { chained, genesis } from '../../../src/features/audit/core/chain.ts'
 import { AuditFiles } from '../../../src/features/audit/files.ts'
@@ -29,6 +29,8 @@ function setup(settings = {}) {
   const file = () => join(folder, readdirSync(folder).sort()[0])
   return {
     folder,
+    files,
+    state,
     file,
     start,
     log,
@@ -41,7 +43,7 @@ function setup(settings = {}) {
       onDenial() {},
     }),
     find: (filter = {}, before = Infinity, limit = 1000) =>
-      search(files, { filter, before, limit }, new AbortController().signal),
+      search(files, { filter, before, limit }, new AbortController().signal, log.start),
     edit: (change) => writeFileSync(file(), change(readFileSync(file(), 'utf8').split(/(?<=\n)/)).join('')),
   }
 }
@@ -106,6 +108,38 @@ describe('verification', () => {
     expect(await start().verify()).toEqual({ status: 'ok', records: kept.length })
     rmSync(file())
     expect(await start().verify()).toMatchObject({ status: 'missing', seq: kept.at(-1)?.seq })
+  })
+
+  it('finds a foreign file beyond the head while the log keeps growing', async () => {
+    const { log, files } = setup()
+    await write(log, 1, 3)
+    const ahead = { ...genesis, seq: 1000 }
+    await files.append(ahead, chained(ahead, 'n1', event(1)).line)
+    const list = files.list.bind(files)
+    vi.spyOn(files, 'list').mockImplementationOnce(() => {
+      log.record(event(4))
+      return list()
+    })
+    expect(await log.verify()).toMatchObject({ status: 'altered', seq: 1001 })
+  })
+
+  it('does not list records from before the verified range', async () => {
+    const { log, files, find } = setup({ fileBytesMax: 1024 })
+    await write(log, 1, 30)
+    await files.append(genesis, recomputed(1, 1).join(''))
+    expect(await find({ principal: 'x' })).toEqual([])
+  })
+
+  it('accepts a rotation that a restarted node replays after opening its log', async () => {
+    const { log, start, state } = setup({ fileBytesMax: 1024 })
+    await write(log, 1, 3)
+    const outdated = state.tables.chains.get('n1')
+    await write(log, 4, 30)
+    const lagging = vi.spyOn(state.tables.chains, 'get').mockReturnValue(outdated)
+    const restarted = start()
+    await restarted.flush()
+    lagging.mockRestore()
+    expect(await restarted.verify()).toMatchObject({ status: 'ok' })
   })
 
   it('bounds the checkpoints and keeps them spread', () => {
