@@ -58,7 +58,7 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
         return {
           client,
           data,
-          isFilteredByNode: !origin,
+          isFilteredByHost: !origin,
           cluster: () => (cluster ??= clusterOver(localBackend(local, context, extra.signal))),
         }
       },

@@ -11,18 +11,18 @@ import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 
 /** Builds the context that a tool, resource or prompt receives. */
 export function makeContext(extra: Extra, caller: Caller, toolName: string): Context {
-  const { client, data, isFilteredByNode = false } = caller
+  const { client, data, isFilteredByHost = false } = caller
   const { signal } = extra
   // A client that has gone away must not fail the tool.
   const notify = (method: string, params: JsonObject): Promise<void> =>
     extra.sendNotification({ method, params }).catch(() => undefined)
   const logAt = (level: LogLevel) => (message: string, context?: unknown) => {
-    if (isFilteredByNode || logLevels.indexOf(level) >= logLevels.indexOf(client?.loggingLevel ?? 'info'))
+    if (isFilteredByHost || logLevels.indexOf(level) >= logLevels.indexOf(client?.loggingLevel ?? 'info'))
       void notify('notifications/message', { level, data: { message, context } })
   }
   const ask = async (capability: keyof typeof clientRequests, params: JsonObject): Promise<never> => {
     const unsupported = new UserError(`this call needs a client that supports ${capability}`)
-    if (!isFilteredByNode && client?.clientCapabilities[capability] === undefined) throw unsupported
+    if (!isFilteredByHost && client?.clientCapabilities[capability] === undefined) throw unsupported
     const { method, schema } = clientRequests[capability]
     try {
       return (await extra.sendRequest({ method, params }, schema, { signal, timeout: clientRequestTimeoutMs })) as never
@@ -54,8 +54,8 @@ export type Extra = RequestHandlerExtra<Request, Notification>
 export type Caller = {
   readonly client: Session | undefined
   readonly data: JsonObject | undefined
-  /** The call has no session, and the node applies the capabilities and log level that came with the request. */
-  readonly isFilteredByNode?: boolean
+  /** The call has no session, and the host applies the capabilities and log level that came with the request. */
+  readonly isFilteredByHost?: boolean
   /** Built on demand, since most calls do not use it. */
   cluster(): Cluster
 }

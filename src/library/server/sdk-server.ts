@@ -21,8 +21,7 @@ export function sdkServerFor(definition: Definition, host: Host): Server {
     { name, version, title },
     { capabilities, debouncedNotificationMethods, ...(instructions !== undefined && { instructions }) },
   )
-  serveLists(server, definition, host)
-  serveCalls(server, definition, host)
+  serveRequests(server, definition, host)
   const watcher = watcherFor(server)
   definition.watchers.add(watcher)
   return Object.assign(server, {
@@ -32,6 +31,14 @@ export function sdkServerFor(definition: Definition, host: Host): Server {
     },
   })
 }
+
+/** Registers the handlers that all protocol revisions share. */
+export function serveRequests(server: Registrar, definition: Definition, host: Host): void {
+  serveLists(server, definition, host)
+  serveCalls(server, definition, host)
+}
+
+type Registrar = Pick<Server, 'setRequestHandler'>
 
 /** What differs between a node and a standalone server. */
 export type Host = {
@@ -45,7 +52,7 @@ export type Host = {
 }
 
 /** All are declared from the start, because entries can be added later. */
-const capabilities = {
+export const capabilities = {
   tools: { listChanged: true },
   resources: { listChanged: true, subscribe: true },
   prompts: { listChanged: true },
@@ -59,7 +66,7 @@ const subscriptionsMax = 100_000
 const resourceNotFound = -32_002
 
 /** The SDK sends `code`, `message` and `data`. Its own McpError would repeat the code in the message. */
-class RpcError extends Error {
+export class RpcError extends Error {
   readonly code: number
   readonly data: JsonObject | undefined
 
@@ -70,7 +77,7 @@ class RpcError extends Error {
   }
 }
 
-function serveLists(server: Server, { tools, resources, templates, prompts }: Definition, host: Host): void {
+function serveLists(server: Registrar, { tools, resources, templates, prompts }: Definition, host: Host): void {
   const listed = (entries: Map<string, Entry<unknown>>): JsonObject[] =>
     Array.from(entries.values(), (entry) => entry.listed)
   server.setRequestHandler(mcp.ListToolsRequestSchema, async (_, extra) => {
@@ -83,7 +90,7 @@ function serveLists(server: Server, { tools, resources, templates, prompts }: De
   server.setRequestHandler(mcp.ListPromptsRequestSchema, () => ({ prompts: listed(prompts) }))
 }
 
-function serveCalls(server: Server, definition: Definition, host: Host): void {
+function serveCalls(server: Registrar, definition: Definition, host: Host): void {
   /** Runs the user's code. Rejects only with an RpcError that the client may see. */
   const run = async <T>(
     kind: string,

@@ -7,13 +7,15 @@ import { answerError } from '../../api/error-response.ts'
 import { checkedJson, readTextBody } from '../../api/request-body.ts'
 import { callerFingerprint } from '../../features/access/hook.ts'
 import { Cors } from '../../mcp/gateway/cors.ts'
+import { claimsModern } from '../../mcp/gateway/modern/request.ts'
 import { errorText, rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
 import { formatAddress } from '../../model/addresses.ts'
 import { makeOriginCheck } from '../../model/http-origin.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { JsonObject } from '../content.ts'
 import type { Authenticate } from '../session.ts'
-import { connectSession, type Connection, type StandaloneServer } from './standalone-session.ts'
+import type { ModernHttp } from './modern-transports.ts'
+import { connectSession, isModernMessage, type Connection, type StandaloneServer } from './standalone-session.ts'
 import type { HttpOptions } from './types.ts'
 import { isObject } from '../../std/is-object.ts'
 
@@ -81,6 +83,7 @@ class HttpSessions {
   readonly #sessions = new Map<string, HttpSession>()
   readonly #server: StandaloneServer
   readonly #options: HttpOptions
+  #modern: Promise<ModernHttp> | undefined
 
   constructor(server: StandaloneServer, options: HttpOptions) {
     this.#server = server
@@ -95,6 +98,14 @@ class HttpSessions {
     if (res.destroyed) return
     const id = stateless ? undefined : req.headers['mcp-session-id']
     const owner = ownerOf(req, data)
+    const isInitialize = isObject(body) && body['method'] === 'initialize'
+    if (isModernMessage(body) || (claimsModern(req.headers) && !isInitialize)) {
+      this.#modern ??= import('./modern-transports.ts').then(({ modernHttp }) =>
+        modernHttp(this.#server.definition, this.#options),
+      )
+      const modern = await this.#modern
+      return res.destroyed ? undefined : modern.serve(req, res, { body, owner, data })
+    }
     const session = id === undefined ? await this.#open(data, owner) : this.#sessions.get(String(id))
     if (session?.owner !== owner) throw new OperatingError('not-found', 'session not found; initialize again')
     const { transport, connection, responses, idleTimer } = session
@@ -115,6 +126,7 @@ class HttpSessions {
 
   async close(): Promise<void> {
     await Promise.all([...this.#sessions.values()].map(({ connection }) => connection.close()))
+    await (await this.#modern)?.close()
   }
 
   async #open(data: JsonObject | undefined, owner: string): Promise<HttpSession> {

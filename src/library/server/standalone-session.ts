@@ -1,5 +1,7 @@
 import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js'
 import * as mcp from '@modelcontextprotocol/sdk/types.js'
+import { metaKeys } from '../../mcp/protocol/modern.ts'
+import { isObject } from '../../std/is-object.ts'
 import type { LogLevel } from '../../model/log-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { clusterOver } from '../cluster/cluster.ts'
@@ -8,7 +10,7 @@ import type { JsonObject, Root, SamplingResult } from '../content.ts'
 import { Emitter, toError } from '../emitter.ts'
 import { clientRequestTimeoutMs, pingTimeoutMs, type Session, type SessionEvents } from '../session.ts'
 import type { Definition } from './definition.ts'
-import { sdkServerFor } from './sdk-server.ts'
+import { sdkServerFor, type Host } from './sdk-server.ts'
 
 /** Serves one client of a standalone server, and tracks its session. */
 export async function connectSession(server: StandaloneServer, options: ConnectionOptions): Promise<Connection> {
@@ -40,14 +42,7 @@ export async function connectSession(server: StandaloneServer, options: Connecti
       data: authInfo?.extra,
       cluster: noCluster,
     }),
-    async lists(tool, { authInfo }) {
-      try {
-        return tool.canAccess === undefined || (await tool.canAccess(authInfo?.extra))
-      } catch (error) {
-        failed(toError(error))
-        return false
-      }
-    },
+    lists: listsPermitted(failed),
     closed() {
       end()
       options.closed()
@@ -122,6 +117,12 @@ export async function connectSession(server: StandaloneServer, options: Connecti
   }
 }
 
+/** An MCP 2026-07-28 message names its revision, and belongs to no session. */
+export function isModernMessage(message: unknown): boolean {
+  const meta = isObject(message) && isObject(message['params']) && message['params']['_meta']
+  return isObject(meta) && metaKeys.protocolVersion in meta
+}
+
 export type StandaloneServer = {
   readonly definition: Definition
   readonly sessions: Set<Session>
@@ -145,11 +146,23 @@ export type Connection = {
   close(): Promise<void>
 }
 
+/** Lists the tools whose `canAccess` admits the caller. */
+export function listsPermitted(failed: (error: Error) => void): NonNullable<Host['lists']> {
+  return async (tool, { authInfo }) => {
+    try {
+      return tool.canAccess === undefined || (await tool.canAccess(authInfo?.extra))
+    } catch (error) {
+      failed(toError(error))
+      return false
+    }
+  }
+}
+
 function needsNode(): never {
   throw new OperatingError('not-configured', 'this server runs alone; mount it on a node to use the cluster')
 }
 
-function noCluster(): Cluster {
+export function noCluster(): Cluster {
   return clusterOver({
     call: async () => needsNode(),
     stream: needsNode,
