@@ -13,7 +13,8 @@ import { deleteAt, valueAt } from './values.ts'
 export function validate(source: Source): Config | null {
   for (let round = 0; round < 2; round += 1) {
     // The empty fallback distinguishes zod's generic messages from those written in a refinement.
-    const parsed = configSchema.safeParse(source.values, { error: () => ({ message: '' }) })
+    // Compiling the schema costs more than the one parse that it would speed up.
+    const parsed = configSchema.safeParse(source.values, { jitless: true, error: () => ({ message: '' }) })
     if (parsed.success) return parsed.data
     const rejected = parsed.error.issues.flatMap((issue) => {
       const path = issue.path.map((step) => (typeof step === 'number' ? step : String(step)))

@@ -1,0 +1,196 @@
+import type { OperatingError } from '../model/operating-error.ts'
+import { OperationRegistry } from '../features/operations/registry.ts'
+import { Metrics } from '../features/monitoring/metrics/metrics.ts'
+import { makeCallIds } from '../mcp/calls/call-ids.ts'
+import { CatchUp } from '../state/catch-up.ts'
+import { ClientSessions } from '../features/sessions/client-sessions.ts'
+import { ClusterEvents } from '../features/monitoring/cluster-events.ts'
+import { DrainingMembers } from '../features/membership/draining-members.ts'
+import type { HttpListener } from '../api/http-listener.ts'
+import { makeLocalServers } from '../features/servers/local-servers.ts'
+import { openPeerNetwork } from './peer-network.ts'
+import { Reloader } from '../features/reload/reloader.ts'
+import { Traffic } from '../features/membership/traffic.ts'
+import type { NodeBase, NodeNetwork, NodeParts } from './parts.ts'
+import { wireDraining } from './draining.ts'
+import { wireRouting } from './routing.ts'
+import { wireMembership } from './membership.ts'
+import { wireGateway } from './gateway.ts'
+import { wireApi } from './api.ts'
+import { startFeatures } from './features.ts'
+import { makeAuthorizer, startAccess } from './access.ts'
+import { evenIfRefused } from '../mcp/calls/ignore-refusal.ts'
+import type { readServerCertificate } from '../config/certificates.ts'
+import { watchCertificate } from './https.ts'
+import { wireSessionSettings } from './session-settings.ts'
+import { startAudit } from './audit.ts'
+import { requireConnections } from '../features/servers/require-connections.ts'
+import { startTracing } from './tracing.ts'
+import type { NodeOptions, RunningNode } from './node.ts'
+
+/** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
+export type Foundation = Pick<
+  NodeBase,
+  'config' | 'startedAt' | 'clock' | 'random' | 'log' | 'stops' | 'failed' | 'agreement'
+> & {
+  readonly http: HttpListener
+  readonly httpAddress: Awaited<ReturnType<HttpListener['open']>>
+  readonly certificate: ReturnType<typeof readServerCertificate>
+  /** Failures that match are no longer reported as fatal. */
+  expectFailures(matches: (error: OperatingError) => boolean): void
+}
+
+/** How long a stopping node waits for the cluster to record that it is down. */
+const withdrawMs = 1000
+
+/** Starts everything above consensus: servers, peers, routing, the gateway, features and the API. */
+export async function startServices(foundation: Foundation, options: NodeOptions): Promise<RunningNode> {
+  const { config, startedAt, clock, random, log, stops, failed, agreement, http, httpAddress, certificate } = foundation
+  const { version, configSource, attach, authenticate, model, stopAsked, onLeft } = options
+  const { cluster, catalog } = agreement
+  const { node, generation } = agreement.started
+  const isLeader = (): boolean => agreement.status().raft?.role === 'leader'
+  const sessions = new ClientSessions({
+    cluster,
+    isLeader,
+    sessionsMax: config.mcp.sessionsMax,
+    clock,
+    log,
+  })
+  stops.add('sessions', () => sessions.stop())
+  const nextCallId = makeCallIds(node, generation)
+  const traffic = new Traffic(clock)
+  const drainingMembers = new DrainingMembers(() => cluster.state.drains())
+  const operations = new OperationRegistry()
+  const access = makeAuthorizer({ node, config, cluster, catalog, operations, clock }, authenticate !== undefined)
+  const catchUp = new CatchUp({
+    hasLeader: () => (agreement.status().raft?.leader ?? null) !== null,
+    // A new cluster reaches its feature level and has this node's access settings before it reports ready.
+    async read(timeoutMs) {
+      await cluster.barrier(timeoutMs)
+      await agreement.levels.reconcile(timeoutMs)
+      await evenIfRefused(access.policies.publish())
+    },
+    done: () => draining.look(),
+  })
+  const events = new ClusterEvents(() => clock.now())
+  stops.add('events', () => events.stop())
+  const metrics = new Metrics()
+  stops.add('metrics', () => metrics.stop())
+  const tracer = await startTracing({ config, node, version, operations, metrics, stops, clock, log })
+  const base: NodeBase = {
+    config,
+    version,
+    node,
+    generation,
+    startedAt,
+    clock,
+    random,
+    log,
+    stops,
+    failed,
+    agreement,
+    cluster,
+    catalog,
+    isLeader,
+    sessions,
+    nextCallId,
+    traffic,
+    drainingMembers,
+    catchUp,
+    events,
+    reloader: new Reloader({
+      source: configSource,
+      publish: (kind, data) => events.publish(kind, { node, ...data }),
+      log,
+    }),
+    metrics,
+    tracer,
+    operations,
+    access,
+  }
+  if (certificate !== null) watchCertificate(base, http, certificate)
+  let hasLeft = false
+  const draining = wireDraining(
+    base,
+    () => parts,
+    () => {
+      hasLeft = true
+      onLeft()
+    },
+  )
+  foundation.expectFailures((error) => error.code === 'removed' && draining.removed())
+
+  const servers = makeLocalServers(node, {
+    config,
+    generation,
+    version,
+    cluster,
+    sessions,
+    traffic,
+    tracer,
+    takesCalls: () => draining.takesCalls,
+    sealer: agreement.sealer,
+    publisher: () => publisher,
+    clock,
+    random,
+    log,
+  })
+  stops.add('local-servers', () => servers.stop())
+  const { upstreams } = servers
+  const peers = await openPeerNetwork({
+    config,
+    version,
+    agreement,
+    here: servers,
+    waiting: { cancelRequest: (session, requestId) => calls.cancelRequest(session, requestId) },
+    http: httpAddress,
+    clock,
+    random,
+    log,
+    failed,
+  })
+  stops.add('peers', () => peers.close())
+
+  const network: NodeNetwork = { ...base, draining, servers, peers }
+  const { calls, toolCalls } = wireRouting(network)
+  const audit = startAudit(network, calls)
+  const membership = wireMembership(network, calls)
+  const { publisher } = membership
+  stops.add('upstreams', () => upstreams.stop())
+  // Who has left the configuration is taken out of the directory with all that it has published.
+  stops.add('publisher', () => publisher.stop(hasLeft ? 0 : withdrawMs))
+  await upstreams.start()
+
+  const gateway = wireGateway(network, calls)
+  stops.add('gateway', () => gateway.stop())
+  const sessionSettings = wireSessionSettings(network, { calls, gateway })
+  const parts: NodeParts = { ...network, ...membership, calls, toolCalls, model, gateway, sessionSettings }
+  const authentication = startAccess(parts, audit, authenticate)
+  attach?.(parts, http)
+  await startFeatures(parts)
+  stops.add('draining', () => draining.close())
+  agreement.onStatus(() => draining.look())
+  agreement.onNews(() => draining.look())
+  agreement.onStatus(() => void catchUp.look())
+  const front = wireApi(parts, authentication)
+  // What is wanted of this node may be known already, and so may the leader.
+  draining.look()
+  void catchUp.look()
+  if (config.orchestration.failFast.connect) await requireConnections(parts, stopAsked)
+  // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
+  void agreement.regained.then(() => http.serve(front))
+
+  const { addresses } = peers
+  log.info('node-started', { node, generation, version, addresses })
+  return {
+    id: node,
+    urls: { http: `${http.scheme}://${addresses.http}`, mcp: `${http.scheme}://${addresses.http}/mcp` },
+    get isBusy() {
+      return draining.isBusy
+    },
+    reload: () => parts.reloader.reloadUnattended(),
+    drain: () => draining.stop(),
+    stop: () => stops.run(),
+  }
+}
