@@ -11,12 +11,11 @@ export class LoopDelay {
   #dueMs = 0
 
   start(): void {
-    this.#dueMs = performance.now() + lookMs
-    this.#timer ??= setInterval(() => this.#look(), lookMs).unref()
+    if (this.#timer === null) this.#arm(performance.now())
   }
 
   stop(): void {
-    if (this.#timer !== null) clearInterval(this.#timer)
+    if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
   }
 
@@ -34,7 +33,13 @@ export class LoopDelay {
     const nowMs = performance.now()
     // In microseconds, and at least one: it takes whole numbers from there on.
     this.#histogram.record(Math.max(1, Math.round((nowMs - this.#dueMs) * 1000)))
-    this.#dueMs = nowMs + lookMs
+    this.#arm(nowMs)
+  }
+
+  /** Samples fall on multiples of the interval, as gossip ticks do, so that one wake-up serves all of them. */
+  #arm(nowMs: number): void {
+    this.#dueMs = (Math.round(nowMs / lookMs) + 1) * lookMs
+    this.#timer = setTimeout(() => this.#look(), this.#dueMs - nowMs).unref()
   }
 }
 

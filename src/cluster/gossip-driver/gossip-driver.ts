@@ -52,7 +52,8 @@ export class GossipDriver {
 
   start(): void {
     this.#isRunning = true
-    this.#dueMs = this.#options.clock.monotonic()
+    // Ticks on multiples of the interval share their wake-ups with the event loop delay samplers.
+    this.#dueMs = Math.floor(this.#options.clock.monotonic() / tickMs) * tickMs
     this.#arm()
   }
 

@@ -32,7 +32,8 @@ export class LaneConnection {
   /** Time without a sign of life, which may also come from the liveness lane. */
   #silentMs = 0
   #sinceReadMs = 0
-  #sinceSentMs = Infinity
+  /** No frame or pong has arrived since the last frame was sent. */
+  #isUnanswered = false
   #probes = 0
   readonly #probing = new Map<string, { timer: Timer; done: (alive: boolean) => void }>()
 
@@ -49,7 +50,10 @@ export class LaneConnection {
       this.#socket.on('open', () => this.#take(options.handshake.start()))
     }
     this.#socket.on('message', (data, isBinary) => this.#receive(data as Buffer, isBinary))
-    this.#socket.on('pong', (data) => this.#settleProbe(data.toString('latin1'), true))
+    this.#socket.on('pong', (data) => {
+      this.#isUnanswered = false
+      this.#settleProbe(data.toString('latin1'), true)
+    })
     this.#socket.on('error', (error) => this.#socketFailed(error))
     this.#socket.on('close', () => {
       this.#leave()
@@ -97,7 +101,7 @@ export class LaneConnection {
   /** False: the frame did not leave. */
   send(type: number, payload: Uint8Array): boolean {
     if (this.#state !== 'open' || this.#socket.bufferedAmount > this.#options.limits.sendBufferBytesMax) return false
-    this.#sinceSentMs = 0
+    this.#isUnanswered = true
     return this.#write(type, payload)
   }
 
@@ -111,10 +115,9 @@ export class LaneConnection {
   }
 
   /**
-   * Once every `heartbeatMs`: counts how long nothing came, and asks for a sign of life from a fifth of what a silence may last on;
-   * where few beats make a silence, each time, since a peer that is not asked falls silent a beat earlier.
-   * Beats are counted, not wall time, so that a pause of this process makes it look at its sockets before it takes a peer for dead.
-   * An unused lane relies on `sibling`, the connection of its `livenessLane`, because pings are most of an idle node's traffic.
+   * Runs every `heartbeatMs`. Pings after a fifth of the liveness timeout in silence, or on every beat if the timeout is only
+   * a few beats long. It counts beats instead of wall time, so a paused process reads its sockets before it gives up on a peer.
+   * A lane with no unanswered frame relies on `sibling`, its `livenessLane`, because pings are most of an idle node's traffic.
    */
   beat(sibling?: LaneConnection): void {
     const peer = this.#peer
@@ -123,12 +126,11 @@ export class LaneConnection {
     const bytesRead = this.#raw?.bytesRead ?? 0
     this.#silentMs += heartbeatMs
     this.#sinceReadMs += heartbeatMs
-    this.#sinceSentMs += heartbeatMs
     if (bytesRead !== this.#bytesRead) this.#silentMs = this.#sinceReadMs = 0
     this.#bytesRead = bytesRead
     const livenessMs = this.#options.livenessMs(peer.node)
     const hasFewBeats = livenessMs < manyBeats * heartbeatMs
-    const needsOwnCheck = hasFewBeats || this.#sinceSentMs <= 2 * livenessMs || this.#sinceReadMs >= 5 * livenessMs
+    const needsOwnCheck = this.#isUnanswered || this.#sinceReadMs >= 5 * livenessMs
     if (sibling !== undefined && !needsOwnCheck) {
       this.#silentMs = Math.min(this.#silentMs, sibling.#silentMs)
       if (2 * this.#silentMs < livenessMs) return
@@ -178,6 +180,7 @@ export class LaneConnection {
     if ('malformed' in frame) return this.#reject(1002, frame.malformed)
     if (frame.seq !== this.#seqIn) return this.#reject(1002, `frame ${frame.seq} instead of ${this.#seqIn}`)
     this.#seqIn = nextSeq(this.#seqIn)
+    this.#isUnanswered = false
     this.#options.counters.framesIn += 1
     if (this.#state === 'open') return this.#options.events.frame(this, frame.type, frame.payload)
     const message = decodeHandshakeMessage(frame.type, frame.payload)

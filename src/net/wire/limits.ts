@@ -33,7 +33,7 @@ export const raftLanes = {
  */
 export const peerLanes = {
   calls: { frameBytesMax: 16 * MiB, sendBufferBytesMax: 32 * MiB },
-  gossip: { frameBytesMax: 64 * 1024, sendBufferBytesMax: 256 * 1024 },
+  gossip: { frameBytesMax: 64 * 1024, sendBufferBytesMax: 256 * 1024, livenessLane: 'calls' },
 } as const satisfies Record<string, LaneLimits>
 
 /**

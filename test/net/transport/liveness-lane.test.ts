@@ -6,11 +6,11 @@ import { Relay } from './strangers.ts'
 
 afterEach(closeStations)
 
-/** Two linked transports, with a relay on the log lane. The liveness timeout is ten beats. */
-async function link() {
+/** Two linked transports, with a relay on the log lane. The liveness timeout is ten beats by default. */
+async function link(options = {}) {
   const clock = new ManualClock()
   const lanes = { ctl: testLanes.ctl, log: { ...testLanes.log, livenessLane: 'ctl' } }
-  const a = await station('a', {}, { lanes, clock })
+  const a = await station('a', {}, { lanes, clock, ...options })
   const b = await station('b', {}, { lanes, heartbeatMs: 600_000 })
   const { relay, address } = await Relay.to(b.address)
   onTestFinished(() => relay.close())
@@ -38,6 +38,19 @@ describe('a lane with a liveness lane', () => {
     expect(relay.dialled).toHaveLength(before)
     await beatWithTraffic(25)
     expect(relay.dialled.length).toBeGreaterThan(before)
+    expect(closed()).toEqual([])
+  })
+
+  it.each([600, 1000])('sends no ping after an answered frame, with a timeout of %i ms', async (livenessMs) => {
+    const { a, b, relay, beatWithTraffic, closed } = await link({ livenessMs })
+    const before = a.said.frames.length
+    a.transport.send(b.node, 'log', 16, new Uint8Array(1))
+    await waitFor('the request', () => b.said.frames.length > 0)
+    b.transport.send(a.node, 'log', 16, new Uint8Array(1))
+    await waitFor('the answer', () => a.said.frames.length > before)
+    const sent = relay.dialled.length
+    await beatWithTraffic(20)
+    expect(relay.dialled).toHaveLength(sent)
     expect(closed()).toEqual([])
   })
 
