@@ -6,9 +6,10 @@ import type { Log } from '../../std/log/log.ts'
 import type { OperationContext, View } from '../operations/operation.ts'
 import { RawJson } from '../operations/raw-json.ts'
 import type { OperationRegistry } from '../operations/registry.ts'
-import { Entities, type Mention } from '../resources/core/entities.ts'
+import type { Mention } from '../resources/core/entities.ts'
 import { gather, gatherError, type Gathered } from '../resources/gather.ts'
 import type { ResourcePorts } from '../resources/handlers.ts'
+import { searchEntities } from '../resources/entity-search.ts'
 import { toolCall } from '../tools/operations.ts'
 import type { ToolIndex } from '../tools/search-index.ts'
 import { Conversation } from './conversation.ts'
@@ -35,7 +36,7 @@ export async function answerQuery(
   if (servers.length === 0 && failures.length > 0) throw gatherError(failures)
   if (servers.length === 0)
     throw new OperatingError('no-server', 'there is no server to query; add one, or ask for access to one')
-  const entities = new Entities(servers).mentionedIn(query)
+  const entities = await searchEntities(ports, servers, context, (index) => index.mentionedIn(query))
   for (const entity of entities) ports.activity.reportConflicts(entity)
 
   const ranked = await rankTools(ports, { query, servers, entities }, context)

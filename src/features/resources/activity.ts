@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events'
+import pLimit from 'p-limit'
 import { Counter, Histogram, type Registry } from 'prom-client'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Log } from '../../std/log/log.ts'
@@ -8,6 +9,8 @@ import type { Gathered } from './gather.ts'
 
 /** Limits, measures and logs the gathers, resolves and queries of a node, and ends them when it stops. */
 export class Activity {
+  /** Bounds the memory that entity indexes hold at once. */
+  readonly limitIndexing = pLimit(2)
   readonly #options: ActivityOptions
   readonly #active = new Set<AbortController>()
   readonly #durations: Histogram<'operation' | 'outcome'>

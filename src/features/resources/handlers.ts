@@ -10,9 +10,9 @@ import type { OperationRegistry } from '../operations/registry.ts'
 import { quoted } from '../operations/validation.ts'
 import { findEntry, type CallerCatalog } from '../tools/discovery.ts'
 import type { Activity } from './activity.ts'
-import { Entities } from './core/entities.ts'
 import { gather, type GatherPorts } from './gather.ts'
 import { promptGet, resourceGather, resourceRead, resourceResolve } from './operations.ts'
+import { searchEntities } from './entity-search.ts'
 import { errorCodeOf } from './server-reader.ts'
 
 /** Handles gather, resolve, and reads of single resources and prompts. */
@@ -24,7 +24,7 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
   operations.register(resourceResolve, ({ name, threshold, ...scope }, caller) =>
     activity.run(resourceResolve, caller, async (context) => {
       const { servers, failures } = await gather(ports, scope, context)
-      const resolution = new Entities(servers).resolve(name, threshold)
+      const resolution = await searchEntities(ports, servers, context, (index) => index.resolve(name, threshold))
       if (resolution === null) {
         const unread = failures.length === 0 ? '' : `; not searched: ${failures.map(({ server }) => server).join(', ')}`
         const message = `no resource name or top-level JSON key matches ${quoted(name)}${unread}`

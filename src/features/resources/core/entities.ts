@@ -11,10 +11,11 @@ import { normalize, similarity, wordsOf } from './names.ts'
  * in case or separators, which beats a typo. Within each class, the order of the servers decides.
  */
 export class Entities {
-  readonly #byName = new Map<string, Entity[]>()
+  readonly #byName = new Map<string, Entity[]>();
 
   /** `servers` is in priority order. */
-  constructor(servers: readonly GatheredServer[]) {
+  static *index(servers: readonly GatheredServer[]): Work<Entities> {
+    const entities = new Entities()
     let count = 0
     for (const [rank, { name: server, priority, resources }] of servers.entries())
       for (const resource of resources)
@@ -22,26 +23,28 @@ export class Entities {
           if ((count += 1) > entitiesMax)
             throw new OperatingError('too-large', `the resources define over ${entitiesMax} entities; choose a domain`)
           const key = normalize(entity.name)
-          const same = this.#byName.get(key) ?? []
+          const same = entities.#byName.get(key) ?? []
           same.push({ server, priority, rank, entity })
-          this.#byName.set(key, same)
+          entities.#byName.set(key, same)
+          if (entity.kind === 'resource' || count % batchSize === 0) yield
         }
+    return entities
   }
 
-  resolve(name: string, threshold = thresholdDefault): Resolution | null {
+  *resolve(name: string, threshold = thresholdDefault): Work<Resolution | null> {
     const key = normalize(name)
     const same = this.#byName.get(key)
-    if (same === undefined) return resolutionOf(this.#similar(key, threshold))
+    if (same === undefined) return resolutionOf(yield* this.#similar(key, threshold))
     const scored = same.map((each) => ({ ...each, score: each.entity.name === name ? 1 : normalizedScore }))
     return resolutionOf(scored.filter(({ score }) => score >= threshold).sort((a, b) => b.score - a.score))
   }
 
   /** The entities that a question mentions, in its order. Case means nothing in a sentence, so priority outranks it. */
-  mentionedIn(question: string): Mention[] {
+  *mentionedIn(question: string): Work<Mention[]> {
     const words = wordsOf(question)
     const taken = new Set<number>()
     const found = new Map<object, { readonly mention: Mention; readonly at: number }>()
-    const candidates = this.#candidates(words).sort((a, b) => b.weight - a.weight)
+    const candidates = (yield* this.#candidates(words)).sort((a, b) => b.weight - a.weight)
     for (const { positions, mention } of candidates) {
       if (positions.some((at) => taken.has(at))) continue
       for (const at of positions) taken.add(at)
@@ -52,17 +55,18 @@ export class Entities {
   }
 
   /** Every phrase that matches an entity. Long names weigh more and typos less, which settles overlaps. */
-  #candidates(words: readonly string[]): Candidate[] {
+  *#candidates(words: readonly string[]): Work<Candidate[]> {
     const candidates: Candidate[] = []
     let comparisonsLeft = comparisonsMax
     for (let length = 1; length <= phraseWordsMax; length += 1)
       for (let start = 0; start + length <= words.length; start += 1) {
+        yield
         const phrase = words.slice(start, start + length).join(' ')
         const key = normalize(phrase)
         if (key.length < 2) continue
         const same = this.#byName.get(key)?.map((each) => ({ ...each, score: 1 }))
         if (same === undefined && (comparisonsLeft -= this.#byName.size) < 0) continue
-        const best = resolutionOf(same ?? this.#similar(key, thresholdDefault))
+        const best = resolutionOf(same ?? (yield* this.#similar(key, thresholdDefault)))
         if (best === null) continue
         const positions = Array.from({ length }, (_, offset) => start + offset)
         candidates.push({ positions, weight: key.length * best.score ** 2, mention: { mention: phrase, ...best } })
@@ -70,9 +74,11 @@ export class Entities {
     return candidates
   }
 
-  #similar(key: string, threshold: number): Scored[] {
+  *#similar(key: string, threshold: number): Work<Scored[]> {
     const matches: Scored[] = []
+    let count = 0
     for (const [other, entities] of this.#byName) {
+      if ((count += 1) % batchSize === 0) yield
       if (Math.min(key.length, other.length) / Math.max(key.length, other.length) < threshold) continue
       const score = Math.min(typoScoreMax, similarity(key, other))
       if (score > 0 && score >= threshold) for (const each of entities) matches.push({ ...each, score })
@@ -81,6 +87,8 @@ export class Entities {
   }
 }
 
+/** A long computation. It yields wherever its driver may let other work run. */
+export type Work<Result> = Generator<void, Result, void>
 export type Resolution = View<typeof resolution>
 export type Mention = Resolution & { readonly mention: string }
 type Entity = Pick<Resolution, 'server' | 'priority' | 'entity'> & { readonly rank: number }
@@ -91,6 +99,7 @@ const thresholdDefault = 0.8
 const normalizedScore = 0.99
 const typoScoreMax = 0.98
 const entitiesMax = 250_000
+const batchSize = 256
 const mentionsMax = 32
 const phraseWordsMax = 8
 /** Bounds the search for typos in one question. Correctly spelled names are always found. */
