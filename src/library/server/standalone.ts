@@ -30,7 +30,7 @@ export async function startStandalone(definition: Definition, options: StartOpti
   })
   process.stdin.once('end', onEnd)
   const closeModern = divertModern(definition, transport)
-  return { sessions, stop: () => closeModern().finally(() => connection.close()) }
+  return { sessions, stop: () => closeModern().then(() => connection.close()) }
 }
 
 /** Takes the MCP 2026-07-28 messages from a connected transport. Returns the function that ends their calls. */
