@@ -82,7 +82,10 @@ async function startParts(
   const { version, isNameGiven, stopAsked, onFatal } = options
   const startedAt = clock.now()
   let isExpected: (error: OperatingError) => boolean = () => false
+  let isStateLost = false
+  const failure = new AbortController()
   const failed = onceOnly((error) => {
+    failure.abort(error)
     if (!isExpected(error)) onFatal(error)
   })
 
@@ -112,11 +115,15 @@ async function startParts(
     clock,
     random,
     log,
-    lost: (why) => http.refuse(why.message),
+    lost(why) {
+      isStateLost = true
+      http.refuse(why.message)
+    },
     failed,
   })
   stops.add('consensus', () => agreement.stop())
   const { startServices } = await import('./services.ts')
+  failure.signal.throwIfAborted()
   return startServices(
     {
       config,
@@ -130,6 +137,7 @@ async function startParts(
       http,
       httpAddress,
       certificate,
+      isStateLost: () => isStateLost,
       expectFailures: (matches) => void (isExpected = matches),
     },
     options,

@@ -36,6 +36,8 @@ export type Foundation = Pick<
   readonly http: HttpListener
   readonly httpAddress: Awaited<ReturnType<HttpListener['open']>>
   readonly certificate: ReturnType<typeof readServerCertificate>
+  /** The state has diverged, so the listener must keep refusing requests until the node stops. */
+  isStateLost(): boolean
   /** Failures that match are no longer reported as fatal. */
   expectFailures(matches: (error: OperatingError) => boolean): void
 }
@@ -179,7 +181,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   void catchUp.look()
   if (config.orchestration.failFast.connect) await requireConnections(parts, stopAsked)
   // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
-  void agreement.regained.then(() => http.serve(front))
+  void agreement.regained.then(() => foundation.isStateLost() || http.serve(front))
 
   const { addresses } = peers
   log.info('node-started', { node, generation, version, addresses })
