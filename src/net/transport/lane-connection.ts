@@ -126,8 +126,11 @@ export class LaneConnection {
     const bytesRead = this.#raw?.bytesRead ?? 0
     this.#silentMs += heartbeatMs
     this.#sinceReadMs += heartbeatMs
-    if (bytesRead !== this.#bytesRead) this.#silentMs = this.#sinceReadMs = 0
+    const newBytes = bytesRead - this.#bytesRead
     this.#bytesRead = bytesRead
+    if (newBytes > 0) this.#silentMs = this.#sinceReadMs = 0
+    // The pings of a peer that is uploading wait behind its data, so it needs a sign of life without asking.
+    if (newBytes >= uploadBytesMin) return this.#socket.ping()
     const livenessMs = this.#options.livenessMs(peer.node)
     const hasFewBeats = livenessMs < manyBeats * heartbeatMs
     const needsOwnCheck = this.#isUnanswered || this.#sinceReadMs >= 5 * livenessMs
@@ -274,3 +277,5 @@ export type FrameCounters = { framesIn: number; framesOut: number; framesRejecte
 
 const closeGraceMs = 1000
 const manyBeats = 10
+/** Per beat; more than the heartbeats and probes of an idle lane. */
+const uploadBytesMin = 4096
