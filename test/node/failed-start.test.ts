@@ -47,7 +47,7 @@ function start(beforeServices, attach) {
     QUORATE_LISTEN_PEER: '127.0.0.1:0',
   }
   const { config } = loadConfig({ file: null, env, flags: [] })
-  const options = { version: '0.0.0', stopAsked: new AbortController().signal, onFatal: vi.fn(), attach }
+  const options = { version: '0.0.0', stopAsked: new AbortController().signal, onFatal: vi.fn<() => void>(), attach }
   const starting = startNode(config, options, { ...realPorts(config), log: silentLog })
   onTestFinished(async () => {
     await (await starting.catch(() => null))?.stop()
@@ -58,7 +58,7 @@ function start(beforeServices, attach) {
 
 it('starts no services after consensus has failed', async () => {
   const error = new OperatingError('removed', 'this node was removed')
-  const attach = vi.fn()
+  const attach = vi.fn<() => void>()
   await expect(start(({ failed }) => failed(error), attach)).rejects.toBe(error)
   expect(attach).not.toHaveBeenCalled()
 })
