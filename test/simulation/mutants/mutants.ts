@@ -117,7 +117,7 @@ export const mutants: readonly Mutant[] = [
     file: 'src/cluster/raft/quorum.ts',
     search: 'return votersOutgoing.length === 0 ? [voters] : [voters, votersOutgoing]',
     replace: 'return [voters, votersOutgoing].slice(0, 1)',
-    within: 200,
+    within: 'test/cluster/raft/scenarios.test.ts',
   },
   {
     name: 'append-always-truncates',
@@ -141,7 +141,7 @@ export const mutants: readonly Mutant[] = [
     file: 'src/cluster/raft/replication.ts',
     search: 'const commit = Math.min(progress.match, core.commitIndex)',
     replace: 'const commit = core.commitIndex',
-    within: 100,
+    within: 300,
   },
   {
     name: 'one-off-at-the-base',

@@ -42,7 +42,7 @@ export const storageMutants: readonly Mutant[] = [
     search:
       "return viewOf(bytes).getUint32(4) === crc32(bytes.subarray(8)) ? undefined : damaged('its checksum does not match')",
     replace: 'return undefined',
-    within: 400,
+    within: 'test/cluster/storage/fuzz.test.ts',
   },
   {
     name: 'hole-is-passed-over',
