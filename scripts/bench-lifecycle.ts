@@ -1,6 +1,7 @@
 /**
- * Restart time and idle cost of this build and the last release, in turns. Each round restarts a killed cluster, waits for the
- * first acknowledged write, and then leaves the cluster idle. `--baseline` names another build's main.js. CPU and RSS need Linux.
+ * Restart time and idle cost of this build and the last release. Each round restarts a killed cluster of each build and waits
+ * for the first acknowledged write. Then both clusters idle side by side.
+ * `--baseline` names another build's main.js. CPU and RSS need Linux.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
@@ -13,11 +14,11 @@ import { median, printTable } from './lib/table.ts'
 
 const { values } = parseArgs({
   options: {
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string', default: '7' },
     nodes: { type: 'string', default: '5' },
-    /** Seconds between readiness and the idle measurement. */
-    settle: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '4' },
+    /** Seconds between readiness and the idle measurement. V8 keeps compiling and shrinks its heaps in the first minute. */
+    settle: { type: 'string', default: '60' },
+    seconds: { type: 'string', default: '30' },
     baseline: { type: 'string' },
   },
 })
@@ -32,31 +33,38 @@ const figures = [
   ['firstWriteMs', 'restart to first write, ms'],
   ['readyMs', 'restart to all nodes ready, ms'],
   ['startCpuMs', 'CPU per node until ready, ms'],
+  ['readyMiB', 'RSS per node when ready, MiB'],
   ['idleCpuPercent', 'idle CPU per node, % of a core'],
   ['idleMiB', 'idle RSS per node, MiB'],
 ] as const
-type Sample = Record<(typeof figures)[number][0], number>
+type Sample = Partial<Record<(typeof figures)[number][0], number>>
 const writeTimeoutMs = 60_000
 
-async function measure(cluster: LocalCluster): Promise<Sample> {
-  const perNode = (read: (pid: number) => number | null): number =>
-    cluster.nodes.reduce((sum, node) => sum + (read(node.pid) ?? Number.NaN), 0) / nodes
+function perNode(cluster: LocalCluster, read: (pid: number) => number | null): number {
+  return cluster.nodes.reduce((sum, node) => sum + (read(node.pid) ?? Number.NaN), 0) / nodes
+}
+
+async function measureRestart(cluster: LocalCluster): Promise<Sample> {
   const startedAt = performance.now()
   const elapsed = (): number => performance.now() - startedAt
   const [readyMs, ...writesMs] = await Promise.all([
     Promise.all(cluster.nodes.map((node) => node.restart())).then(elapsed),
     ...cluster.nodes.map(({ url }) => waitFor(`a write at ${url}`, () => tryWrite(url), writeTimeoutMs).then(elapsed)),
   ])
-  const startCpuMs = perNode(cpuMs)
-  await sleep(settle * 1000)
-  const before = { cpuMs: perNode(cpuMs), ms: elapsed() }
-  await sleep(seconds * 1000)
   return {
     firstWriteMs: Math.min(...writesMs),
     readyMs,
-    startCpuMs,
-    idleCpuPercent: (100 * (perNode(cpuMs) - before.cpuMs)) / (elapsed() - before.ms),
-    idleMiB: perNode(residentBytes) / 2 ** 20,
+    startCpuMs: perNode(cluster, cpuMs),
+    readyMiB: perNode(cluster, residentBytes) / 2 ** 20,
+  }
+}
+
+async function measureIdle(cluster: LocalCluster): Promise<Sample> {
+  const before = { cpuMs: perNode(cluster, cpuMs), ms: performance.now() }
+  await sleep(seconds * 1000)
+  return {
+    idleCpuPercent: (100 * (perNode(cluster, cpuMs) - before.cpuMs)) / (performance.now() - before.ms),
+    idleMiB: perNode(cluster, residentBytes) / 2 ** 20,
   }
 }
 
@@ -87,19 +95,25 @@ try {
   for (let round = 0; round < rounds; round += 1) {
     console.error(`round ${round + 1} of ${rounds}`)
     for (const { cluster, samples } of round % 2 === 0 ? sides : sides.toReversed()) {
-      samples.push(await measure(cluster))
+      samples.push(await measureRestart(cluster))
       await killAll(cluster)
     }
   }
+  console.error(`idling for ${settle + seconds} s`)
+  for (const { cluster } of sides) await Promise.all(cluster.nodes.map((node) => node.restart()))
+  await sleep(settle * 1000)
+  await Promise.all(sides.map(async ({ cluster, samples }) => samples.push(await measureIdle(cluster))))
   printTable(
     [
-      `${nodes} nodes, median of ${rounds}`,
+      `${nodes} nodes, ${rounds} restarts`,
       values.baseline === undefined ? releasedCommit : 'baseline',
       'this build',
       'ratio',
     ],
     figures.map(([key, label]) => {
-      const [baseline = 0, current = 0] = sides.map(({ samples }) => median(samples.map((sample) => sample[key])))
+      const [baseline = 0, current = 0] = sides.map(({ samples }) =>
+        median(samples.flatMap((sample) => sample[key] ?? [])),
+      )
       const digits = key.endsWith('Ms') ? 0 : 1
       return [label, baseline.toFixed(digits), current.toFixed(digits), (current / baseline).toFixed(2)]
     }),

@@ -6,6 +6,7 @@ export async function waitFor<T>(
   what: string | (() => string),
   probe: () => T | undefined | null | false | Promise<T | undefined | null | false>,
   deadlineMs = 30_000,
+  intervalMs = 10,
 ): Promise<T> {
   const deadline = performance.now() + deadlineMs
   for (;;) {
@@ -13,6 +14,6 @@ export async function waitFor<T>(
     if (value !== undefined && value !== null && value !== false) return value
     if (performance.now() > deadline)
       throw new Error(`waited ${deadlineMs} ms for ${typeof what === 'string' ? what : what()}`)
-    await new Promise((resolve) => setTimeout(resolve, 10))
+    await new Promise((resolve) => setTimeout(resolve, intervalMs))
   }
 }

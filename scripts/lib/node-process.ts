@@ -9,6 +9,8 @@ export const repositoryRoot = path.resolve(import.meta.dirname, '../..')
 export const builtCli = path.join(repositoryRoot, 'dist/cli/main.js')
 
 const logLines = 15
+/** Faster polling takes CPU from the nodes that are starting. */
+const readyPollMs = 100
 const requestMs = 5000
 const readyMs = 30_000
 
@@ -52,6 +54,7 @@ export async function waitReady(plan: NodePlan, ended: () => string | null): Pro
       return getJson(`${plan.url}/readyz`)
     },
     readyMs,
+    readyPollMs,
   )
 }
 
