@@ -16,8 +16,8 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '7' },
     nodes: { type: 'string', default: '5' },
-    /** Seconds between readiness and the idle measurement. V8 keeps compiling and shrinks its heaps in the first minute. */
-    settle: { type: 'string', default: '60' },
+    /** Seconds between readiness and the idle measurement. V8 keeps compiling and shrinks its heaps in the first minutes. */
+    settle: { type: 'string', default: '180' },
     seconds: { type: 'string', default: '30' },
     baseline: { type: 'string' },
   },
