@@ -55,7 +55,7 @@ beforeAll(async () => {
     config: {
       auth: {
         apiKeys: ['admin', 'client', 'narrow'].map((name) => ({ name, key: keyOf(name), roles: [name] })),
-        roles: { narrow: { tools: ['v2-http__events'], rateLimit: { requests: 1, perMs: 600_000 } } },
+        roles: { narrow: { tools: ['v2-http__events'], rateLimit: { requests: 2, perMs: 600_000 } } },
       },
     },
   })
@@ -230,6 +230,7 @@ it('applies roles, rate limits and audit', async () => {
     cacheScope: 'private',
   })
   expect((await call('greet')).error.data.code).toBe('denied')
+  // The denied call used the first of the two requests.
   expect([(await call('events')).status, (await call('events')).status]).toEqual([200, 429])
   await waitFor('the audit record', async () =>
     JSON.stringify(await api('/v1/audit?principal=key:narrow')).includes('greet'),
