@@ -1,7 +1,5 @@
 /** Two nodes obtain tokens from a real issuer that rotates refresh tokens and revokes a login that reuses one. */
 import { execFile } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
-import path from 'node:path'
 import { promisify } from 'node:util'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
@@ -11,6 +9,7 @@ import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 import { clientSecret, consent, startHosted } from './hosted-server.ts'
 import { api, call, hostsOf, serverWhen } from './server-api.ts'
+import { storedText } from './stored-text.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 90_000 })
 
@@ -150,8 +149,7 @@ it('explains unusable metadata and settings', async () => {
 })
 
 it('writes no token or secret to a log, the data directory or the metrics', async () => {
-  const files = readdirSync(cluster.dir, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
-  const written = files.map((file) => readFileSync(path.join(file.parentPath, file.name), 'latin1')).join()
+  const written = storedText(cluster.dir)
   const metrics = await (await fetch(`${n1.url}/metrics`)).text()
   expect(written).toContain('oauth-refresh-failed')
   expect(metrics).toContain('quorate_oauth_refreshes_total{')

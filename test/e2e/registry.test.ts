@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
@@ -9,6 +9,7 @@ import { startLocalCluster, type LocalCluster, type LocalNode } from '../../scri
 import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 import { api, call, editConfig, fixture, hostsOf, pidOf, serverWhen } from './server-api.ts'
+import { storedText } from './stored-text.ts'
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
@@ -127,10 +128,7 @@ describe('the registry', () => {
     for await (const chunk of stream.body) if ((text += Buffer.from(chunk).toString()).includes('login refused')) break
     expect(text).toContain('event: line')
 
-    const files = readdirSync(n3.dataDir, { recursive: true, withFileTypes: true }).filter(
-      (file) => file.isFile() && !file.parentPath.endsWith('children'),
-    )
-    const stored = files.map((file) => readFileSync(path.join(file.parentPath, file.name), 'latin1')).join('')
+    const stored = storedText(n3.dataDir, 'children')
     expect([stored.includes('crash'), stored.includes('hunter2')]).toEqual([true, false])
     await api(n1, 'DELETE /servers/crash')
   })
