@@ -2,7 +2,7 @@
  * Measures large clusters. `--parts real,simulated` selects the parts, and `--json` prints one line per part.
  * `real`: `--processes 15` nodes on loopback, with each load running for `--seconds 5`.
  * `simulated`: gossip and the placement planner for `--nodes 100,1000`.
- * Exits with 1 if a write is lost, a replica is misplaced or the cluster does not converge.
+ * Exits with 1 if a request fails under load, a write is lost, a replica is misplaced or the cluster does not converge.
  */
 import { availableParallelism, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'

@@ -106,6 +106,7 @@ async function load(
   }
   await Promise.all(nodes.flatMap((node) => Array.from({ length: clientsPerNode }, () => client(node))))
   assert(latencies.length > 0, `all ${name} failed`)
+  if (failed > 0) process.exitCode = 1
   return {
     [`${name} per second, ${clientsPerNode} clients per node, no warm-up`]:
       (latencies.length * 1000) / (performance.now() - startedAt),
