@@ -3,14 +3,14 @@ import { limitOf } from './demand.ts'
 
 /**
  * The call slots and resources of one node, and the calls that wait for them. Clients take turns, and each client's calls keep
- * their order. A waiting call reserves the resources that it lacks, so small calls cannot starve a large one.
+ * their order. A waiting call reserves every resource that it has lacked, so small calls cannot starve a large one.
  */
 export class AdmissionQueue<W extends Waiter> {
   readonly #capacity: Amounts
   readonly #active = new Map<string, number>()
   readonly #inUse = new Map<string, number>()
   /** Ordered by round, then by arrival. */
-  #queue: { readonly waiter: W; readonly round: number }[] = []
+  #queue: Entry<W>[] = []
 
   constructor(capacity: Amounts) {
     this.#capacity = capacity
@@ -32,9 +32,9 @@ export class AdmissionQueue<W extends Waiter> {
   tryAcquire(claim: Claim): boolean {
     if (!this.#hasSlot(claim)) return false
     if (claim.demand !== null) {
-      const reserved = new Set<string>()
-      for (const { waiter } of this.#queue) this.#fitsOrReserves(waiter, reserved)
-      if (!this.#fitsOrReserves(claim, reserved)) return false
+      const reserved = new Map<string, number>()
+      for (const entry of this.#queue) this.#reserve(entry, reserved)
+      if (!this.#fits(claim, reserved)) return false
     }
     this.#add(claim, 1)
     return true
@@ -46,7 +46,11 @@ export class AdmissionQueue<W extends Waiter> {
     const previous = rivals.findLast((each) => each.waiter.client === waiter.client) ?? rivals[0]
     // A new client joins the next round. The current round therefore ends, however many clients arrive.
     const round = (previous?.round ?? 0) + 1
-    this.#queue.splice(this.#queue.findLastIndex((each) => each.round <= round) + 1, 0, { waiter, round })
+    this.#queue.splice(this.#queue.findLastIndex((each) => each.round <= round) + 1, 0, {
+      waiter,
+      round,
+      lacked: new Set(),
+    })
     const queued = this.waiting.filter(({ server }) => server === waiter.server)
     const last = queued.at(-1)
     if (queued.length <= queueMax || last === undefined) return null
@@ -66,9 +70,13 @@ export class AdmissionQueue<W extends Waiter> {
   admit(): readonly W[] {
     if (this.#queue.length === 0) return none
     const admitted: W[] = []
-    const reserved = new Set<string>()
-    this.#queue = this.#queue.filter(({ waiter }) => {
-      if (!this.#fitsOrReserves(waiter, reserved)) return true
+    const reserved = new Map<string, number>()
+    this.#queue = this.#queue.filter((entry) => {
+      const { waiter } = entry
+      if (!this.#hasSlot(waiter) || !this.#fits(waiter, reserved)) {
+        this.#reserve(entry, reserved)
+        return true
+      }
       this.#add(waiter, 1)
       admitted.push(waiter)
       return false
@@ -80,15 +88,22 @@ export class AdmissionQueue<W extends Waiter> {
     return (this.#active.get(server) ?? 0) < concurrencyMax
   }
 
-  #fitsOrReserves(claim: Claim, reserved: Set<string>): boolean {
-    let fits = this.#hasSlot(claim)
-    if (claim.demand === null) return fits
-    const capacity = this.#capacity
-    for (const [name, amount] of Object.entries(claim.demand)) {
-      if (sum(this.#inUse.get(name), amount) > limitOf(capacity, name)) reserved.add(name)
-      if (reserved.has(name)) fits = false
+  #fits({ demand }: Claim, reserved: ReadonlyMap<string, number>): boolean {
+    if (demand === null) return true
+    return Object.entries(demand).every(([name, amount]) => this.#isFree(name, amount + (reserved.get(name) ?? 0)))
+  }
+
+  /** The largest reservation counts, not their sum: that is enough for the first call in turn, and leaves less idle. */
+  #reserve({ waiter: { demand }, lacked }: Entry<W>, reserved: Map<string, number>): void {
+    if (demand === null) return
+    for (const [name, amount] of Object.entries(demand)) {
+      if (!this.#isFree(name, amount)) lacked.add(name)
+      if (lacked.has(name)) reserved.set(name, Math.max(amount, reserved.get(name) ?? 0))
     }
-    return fits
+  }
+
+  #isFree(name: string, amount: number): boolean {
+    return sum(this.#inUse.get(name), amount) <= limitOf(this.#capacity, name)
   }
 
   #add({ server, demand }: Claim, sign: 1 | -1): void {
@@ -104,6 +119,8 @@ export class AdmissionQueue<W extends Waiter> {
 
 export type Claim = { readonly server: string; readonly concurrencyMax: number; readonly demand: Amounts | null }
 export type Waiter = Claim & { readonly client: string }
+
+type Entry<W> = { readonly waiter: W; readonly round: number; readonly lacked: Set<string> }
 
 const none: readonly never[] = []
 

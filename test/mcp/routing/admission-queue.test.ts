@@ -23,6 +23,22 @@ it('does not let small calls overtake a large one, or hold up unrelated ones', (
   expect(queue.admit()).toEqual([large])
 })
 
+it('does not starve a call whose two resources are never free at the same time', () => {
+  const queue = new AdmissionQueue({ gpu: 1, api: 3 })
+  const [gpu, api, both] = [{ gpu: 1 }, { api: 1 }, { gpu: 1, api: 2 }].map((demand) =>
+    claim('a', { concurrencyMax: 9, demand }),
+  )
+  for (const each of [api, api, gpu]) queue.tryAcquire(each)
+  queue.enqueue(both, 9)
+  expect(queue.admit()).toEqual([])
+  for (const each of [api, api]) queue.release(each)
+  expect(queue.admit()).toEqual([])
+  // Only the amount that the waiting call does not need is available.
+  expect([queue.tryAcquire(api), queue.tryAcquire(api)]).toEqual([true, false])
+  queue.release(gpu)
+  expect(queue.admit()).toEqual([both])
+})
+
 it('never exceeds a limit, strands a call or leaks a resource', () => {
   for (let seed = 0; seed < 30; seed += 1) {
     const random = new Random(seed)
