@@ -6,6 +6,7 @@ import type { Signal } from '../../std/signal.ts'
 import { AdmissionQueue, type Claim, type Waiter } from '../routing/admission-queue.ts'
 import { calledToolPolicy, demandOf, isWork, shortfallOf } from '../routing/demand.ts'
 import type { Call, CallListener, Outcome, Upstreams } from './call.ts'
+import { isShortenedTimeout } from './verdict.ts'
 
 /**
  * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits hold
@@ -36,7 +37,11 @@ export class Admission implements Upstreams {
         admitted = { ...call, timeoutMs: Math.max(1, Math.ceil(call.timeoutMs - (clock.monotonic() - queuedAt))) }
     }
     try {
-      return await upstreams.call(admitted, listener, cancelled)
+      if (admitted === call) return await upstreams.call(call, listener, cancelled)
+      const sentAt = clock.monotonic()
+      const outcome = await upstreams.call(admitted, listener, cancelled)
+      const isCutShort = isShortenedTimeout(admitted, clock.monotonic() - sentAt, tool?.timeoutMs ?? policy.timeoutMs)
+      return outcome.kind === 'unknown' && isCutShort ? timedOutAfterQueueing(outcome.error) : outcome
     } finally {
       this.#queue.release(claim)
       this.#admit()
@@ -127,6 +132,13 @@ export class Admission implements Upstreams {
     const error = new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000, details: { limit } })
     return { kind: 'rejected', error }
   }
+}
+
+/** Tells the caller, and the calling node's breaker, that the server did not get the whole timeout. */
+function timedOutAfterQueueing({ code, message, retry, details }: OperatingError): Outcome {
+  const explained = `${message}; the call spent the rest of its timeout waiting for a slot or resources`
+  const error = new OperatingError(code, explained, { retry, details: { limit: 'queue-wait', ...details } })
+  return { kind: 'unknown', error }
 }
 
 export type AdmissionOptions = {

@@ -15,6 +15,7 @@ export class Attempts implements RouteRequest {
   readonly tool: string | null
   readonly demand: Amounts | null
   readonly only: NodeId | null
+  readonly isFollowUp: boolean
   /** The operator's timeout for one attempt. */
   readonly configuredMs: number
   readonly failed: NodeId[] = []
@@ -28,10 +29,15 @@ export class Attempts implements RouteRequest {
   /** The latest failure, until its backoff is taken. */
   #latest: Failure | null = null
 
-  constructor(call: Pick<Call, 'method' | 'params' | 'resources'>, route: ServerRoute, only: NodeId | null) {
+  constructor(
+    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation'>,
+    route: ServerRoute,
+    only: NodeId | null,
+  ) {
     this.route = route
     this.policy = route.policy
     this.only = only
+    this.isFollowUp = only !== null && only === call.continuation?.node
     this.tool = toolNameOf(call)
     const tool = toolPolicyOf(this.policy, this.tool)
     this.demand = demandOf(call, tool)

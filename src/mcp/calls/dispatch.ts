@@ -269,9 +269,9 @@ export class Dispatch implements Calls, CancellableCalls {
 
   #begin(target: NodeTarget, call: Call, attempts: Attempts): (outcome: Outcome) => void {
     const { clock, view } = this.#options
-    const { route, policy, affinity, tool, configuredMs } = attempts
+    const { route, policy, affinity, tool, configuredMs, isFollowUp } = attempts
     const begunAt = clock.monotonic()
-    const ticket = route.pool.begin(target, affinity?.pin === undefined || !affinity.keepsState)
+    const ticket = route.pool.begin(target, !isFollowUp && (affinity?.pin === undefined || !affinity.keepsState))
     return (outcome) => {
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt

@@ -14,8 +14,7 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
       return jsonScalarAt(outcome.error, 'code') === internalError ? 'provokable' : 'success'
     case 'unknown': {
       if (isCausedByCaller(outcome)) return 'neutral'
-      const { timeoutMs } = call
-      return timeoutMs !== null && timeoutMs < configuredMs && durationMs >= timeoutMs - timerSlackMs
+      return outcome.error.details?.['limit'] === 'queue-wait' || isShortenedTimeout(call, durationMs, configuredMs)
         ? 'provokable'
         : 'failure'
     }
@@ -28,6 +27,11 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
     case 'left':
       return 'neutral'
   }
+}
+
+/** The call has used up a timeout that was shorter than the operator's. */
+export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, configuredMs: number): boolean {
+  return timeoutMs !== null && timeoutMs < configuredMs && durationMs >= timeoutMs - timerSlackMs
 }
 
 /** The response was too large or the session ended. The replica is not at fault, and a retry would not help. */

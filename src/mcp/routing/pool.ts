@@ -18,6 +18,8 @@ export class Target implements Balanced {
 export type PoolOptions<T> = {
   /** The replicas that are connected and ready now. */
   ready(): readonly T[]
+  /** Whether the replica passes its health checks and is not draining. */
+  isInRotation(target: T): boolean
   breakerChanged(target: T, state: BreakerState): void
   readonly random: Random
 }
@@ -38,13 +40,13 @@ export class Pool<T extends Target> {
     this.#options = options
   }
 
-  /** Filters by breaker. If none is left, readmits the replicas that only provokable failures had ejected. */
+  /** Filters by breaker. Readmits a replica that only provokable failures had ejected if no other can replace it. */
   admitted(targets: readonly T[], policy: CircuitBreakerPolicy, nowMs: number): readonly T[] {
     const allowed = targets.filter(({ breaker }) => breaker.allows(policy, nowMs))
-    if (allowed.length > 0) return allowed
-    const provoked = targets.filter(({ breaker }) => breaker.isProvoked)
+    if (allowed.length === targets.length) return allowed
+    const provoked = targets.filter((target) => target.breaker.isProvoked && !this.#canReplace(allowed, target))
     for (const target of provoked) this.readmit(target)
-    return provoked
+    return [...allowed, ...provoked]
   }
 
   /** Balances over the targets of the lowest rank. A null strategy chooses for a repeated attempt. */
@@ -80,7 +82,8 @@ export class Pool<T extends Target> {
     const wasClosed = breaker.retryAtMs === null
     let state = breaker.end(ticket, verdict, policy, nowMs)
     if (state === null) return
-    if (breaker.isProvoked && !this.#options.ready().some((other) => other.breaker.retryAtMs === null)) {
+    const closed = this.#options.ready().filter((other) => other.breaker.retryAtMs === null)
+    if (breaker.isProvoked && !this.#canReplace(closed, target)) {
       state = breaker.close()
       if (wasClosed) return
     }
@@ -90,6 +93,10 @@ export class Pool<T extends Target> {
   /** Closes the breaker early, for example after a restart. */
   readmit(target: T): void {
     if (target.breaker.retryAtMs !== null) this.#options.breakerChanged(target, target.breaker.close())
+  }
+
+  #canReplace(others: readonly T[], target: T): boolean {
+    return others.some((other) => this.#options.isInRotation(other) || !this.#options.isInRotation(target))
   }
 }
 

@@ -59,6 +59,8 @@ export type RouteRequest = {
   readonly full: readonly NodeId[]
   /** The only acceptable node, if any. */
   readonly only: NodeId | null
+  /** The call continues a task or request that `only` holds, so that node's breaker does not apply. */
+  readonly isFollowUp?: boolean
 }
 
 export type RouteHints = { readonly prefer: NodeId | undefined; readonly strategy: BalancingStrategy | undefined }
@@ -105,6 +107,7 @@ export class ServerRoute {
     this.#options = options
     this.pool = new Pool({
       ready: () => this.#ready(),
+      isInRotation: ({ node, replica }) => replica.reason === '' && !options.view.isDraining(node),
       breakerChanged: ({ node }, state) => options.breakerChanged(server, node, state),
       random: options.random,
     })
@@ -134,7 +137,10 @@ export class ServerRoute {
     let admitted = this.pool.admitted(ready, policy.circuitBreaker, nowMs)
     // For a caller that accepts one node only, that node is the last replica.
     if (only !== null)
-      admitted = ready.filter((each) => each.node === only && (each.breaker.isProvoked || admitted.includes(each)))
+      admitted = ready.filter(
+        (each) =>
+          each.node === only && (request.isFollowUp === true || each.breaker.isProvoked || admitted.includes(each)),
+      )
     const rankOf = ({ node, replica }: NodeTarget): number =>
       (replica.reason !== '' && node !== affinity?.pin ? 4 : 0) +
       (failed.includes(node) ? 8 : 0) +

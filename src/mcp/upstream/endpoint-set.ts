@@ -41,6 +41,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
       .sort((a, b) => a.tierRank - b.tierRank)
     this.#pool = new Pool({
       ready: () => this.#ready(),
+      isInRotation: ({ status }) => status.reason === '',
       breakerChanged: (endpoint) => this.#announce(endpoint),
       random: options.random,
     })

@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import { toAttemptOutcome } from '../../../src/features/workflows/driver/outcomes.ts'
+import { makeTools } from '../../../src/features/workflows/driver/tools.ts'
 import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { headroomOf } from '../../../src/mcp/routing/headroom.ts'
@@ -32,18 +34,27 @@ const callOf = (tool, more = {}) => ({
 const session = { origin: { session: 'x', requestId: '1' } }
 
 /** A dispatch in virtual time. Only the tool `read` is marked. */
-function simulate({ nodes = ['a', 'b', 'c'], policy = {}, isolation = 'shared', ...options } = {}) {
-  const world = { now: 0, tried: [], waits: [], down: [], pin: undefined, answer: () => ok, latency: () => 10 }
+function simulate({ nodes = ['a', 'b', 'c'], policy = {}, isolation = 'shared', reasons = {}, ...options } = {}) {
+  const world = {
+    now: 0,
+    tried: [],
+    waits: [],
+    down: [],
+    draining: [],
+    pin: undefined,
+    answer: () => ok,
+    latency: () => 10,
+  }
   const state = {
     catalogVersion: 1,
     members: () => nodes.map((node) => member(node)),
-    replicas: () => nodes.map((node) => replica({ server: 's', node, isolation })),
+    replicas: () => nodes.map((node) => replica({ server: 's', node, isolation, reason: reasons[node] })),
   }
   const view = new View({
     self: 'self',
     state,
     reachable: (node) => !world.down.includes(node),
-    draining: () => false,
+    draining: (node) => world.draining.includes(node),
     liveness: () => null,
   })
   const tools = new Map([['read', { readOnly: true, resources: {}, timeoutMs: null }]])
@@ -154,6 +165,73 @@ describe('breakers', () => {
     world.down = ['c']
     world.answer = () => ok
     expect(await world.call()).toBe(ok)
+  })
+
+  it('let no client shut out the last healthy replica', async () => {
+    const world = simulate({ nodes: ['a', 'b'], reasons: { b: 'health check failed' } })
+    world.answer = () => internal
+    expect(await world.run(9)).toEqual([9, 0])
+    expect(world.breakers()).toEqual(['closed', 'closed'])
+  })
+
+  it('readmit a replica that a client shut out when the others drain', async () => {
+    const world = simulate({ nodes: ['a', 'b'] })
+    world.answer = (node) => (node === 'a' ? internal : ok)
+    await world.run(10)
+    expect(world.breakers()).toEqual(['open', 'closed'])
+    Object.assign(world, { draining: ['b'], answer: () => ok })
+    expect(await world.run(4)).toEqual([4, 0])
+  })
+
+  it.each([
+    ['closed', 900, 100],
+    ['open', 900, 10],
+    ['open', 0, 1000],
+  ])('end %s if calls of 1000 ms queue for %d ms and are lost after %d ms more', async (expected, queuedMs, runMs) => {
+    const world = simulate({ nodes: ['a'], policy: { timeoutMs: 1000 } })
+    const admission = new Admission({
+      node: 'a',
+      upstreams: { call: () => ((world.now += runMs), Promise.resolve(unknown)) },
+      policyOf: () => ({ ...defaultRoutingPolicy, timeoutMs: 1000 }),
+      capacity: { gpu: 1 },
+      clock: { monotonic: () => world.now, after: () => ({ cancel() {} }) },
+    })
+    const call = callOf('write', { timeoutMs: 1000, resources: { gpu: 1 } })
+    world.answer = async () => {
+      const release = await admission.reserve(call, caller.cancelled)
+      const outcome = admission.call(call, caller, caller.cancelled)
+      world.now += queuedMs
+      release()
+      return outcome
+    }
+    await world.run(5, 'write', call)
+    expect(world.breakers()).toEqual([expected])
+  })
+
+  it.each([
+    ['internal errors', internal, 'open'],
+    ['other errors', { kind: 'error', error: '{"code":-32602}' }, 'closed'],
+    ['oversized responses', oversized('s', 'sent too much'), 'closed'],
+  ])('judge %s of workflow steps on other nodes like those of calls', async (_, outcome, expected) => {
+    const world = simulate()
+    const tools = makeTools({
+      self: { node: 'self' },
+      catalog: () => ({ all: { tools: { find: () => ({ server: 's', own: 'write' }) } } }),
+      calls: world.dispatch,
+      nextCallId: () => 'c',
+    })
+    const reported = await toAttemptOutcome(outcome, 1, { run: 'r' }, {})
+    for (let step = 0; step < 5; step += 1) tools.track('a', { tool: 's__write', timeoutMs: null })(reported)
+    expect(world.breakers()[0]).toBe(expected)
+  })
+
+  it.each(['tools/call', 'tasks/cancel'])("yield to a stateless client's follow-up %s", async (method) => {
+    const world = simulate()
+    world.answer = (node) => (node === 'a' ? unknown : ok)
+    await world.run(15)
+    world.answer = () => ok
+    expect(await world.run(3, 'write', { method, continuation: { node: 'a' } })).toEqual([3, 0, 0])
+    expect(world.breakers()[0]).toBe('open')
   })
 
   it.each([oversized('s', 'sent too much'), { kind: 'unknown', error: sessionEndedError }])(

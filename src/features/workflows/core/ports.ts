@@ -28,9 +28,16 @@ export type NotSent = {
 
 export type AttemptOutcome =
   | { readonly kind: 'result'; readonly result: Payload; readonly ms: number }
-  | { readonly kind: 'error'; readonly error: Failure; readonly result?: Payload; readonly ms: number }
-  /** The call timed out, or its server died. */
-  | { readonly kind: 'unknown'; readonly error: Failure; readonly ms: number }
+  | {
+      readonly kind: 'error'
+      readonly error: Failure
+      readonly result?: Payload
+      readonly ms: number
+      /** The code of a JSON-RPC error, for the owner's circuit breaker. */
+      readonly rpcCode?: number
+    }
+  /** The call timed out, or its server died. `limit` names a limit that ended it, for the owner's circuit breaker. */
+  | { readonly kind: 'unknown'; readonly error: Failure; readonly ms: number; readonly limit?: string }
   /** The executing node restarted or is unreachable. The real outcome may still follow. */
   | { readonly kind: 'lost'; readonly error: Failure }
   | NotSent

@@ -43,13 +43,19 @@ export async function toAttemptOutcome(
       const error = failure('tool-error', textOf(JSON.parse(outcome.result)) || 'the tool returned isError')
       return { kind: 'error', error, result, ms }
     }
-    case 'error':
-      return { kind: 'error', error: failure('server-error', String(jsonScalarAt(outcome.error, 'message'))), ms }
+    case 'error': {
+      const error = failure('server-error', String(jsonScalarAt(outcome.error, 'message')))
+      const rpcCode = jsonScalarAt(outcome.error, 'code')
+      return { kind: 'error', error, ms, ...(typeof rpcCode === 'number' && { rpcCode }) }
+    }
     case 'not-sent':
     case 'rejected':
       return notSent(outcome.error)
-    case 'unknown':
-      return { kind: 'unknown', error: failure(outcome.error.code, outcome.error.message), ms }
+    case 'unknown': {
+      const { code, message, details } = outcome.error
+      const limit = details?.['limit']
+      return { kind: 'unknown', error: failure(code, message), ms, ...(typeof limit === 'string' && { limit }) }
+    }
     case 'cancelled':
     case 'left':
       return lost('the executing node ended the call')

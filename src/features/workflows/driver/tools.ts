@@ -7,7 +7,7 @@ import { isRepeatable } from '../../../mcp/routing/demand.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { asJsonText } from '../../../std/json-text.ts'
+import { asJsonText, toJsonText } from '../../../std/json-text.ts'
 import type { AttemptOutcome, StepCall } from '../core/ports.ts'
 import type { RuntimeOptions, Tools } from './options.ts'
 import { notSent } from './outcomes.ts'
@@ -113,9 +113,13 @@ function notListedHere({ tool }: StepCall): Outcome {
 
 function toCallOutcome(outcome: AttemptOutcome | null): Outcome {
   if (outcome === null) return { kind: 'cancelled' }
+  if ('rpcCode' in outcome) return { kind: 'error', error: toJsonText({ code: outcome.rpcCode }) }
   if (outcome.kind === 'result' || outcome.kind === 'error') return { kind: 'result', result: asJsonText('{}') }
   const { message } = outcome.error
-  if (outcome.kind !== 'not-sent') return { kind: 'unknown', error: new OperatingError('outcome-unknown', message) }
+  if (outcome.kind !== 'not-sent') {
+    const details = outcome.kind === 'unknown' ? { limit: outcome.limit } : {}
+    return { kind: 'unknown', error: new OperatingError('outcome-unknown', message, { details }) }
+  }
   const code = outcome.cause === 'unavailable' ? 'server-unavailable' : 'overloaded'
   return { kind: 'not-sent', error: new OperatingError(code, message) }
 }
