@@ -1,6 +1,7 @@
 import type { AuditConfig } from '../../config/sections/audit.ts'
 import type { Outcome } from '../../mcp/calls/call.ts'
 import type { CallEnd, CallGuard } from '../../mcp/calls/dispatch.ts'
+import { builtinServerName } from '../../model/builtin-server.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import { redactText } from '../../model/secrets.ts'
@@ -12,6 +13,7 @@ import { freeMethods } from '../access/enforcement.ts'
 import { keyCreate, keyRevoke } from '../access/operations.ts'
 import type { Interceptor, Invocation } from '../operations/registry.ts'
 import { configReload } from '../reload/operations.ts'
+import { serverAdd } from '../servers/operations.ts'
 import { toolCall } from '../tools/operations.ts'
 import type { AuditLog } from './audit-log.ts'
 import type { AuditEvent } from './operations.ts'
@@ -50,7 +52,8 @@ export class AuditRecorder {
       code: error?.code,
       durationMs: Math.round(durationMs),
       traceId: call.id,
-      arguments: this.#options.config().arguments ? maskedArguments(params) : undefined,
+      arguments:
+        this.#options.config().arguments && !mayHoldDefinition(server, tool) ? maskedArguments(params) : undefined,
     })
   }
 
@@ -203,6 +206,11 @@ function idOf(value: unknown): string | undefined {
 
 function masked(text: string): string {
   return redactText(text.slice(0, 4 * textMax)).slice(0, textMax)
+}
+
+/** A server definition has secrets under arbitrary names. The call that `call_tool` makes has its own record. */
+function mayHoldDefinition(server: string, tool: string | null): boolean {
+  return server === builtinServerName && (tool === serverAdd.tool?.name || tool === toolCall.tool?.name)
 }
 
 function maskedArguments(params: JsonText): string | undefined {

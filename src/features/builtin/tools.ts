@@ -67,6 +67,7 @@ export function toolResult(output: unknown): JsonText {
  */
 export function toolFailure(error: OperatingError): Outcome {
   const { code, message, retry, details, said } = error
+  if (retry === 'elsewhere') return { kind: 'rejected', error }
   if (said !== undefined) return { kind: 'error', error: said }
   if (retry === 'outcome-unknown') return { kind: 'unknown', error }
   if (httpStatus[code] === 503 || code === 'rate-limited' || code === 'server-unavailable')

@@ -58,7 +58,8 @@ export class ToolCalls {
       case 'not-sent':
       case 'rejected':
       case 'unknown':
-        if (outcome.error.said !== undefined) return { kind: 'error', error: outcome.error.said }
+        // A built-in tool must be able to tell a refusal from an answer, which an idempotency key would keep.
+        if (outcome.error.said !== undefined && mcp === undefined) return { kind: 'error', error: outcome.error.said }
         throw outcome.error
       case 'left':
       case 'cancelled':

@@ -1,5 +1,6 @@
 /** Connects the operations on workflows and runs to their services. */
 import type { z } from 'zod'
+import { OperatingError } from '../../model/operating-error.ts'
 import type { Consistency } from '../operations/fields.ts'
 import type { Operation, OperationContext, View } from '../operations/operation.ts'
 import { pageOf } from '../operations/paging.ts'
@@ -53,7 +54,12 @@ export function handleWorkflows(
     const id = await runs.start(name, inputs ?? {}, context)
     if (!wait) return runs.summary(id)
     await runs.settled(id, context)
-    return runs.show(id, { values: true })
+    return runs.show(id, { values: true }).catch((error: unknown) => {
+      if (!(error instanceof OperatingError)) throw error
+      // A refusal would tell the caller that it is safe to start the workflow again.
+      const message = `run ${id} has started, but its result cannot be read (${error.message}); look it up by its id`
+      throw new OperatingError('outcome-unknown', message, { details: { run: id } })
+    })
   })
 
   handle(declared.workflowApply, ({ workflows }, { name, definition }, context) =>
