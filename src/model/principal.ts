@@ -6,6 +6,8 @@ export type Principal = {
   /** Stable and unique across identity sources, for example `key:ci`. Ownership checks compare this field. */
   readonly id: string
   readonly roles: readonly string[]
+  /** When the caller's token expires. Subscriptions end then; calls in flight and runs continue. */
+  readonly expiresAt?: number
   /** What the library's `authenticate` hook returned. In-process tools see it as session data. */
   readonly data?: Readonly<Record<string, unknown>>
 }

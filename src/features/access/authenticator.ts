@@ -74,7 +74,6 @@ export type Identity = {
   readonly principal: Principal | null
   readonly keyHash?: string
   readonly issuer?: string
-  readonly expiresAt?: number
 }
 
 export const createdKeyPrefix = 'qk1.'

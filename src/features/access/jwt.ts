@@ -33,7 +33,7 @@ export class JwtVerifier {
     if (typeof subject !== 'string' || subject === '') throw invalid('it has no "sub" or "client_id" claim')
     if (claims['cnf'] !== undefined) throw invalid('sender-constrained tokens are not supported')
     const roles = [...new Set([...rolesIn(claims, this.config.rolesClaim), ...this.config.defaultRoles])]
-    const token = { principal: { id: `jwt:${subject}`, roles }, expiresAt, issuer: this.config.issuer }
+    const token = { principal: { id: `jwt:${subject}`, roles, expiresAt }, issuer: this.config.issuer }
     if (this.#cache.size >= cachedTokensMax) this.#cache.clear()
     this.#cache.set(hash, { token, until: Math.min(expiresAt, now + cacheMs) })
     return token
@@ -82,7 +82,7 @@ export class JwtVerifier {
   }
 }
 
-export type VerifiedToken = { readonly principal: Principal; readonly expiresAt: number; readonly issuer: string }
+export type VerifiedToken = { readonly principal: Principal; readonly issuer: string }
 type Ports = { readonly clock: Clock; readonly log: Log }
 
 const algorithms = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']

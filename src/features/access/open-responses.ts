@@ -61,7 +61,7 @@ export class OpenResponses {
 
   #isStale({ response: { req }, identity, signature }: Open): boolean {
     const policy = this.#policies.current
-    const { principal, keyHash, issuer, expiresAt = Infinity } = identity
+    const { principal, keyHash, issuer } = identity
     if (principal === null && policy.isEnabled) return true
     // A file key can gain roles while its stream is open.
     const current = keyHash === undefined ? principal : policy.principalOfKey(keyHash)
@@ -69,6 +69,7 @@ export class OpenResponses {
     if (issuer !== undefined && issuer !== policy.jwt?.issuer) return true
     if (req.method !== 'GET' && req.headers['mcp-method'] !== 'subscriptions/listen') return false
     if (this.#staleness.isClosed) return true
+    const expiresAt = principal?.expiresAt ?? Infinity
     return expiresAt <= this.#clock.now() || policy.grantsOf(current).signature !== signature
   }
 }

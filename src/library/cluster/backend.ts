@@ -16,6 +16,8 @@ export type Backend = {
     input: NoInfer<z.input<Input>>,
     signal: AbortSignal,
   ): AsyncIterable<{ readonly event: string; readonly data: string }>
+  /** Throws if the caller may no longer follow this stream. Over HTTP, the node checks each request instead. */
+  authorizeStream?(operation: Operation): void
   /** Receives the errors that have no caller. */
   failed(error: Error): void
   readonly closed: AbortSignal

@@ -69,6 +69,7 @@ export class Subscription {
 
   async #resynchronize(): Promise<void> {
     const entries = await this.#list()
+    this.#options.backend.authorizeStream?.(kvWatch)
     const present = new Set(entries.map(({ key }) => key))
     for (const key of this.#known.keys())
       if (!present.has(key)) entries.push({ key, value: undefined, revision: this.#next - 1 })

@@ -16,7 +16,7 @@ import { anonymousContext } from '../../model/principal.ts'
 
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
-  const { access, operations, traffic, log } = parts
+  const { access, operations, traffic, clock, log } = parts
   const sessions = new NodeSessions(parts, {
     emit(name, event) {
       // A server hears of its own errors only.
@@ -32,6 +32,7 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
     access,
     operations,
     traffic,
+    clock,
     closed,
     failed(error) {
       log.error('subscription-failed', { error })

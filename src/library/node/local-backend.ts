@@ -8,12 +8,13 @@ import { checkedIdempotencyKey } from '../../features/operations/validation.ts'
 import type { Traffic } from '../../features/membership/traffic.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
+import type { Clock, Timer } from '../../std/clock.ts'
 import type { Backend } from '../cluster/backend.ts'
 import type { CallOptions } from '../cluster/types.ts'
 
 /** Invokes this node's operations on behalf of `request`. `cancelled` is the default signal of its calls. */
 export function localBackend(node: LocalNode, request: RequestContext, cancelled?: AbortSignal): Backend {
-  const { access, operations, traffic, closed, failed } = node
+  const { access, operations, traffic, clock, closed, failed } = node
   const invoke = async (operation: Operation, input: unknown, options: CallOptions = {}): Promise<unknown> => {
     const { signal = cancelled, timeoutMs = timeoutDefaultMs, idempotencyKey: key } = options
     if (closed.aborted) throw nodeClosed()
@@ -30,29 +31,47 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
       for (const source of [closed, signal]) source?.removeEventListener('abort', abort)
     }
   }
+  const expiresAt = request.principal?.expiresAt ?? Infinity
+  const mayStream = (operation: Operation): boolean => clock.now() < expiresAt && access.mayInvoke(request, operation)
+  const authorizeStream = (operation: Operation): void => {
+    if (clock.now() >= expiresAt)
+      throw new OperatingError('denied', "the caller's access token has expired; subscribe again with a new token")
+    if (!access.mayInvoke(request, operation)) throw denial(request, `invoke ${operation.name}`)
+  }
   return {
     closed,
     failed,
+    authorizeStream,
     // The copy keeps callers away from the replicated state, and makes results the same as over HTTP.
     call: async (operation, input, options) =>
       JSON.parse(stringifyJson(await invoke(operation, input, options))) as never,
     async *stream(operation, input, signal) {
       const stream = (await invoke(operation, input, { signal })) as EventStream
-      const close = (): void => stream.feed.close()
+      let timer: Timer | undefined
+      const close = (): void => {
+        timer?.cancel()
+        stream.feed.close()
+      }
       if (signal.aborted) return close()
       signal.addEventListener('abort', close)
-      const isAllowed = (): boolean => access.mayInvoke(request, operation)
-      const unwatch = access.policies.onChanged(() => {
-        if (!isAllowed()) close()
-      })
+      const recheck = (): void => {
+        // Keys and tokens expire without a policy change.
+        const leftMs = Math.min(expiresAt, access.policies.current.validUntil) - clock.now()
+        if (signal.aborted || !mayStream(operation)) return close()
+        timer?.cancel()
+        if (leftMs < Infinity) timer = clock.after(Math.max(0, Math.min(leftMs, recheckMaxMs)), recheck)
+      }
+      const unwatch = access.policies.onChanged(recheck)
+      recheck()
       try {
         for await (const { event, data } of stream) {
-          // A key expires without a policy change, and a closed stream may still hold events.
-          if (!isAllowed()) break
+          // The timer may be late, and a closed stream may still hold events.
+          if (!mayStream(operation)) break
           yield { event, data: stringifyJson(data) }
         }
-        if (!isAllowed()) throw denial(request, `invoke ${operation.name}`)
+        authorizeStream(operation)
       } finally {
+        timer?.cancel()
         unwatch()
         signal.removeEventListener('abort', close)
       }
@@ -64,6 +83,7 @@ export type LocalNode = {
   readonly access: Authorizer
   readonly operations: OperationRegistry
   readonly traffic: Pick<Traffic, 'during'>
+  readonly clock: Clock
   readonly closed: AbortSignal
   readonly failed: (error: Error) => void
 }
@@ -71,6 +91,9 @@ export type LocalNode = {
 export function nodeClosed(): OperatingError {
   return new OperatingError('stopped', 'the node is closed')
 }
+
+/** Timers overflow after 24 days, and the wall clock may be adjusted meanwhile. */
+const recheckMaxMs = 60_000
 
 /** A drain waits for these, as it does when they arrive over HTTP. */
 const drainedOperations = new Set(['tool.call', 'kv.put', 'kv.delete'])
