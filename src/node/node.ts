@@ -85,8 +85,9 @@ async function startParts(
   let isStateLost = false
   const failure = new AbortController()
   const failed = onceOnly((error) => {
+    if (isExpected(error)) return
     failure.abort(error)
-    if (!isExpected(error)) onFatal(error)
+    onFatal(error)
   })
 
   const certificate = readServerCertificate(configured.tls)
@@ -137,6 +138,7 @@ async function startParts(
       http,
       httpAddress,
       certificate,
+      failure: failure.signal,
       isStateLost: () => isStateLost,
       expectFailures: (matches) => void (isExpected = matches),
     },

@@ -36,6 +36,8 @@ export type Foundation = Pick<
   readonly http: HttpListener
   readonly httpAddress: Awaited<ReturnType<HttpListener['open']>>
   readonly certificate: ReturnType<typeof readServerCertificate>
+  /** Aborted with the node's first fatal error. */
+  readonly failure: AbortSignal
   /** The state has diverged, so the listener must keep refusing requests until the node stops. */
   isStateLost(): boolean
   /** Failures that match are no longer reported as fatal. */
@@ -179,7 +181,11 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   // What is wanted of this node may be known already, and so may the leader.
   draining.look()
   void catchUp.look()
-  if (config.orchestration.failFast.connect) await requireConnections(parts, stopAsked)
+  if (config.orchestration.failFast.connect) {
+    const { failure } = foundation
+    // A fatal error ends the wait and takes precedence over its result.
+    await requireConnections(parts, AbortSignal.any([stopAsked, failure])).finally(() => failure.throwIfAborted())
+  }
   // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
   void agreement.regained.then(() => foundation.isStateLost() || http.serve(front))
 

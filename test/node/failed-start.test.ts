@@ -6,7 +6,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { startConsensus } from '../../src/cluster/consensus/start.ts'
 import { MemoryDisk, MemoryLogStore } from '../../src/cluster/storage/memory-log-store.ts'
 import { MemorySnapshots, MemorySnapshotStore } from '../../src/cluster/storage/memory-snapshot-store.ts'
-import { loadConfig } from '../../src/config/load.ts'
+import { loadConfigObject } from '../../src/config/load.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import * as consensus from '../../src/node/consensus.ts'
 import { realPorts, startNode } from '../../src/node/node.ts'
@@ -32,7 +32,7 @@ const startInMemory = (options, events) =>
   })
 
 /** `beforeServices` gets the callbacks through which consensus reports to the node. */
-function start(beforeServices, attach) {
+function start(beforeServices, attach, settings = {}) {
   vi.spyOn(consensus, 'startAgreement').mockImplementationOnce(async (options) => {
     const agreement = await startAgreement({ ...options, startConsensus: startInMemory })
     beforeServices(options)
@@ -46,7 +46,7 @@ function start(beforeServices, attach) {
     QUORATE_LISTEN_HTTP: '127.0.0.1:0',
     QUORATE_LISTEN_PEER: '127.0.0.1:0',
   }
-  const { config } = loadConfig({ file: null, env, flags: [] })
+  const { config } = loadConfigObject(settings, { env })
   const options = { version: '0.0.0', stopAsked: new AbortController().signal, onFatal: vi.fn<() => void>(), attach }
   const starting = startNode(config, options, { ...realPorts(config), log: silentLog })
   onTestFinished(async () => {
@@ -67,4 +67,15 @@ it('serves nothing from a state that diverged while the services were loading', 
   const node = await start(({ lost }) => lost(new OperatingError('state-diverged', 'the state differs')))
   const response = await fetch(`${node.urls.http}/v1/kv?consistency=stale`)
   expect([response.status, await response.text()]).toEqual([503, expect.stringContaining('the state differs')])
+})
+
+it('reports a failure during the wait of failFast.connect, instead of a later connection error', async () => {
+  const error = new OperatingError('storage-failed', 'cannot write the log')
+  const silent = { command: process.execPath, args: ['-e', 'process.stdin.resume()'], startTimeoutMs: 600_000 }
+  const starting = start(
+    () => undefined,
+    ({ failed }) => void setImmediate(() => failed(error)),
+    { orchestration: { failFast: { connect: true } }, mcpServers: { silent } },
+  )
+  await expect(starting).rejects.toBe(error)
 })
