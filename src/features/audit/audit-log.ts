@@ -153,7 +153,7 @@ export class AuditLog {
 
   /** If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible. */
   async #open(): Promise<{ file: Link; bytes: number }> {
-    const { node, files, state } = this.#options
+    const { node, files, state, config } = this.#options
     const all = await files.list()
     const newest = all.at(-1)
     const bytes = newest === undefined ? 0 : await files.trimPartialLine(newest)
@@ -161,7 +161,10 @@ export class AuditLog {
     const checkpoint = this.#committed().at(-1)
     const isRotatedOut = checkpoint === undefined || checkpoint.seq <= (all[0]?.seq ?? 0)
     const isIntact = isRotatedOut || (await this.#lastLink(all, checkpoint.seq)).hash === checkpoint.hash
-    this.#start = state.tables.chains.get(node)?.start ?? all[0] ?? genesis
+    // A rotation without a quorum commits no boundary. It passes the last checkpoint and leaves a full set of files.
+    const hasUncommittedRotation = isRotatedOut && all.length >= config().filesMax
+    const committedStart = hasUncommittedRotation ? undefined : state.tables.chains.get(node)?.start
+    this.#start = committedStart ?? all[0] ?? genesis
     this.#head = isIntact ? last : { seq: Math.max(last.seq, checkpoint.seq), hash: checkpoint.hash }
     if (this.#head.seq > (checkpoint?.seq ?? 0)) this.#checkpoints.trigger()
     return { file: newest ?? this.#head, bytes }

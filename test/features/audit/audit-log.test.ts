@@ -110,6 +110,35 @@ describe('verification', () => {
     expect(await start().verify()).toMatchObject({ status: 'missing', seq: kept.at(-1)?.seq })
   })
 
+  it.each([
+    ['nothing', 'ok', null],
+    ['the oldest file', 'missing', 0],
+    ['a middle file', 'missing', 1],
+  ])('after a rotation without a quorum and a restart with %s deleted, reports %s', async (_, status, deleted) => {
+    const { log, start, state, files } = setup({ fileBytesMax: 1024 })
+    await write(log, 1, 3)
+    const noQuorum = vi.spyOn(state, 'propose').mockRejectedValue(new Error('no quorum'))
+    await expect(write(log, 4, 60)).rejects.toThrow('no quorum')
+    const kept = await files.list()
+    expect(kept).toHaveLength(3)
+    if (deleted !== null) await files.remove(kept[deleted])
+    const restarted = start()
+    expect(await restarted.verify()).toMatchObject({ status })
+    noQuorum.mockRestore()
+    await restarted.checkpoint()
+    expect(await start().verify()).toMatchObject({ status })
+    expect(state.tables.chains.get('n1').start).toEqual(deleted === null ? kept[0] : genesis)
+  })
+
+  it('does not take a shortened and renamed oldest file for a rotation', async () => {
+    const { log, start, files, file } = setup({ fileBytesMax: 1024 })
+    await write(log, 1, 30)
+    const [first, ...rest] = readFileSync(file(), 'utf8').split(/(?<=\n)/)
+    rmSync(file())
+    await files.append(JSON.parse(first), rest.join(''))
+    expect(await start().verify()).toMatchObject({ status: 'missing', seq: JSON.parse(first).seq })
+  })
+
   it('finds a foreign file beyond the head while the log keeps growing', async () => {
     const { log, files } = setup()
     await write(log, 1, 3)
