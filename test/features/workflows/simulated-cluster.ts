@@ -125,7 +125,8 @@ export class SimulatedCluster {
     for (const { id } of this.nodes) this.restart(id)
   }
 
-  restart(id) {
+  /** With `fromSnapshot` the services see the current state, but not the changes that led to it. */
+  restart(id, { fromSnapshot = false } = {}) {
     const node = this.node(id)
     const process = {
       node,
@@ -137,6 +138,7 @@ export class SimulatedCluster {
     }
     node.process = process
     node.generation++
+    if (fromSnapshot) this.#catchUp(process)
     process.after = (ms, fire) => this.after(ms, () => node.process === process && fire())
     const options = this.#optionsOf(process)
     const services = startServices(options, ({ roles }) => roles.includes('admin'))
@@ -279,6 +281,7 @@ function memoryFiles(disk) {
     readRange: async (key, offset, length) => disk.get(key)?.subarray(offset, offset + length) ?? new Uint8Array(),
     has: async (key) => disk.has(key),
     runs: async () => [...new Set([...disk.keys()].map((key) => key.split('/')[0]))],
+    pollResults: async (run) => [...disk.keys()].filter((key) => key.startsWith(`${run}/`) && key.includes('-')),
     remove: async (key) => void disk.delete(key),
     removeRun: async (run) => disk.forEach((_, key) => key.startsWith(`${run}/`) && disk.delete(key)),
   }

@@ -12,6 +12,7 @@ export type BlobKey = string
 
 export const hashOf = (data: Uint8Array | string): string => createHash('sha256').update(data).digest('hex')
 export const matchesKey = (key: BlobKey, data: Uint8Array): boolean => key.endsWith(hashOf(data))
+export const pollTag = (task: string, attempt: string): string => hashOf(`${task}/${attempt}`).slice(0, 16)
 
 export class BlobFiles {
   readonly #root: string
@@ -72,6 +73,12 @@ export class BlobFiles {
 
   runs(): Promise<string[]> {
     return readdir(this.#root).catch(() => [])
+  }
+
+  /** The blobs of a run that have a tag. */
+  async pollResults(run: string): Promise<BlobKey[]> {
+    const names = await readdir(path.join(this.#root, path.basename(run))).catch(() => [])
+    return names.filter((name) => /^[0-9a-f]{16}-[0-9a-f]{64}$/.test(name)).map((name) => `${run}/${name}`)
   }
 
   remove(key: BlobKey): Promise<void> {

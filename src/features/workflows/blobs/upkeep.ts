@@ -1,7 +1,8 @@
 /** Keeps this node's blob files in line with the state: a voter fetches what it lacks, and deleted runs lose their files. */
 import { Job } from '../driver/job.ts'
 import type { RuntimeOptions } from '../driver/options.ts'
-import type { BlobKey } from './files.ts'
+import { tasksOf } from '../state/records.ts'
+import { pollTag, type BlobKey } from './files.ts'
 import type { BlobStore } from './store.ts'
 
 const repairIntervalMs = 5000
@@ -20,6 +21,7 @@ export class BlobUpkeep {
   /** When each replaced poll result may be deleted, earliest first. */
   readonly #replaced = new Map<BlobKey, number>()
   #orphans = new Set<string>()
+  #obsoletePolls = new Set<BlobKey>()
 
   constructor(options: RuntimeOptions, store: BlobStore) {
     this.#options = options
@@ -76,10 +78,28 @@ export class BlobUpkeep {
   async #sweep(): Promise<number> {
     const { state, files } = this.#options
     const stored = await files.runs()
+    const polls = new Map<string, BlobKey[]>()
+    for (const run of stored) polls.set(run, await files.pollResults(run))
     if (stored.length > 0) await state.barrier()
     const orphans = stored.filter((run) => !state.tables.runs.has(run))
     for (const run of orphans) if (this.#orphans.has(run)) await files.removeRun(run)
     this.#orphans = new Set(orphans)
+    // A restart forgets `#replaced`. Waiting for a second sweep preserves the grace period.
+    const obsolete = [...polls].flatMap(([run, keys]) => this.#obsoleteAmong(run, keys))
+    for (const key of obsolete) if (this.#obsoletePolls.has(key)) await files.remove(key)
+    this.#obsoletePolls = new Set(obsolete)
     return sweepIntervalMs
+  }
+
+  /**
+   * The poll results that nothing can refer to again. An attempt is committed before it writes its result, and only an open
+   * attempt can commit one. The keys must have been listed before a barrier, so that the state includes their attempts.
+   */
+  #obsoleteAmong(run: string, keys: readonly BlobKey[]): BlobKey[] {
+    const { tables } = this.#options.state
+    const unreferenced = keys.filter((key) => !tables.blobs.has(key))
+    if (unreferenced.length === 0) return []
+    const open = [...tasksOf(tables, run)].flatMap(([task, { attempt }]) => (attempt ? pollTag(task, attempt.id) : []))
+    return unreferenced.filter((key) => !open.some((tag) => key.startsWith(`${run}/${tag}-`)))
   }
 }

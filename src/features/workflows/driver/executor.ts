@@ -6,7 +6,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import { hashOf } from '../blobs/files.ts'
+import { pollTag } from '../blobs/files.ts'
 import type { BlobStore } from '../blobs/store.ts'
 import type { AttemptOutcome } from '../core/ports.ts'
 import type { AttemptRequest } from './messages.ts'
@@ -121,7 +121,7 @@ export class Executor {
         if (cancelled.aborted || this.#reservations.has(key)) reservation.release()
         else this.#reservations.set(key, reservation)
       }
-      const tag = call.isPolled ? hashOf(`${task}/${id}`).slice(0, 16) : undefined
+      const tag = call.isPolled ? pollTag(task, id) : undefined
       const startedAt = clock.monotonic()
       const outcome = await tools.call(call, text, cancelled)
       return await toAttemptOutcome(outcome, Math.round(clock.monotonic() - startedAt), { run, tag }, this.#blobs)
