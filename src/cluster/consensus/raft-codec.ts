@@ -52,7 +52,7 @@ function fieldsOf(message: Message): readonly PackedValue[] {
     case 'heartbeat-request':
       return [message.commit, message.read, message.match]
     case 'heartbeat-response':
-      return [message.read, message.isDiskFull]
+      return [message.read, message.isDiskFull, ...(message.honorsLease === true ? [true] : [])]
     case 'propose':
       return [message.id, packContent(message.content)]
     case 'propose-refused':
@@ -103,7 +103,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['heartbeat-response']:
       // Who does not speak of its disk has room.
       if (!isIndex(a) || !(b === undefined || typeof b === 'boolean')) return null
-      return { kind: 'heartbeat-response', read: a, isDiskFull: b ?? false }
+      return { kind: 'heartbeat-response', read: a, isDiskFull: b ?? false, ...(c === true && { honorsLease: true }) }
     case frameTypes.propose: {
       const content = unpackContent(b)
       return isProposalId(a) && content !== null ? { kind: 'propose', id: a, content } : null

@@ -52,7 +52,12 @@ export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void 
   const commit = core.isRecovering ? Math.min(message.commit, core.matchedIndex) : message.commit
   if (commit <= core.log.lastIndex) core.commitTo(commit)
   endRecovery(core)
-  core.sendNow(message.from, { kind: 'heartbeat-response', read: message.read, isDiskFull: core.isDiskFull })
+  core.sendNow(message.from, {
+    kind: 'heartbeat-response',
+    read: message.read,
+    isDiskFull: core.isDiskFull,
+    ...(core.options.leaseReads && { honorsLease: true }),
+  })
 }
 
 /**

@@ -41,8 +41,16 @@ export type MessageBody =
   /** `read`: the newest read context of this leader that waits for a majority, 0 for none; minted by the leader, never reused (R9). */
   /** `match`: what this leader counts the receiver for; a log that ends before it has lost what it acknowledged (recovery.ts). */
   | { readonly kind: 'heartbeat-request'; readonly commit: Index; readonly read: number; readonly match: Index }
-  /** `isDiskFull`: the sender takes few more commands (full-disk.ts). */
-  | { readonly kind: 'heartbeat-response'; readonly read: number; readonly isDiskFull: boolean }
+  /**
+   * `isDiskFull`: the sender takes few more commands (full-disk.ts).
+   * `honorsLease`: the sender has `leaseReads`, so it helps to elect no other leader for an election timeout.
+   */
+  | {
+      readonly kind: 'heartbeat-response'
+      readonly read: number
+      readonly isDiskFull: boolean
+      readonly honorsLease?: true
+    }
   | { readonly kind: 'propose'; readonly id: ProposalId; readonly content: ProposalContent }
   | { readonly kind: 'propose-refused'; readonly id: ProposalId; readonly why: RefusalReason }
   /** A follower asks for a read index; `id` is the follower's own and comes back (thesis 6.4). */

@@ -29,6 +29,8 @@ export type Progress = {
   awaitedCommit: Index
   /** The newest read context that it has answered. */
   ackedRead: number
+  /** The newest read context for which it has promised to honor a lease. */
+  ackedLease: number
   /** The tick at which it was last heard; -Infinity: not since this leader was elected. */
   heardAtTick: number
   /** Set when it is no member any more: it is still to hear that the entry at `index`, which says so, is committed. */
@@ -61,6 +63,7 @@ export function newProgress(lastIndex: Index): Progress {
     toldCommit: 0,
     awaitedCommit: 0,
     ackedRead: 0,
+    ackedLease: 0,
     heardAtTick: -Infinity,
     leaving: null,
     caughtUpRounds: 0,

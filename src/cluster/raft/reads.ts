@@ -52,13 +52,16 @@ export function renewLease(core: Core): void {
 
 /** Answers the rounds that a majority has answered; in a joint configuration, one of each. */
 export function confirmReads(core: Core): void {
-  const context = quorumIndex(core.log.configuration, (voter) =>
-    voter === core.id ? core.reads.context : (core.progress.get(voter)?.ackedRead ?? 0),
-  )
-  for (const round of core.reads.endRounds(context)) {
+  for (const round of core.reads.endRounds(quorumContext(core, 'ackedRead'))) {
     answer(core, round)
     extendLease(core, round)
   }
+}
+
+function quorumContext(core: Core, acked: 'ackedRead' | 'ackedLease'): number {
+  return quorumIndex(core.log.configuration, (voter) =>
+    voter === core.id ? core.reads.context : (core.progress.get(voter)?.[acked] ?? 0),
+  )
 }
 
 /**
@@ -68,6 +71,8 @@ export function confirmReads(core: Core): void {
 function extendLease(core: Core, round: ReadRound): void {
   const { leaseReads, electionTicks, heartbeatTicks } = core.options
   if (!leaseReads || round.context <= core.leaseAfterContext) return
+  // A voter without `leaseReads` may join an early election, so its answer confirms reads but grants no lease.
+  if (round.context > quorumContext(core, 'ackedLease')) return
   core.leaseUntilTick = round.sentAtTick + electionTicks - heartbeatTicks - lateTicks
 }
 

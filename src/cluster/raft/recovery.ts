@@ -94,6 +94,7 @@ function forget(core: Core, member: NodeId, progress: Progress): void {
   progress.match = 0
   progress.toldCommit = 0
   progress.ackedRead = 0
+  progress.ackedLease = 0
   progress.caughtUpRounds = 0
   beginProbing(progress, core.log.lastIndex + 1)
   core.endLease(core.reads.context)

@@ -208,8 +208,10 @@ export function onHeartbeatResponse(core: Core, message: HeartbeatResponse): voi
   const progress = hear(core, message.from)
   if (progress === undefined) return
   progress.isDiskFull = message.isDiskFull
-  if (counts(progress) && message.read <= core.reads.context)
+  if (counts(progress) && message.read <= core.reads.context) {
     progress.ackedRead = Math.max(progress.ackedRead, message.read)
+    if (message.honorsLease === true) progress.ackedLease = Math.max(progress.ackedLease, message.read)
+  }
   const { heartbeatTicks, electionTicks } = core.options
   const waitedTicks = core.ticks - progress.sentAtTick
   if (progress.state === 'snapshot') {

@@ -128,7 +128,7 @@ export class Lab {
   }
 
   /** Starts the node from its disk. */
-  start(id: string): void {
+  start(id: string, limits: Partial<LabLimits> = {}): void {
     const node = this.node(id)
     node.lives += 1
     node.applied = []
@@ -138,6 +138,7 @@ export class Lab {
     node.memory = { snapshot: node.disk.snapshot, entries: [...node.disk.entries] }
     node.raft = new Raft({
       ...this.#limits,
+      ...limits,
       id: node.id,
       hardState: node.disk.hardState,
       snapshot: node.disk.snapshot,

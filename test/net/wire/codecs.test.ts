@@ -289,6 +289,14 @@ describe('a raft message', () => {
     expect(response([3, 7, 1])).toHaveProperty('malformed')
   })
 
+  it('promises to honor a lease only in an optional last field', () => {
+    const plain = { ...envelope, term: 3, kind: 'heartbeat-response', read: 7, isDiskFull: false } as const
+    const { type, payload } = encodeMessage({ ...plain, honorsLease: true })
+    expect(payload).toEqual(pack([3, 7, false, true]))
+    expect(decodeMessage(type, payload, envelope)).toEqual({ ...plain, honorsLease: true })
+    expect(decodeMessage(type, pack([3, 7, false]), envelope)).toEqual(plain)
+  })
+
   it('is of the connection, whatever its payload says', () => {
     const { type, payload } = encodeMessage({
       ...envelope,
