@@ -22,14 +22,31 @@ export function Form({
     onSubmit(Object.fromEntries(new FormData(event.target as HTMLFormElement)) as FormValues)
   }
   return (
-    <form class="stack padded" autocomplete="off" spellcheck={false} onSubmit={submit} onKeyDown={submitOnControlEnter}>
+    <form
+      class="stack padded"
+      autocomplete="off"
+      spellcheck={false}
+      onSubmit={submit}
+      onClick={ignoreSecondClick}
+      onKeyDown={handleEnter}
+    >
       {children}
     </form>
   )
 }
 
-function submitOnControlEnter({ key, ctrlKey, metaKey, target }: KeyboardEvent): void {
-  if (key === 'Enter' && (ctrlKey || metaKey) && target instanceof HTMLTextAreaElement) target.form?.requestSubmit()
+/** A fast request ends between the two clicks of a double click, so the busy state alone does not prevent a repeat. */
+function ignoreSecondClick(event: MouseEvent): void {
+  if (event.detail > 1 && event.target instanceof HTMLButtonElement) event.preventDefault()
+}
+
+/** Ctrl+Enter submits from a text area. A held key never submits: it may be the one that opened the dialog. */
+function handleEnter(event: KeyboardEvent): void {
+  const { key, ctrlKey, metaKey, repeat, target } = event
+  if (key !== 'Enter') return
+  if (target instanceof HTMLTextAreaElement) {
+    if ((ctrlKey || metaKey) && !repeat) target.form?.requestSubmit()
+  } else if (repeat) event.preventDefault()
 }
 
 export function Field({
