@@ -123,17 +123,22 @@ function Resolution({ id, task: { key: step, status } }: { id: string; task: Run
       variant="primary"
       done="Step resolved"
     >
+      {!isUnknown && <p>Resolving skips the compensation. If the step is still in effect, retry the run instead.</p>}
       <Field label="Outcome">
         <select name="outcome" required>
           <option value="">Choose…</option>
-          <option value="succeeded">It took effect: continue</option>
+          <option value="succeeded">
+            {isUnknown ? 'It took effect: continue' : 'Nothing is left to undo: continue the rollback'}
+          </option>
           {isUnknown && <option value="retry">It did not take effect: call again</option>}
           {isUnknown && <option value="failed">It did not take effect: fail the step</option>}
         </select>
       </Field>
-      <Field label="Output" note="JSON · optional" hint="What later steps see if it took effect.">
-        <textarea name="output" />
-      </Field>
+      {isUnknown && (
+        <Field label="Output" note="JSON · optional" hint="What later steps see if it took effect.">
+          <textarea name="output" />
+        </Field>
+      )}
     </ActionButton>
   )
   return (
