@@ -37,6 +37,7 @@ export function Chart({ title, note, ...plot }: PlotProps & { title: string; not
         ) : isTable ? (
           <Table
             rows={steps.toReversed()}
+            keyOf={(step) => step}
             columns={{ Time: (step) => optional(times[step], formatTime), ...columns }}
           />
         ) : (

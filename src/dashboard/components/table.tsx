@@ -5,6 +5,8 @@ import { linkWith, route, setFilter } from '../client/router.ts'
 
 type TableProps<Row> = {
   rows: readonly Row[]
+  /** Identifies a row, so that a focused link keeps its target when a refresh moves the row. */
+  keyOf: (row: Row) => string | number
   /** Cell renderers by heading. */
   columns: Readonly<Record<string, (row: Row) => ComponentChildren>>
   /** Headings of right-aligned columns. */
@@ -14,7 +16,7 @@ type TableProps<Row> = {
 
 export const pageSize = 50
 
-export function Table<Row>({ rows, columns, numeric = [], empty }: TableProps<Row>): VNode {
+export function Table<Row>({ rows, keyOf, columns, numeric = [], empty }: TableProps<Row>): VNode {
   if (rows.length === 0 && empty) return empty
   const classOf = (heading: string): string | undefined => (numeric.includes(heading) ? 'numeric' : undefined)
   const cells = Object.entries(columns)
@@ -31,8 +33,8 @@ export function Table<Row>({ rows, columns, numeric = [], empty }: TableProps<Ro
           </tr>
         </thead>
         <tbody>
-          {rows.map((row, index) => (
-            <tr key={index}>
+          {rows.map((row) => (
+            <tr key={keyOf(row)}>
               {cells.map(([heading, cell]) => (
                 <td key={heading} class={classOf(heading)}>
                   {cell(row)}

@@ -29,6 +29,7 @@ export function AlertTable({ alerts }: { alerts: readonly Alert[] }): VNode {
   return (
     <PagedTable
       rows={alerts}
+      keyOf={({ rule, subject, since }) => `${rule} ${subject} ${since}`}
       empty={empty}
       numeric={['Since', 'Duration']}
       columns={{

@@ -69,6 +69,7 @@ export function AuditPage(): VNode {
           {({ records }) => (
             <Table
               rows={records}
+              keyOf={({ node, seq }) => `${node} ${seq}`}
               empty={<Empty title="No records found" />}
               numeric={['Duration']}
               columns={{

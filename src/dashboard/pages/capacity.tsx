@@ -108,6 +108,7 @@ function CurrentUse(): VNode {
         {(history) => (
           <PagedTable
             rows={capacitiesOf(history)}
+            keyOf={({ node, resource }) => `${node} ${resource}`}
             empty={empty}
             columns={{
               Node: ({ node }) => (
@@ -159,6 +160,7 @@ function Headroom(): VNode {
         {({ nodes }) => (
           <Table
             rows={nodes}
+            keyOf={({ node }) => node}
             columns={{
               Node: ({ node }) => (
                 <a class="name" href={link('nodes', node)}>

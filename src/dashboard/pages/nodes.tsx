@@ -24,6 +24,7 @@ export function NodesPage(): VNode {
           <Card title={plural(members.length, 'node')}>
             <PagedTable
               rows={members}
+              keyOf={({ id }) => id}
               numeric={['CPU', 'Memory']}
               columns={{
                 Node: ({ id }) => (

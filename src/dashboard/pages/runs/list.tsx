@@ -63,6 +63,7 @@ export function RunList({ workflow, filters }: { workflow?: string; filters?: VN
         {({ runs }) => (
           <Table
             rows={runs}
+            keyOf={({ id }) => id}
             empty={empty}
             numeric={['Duration']}
             columns={{

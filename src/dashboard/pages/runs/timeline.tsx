@@ -27,6 +27,7 @@ export function Timeline({ run, tasks, selected }: { run: Run; tasks: readonly R
     >
       <PagedTable
         rows={rows}
+        keyOf={({ key }) => key}
         empty={<Empty title="No step matches the filters" />}
         numeric={['Duration']}
         columns={{

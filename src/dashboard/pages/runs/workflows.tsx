@@ -33,6 +33,7 @@ export function WorkflowsPage(): VNode {
           {({ workflows }) => (
             <Table
               rows={workflows}
+              keyOf={({ name }) => name}
               empty={empty}
               numeric={['Steps', 'Version']}
               columns={{

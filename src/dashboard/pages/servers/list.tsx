@@ -52,6 +52,7 @@ export function ServerTable({ servers, empty }: { servers: readonly Server[]; em
   return (
     <PagedTable
       rows={servers}
+      keyOf={({ name }) => name}
       empty={empty}
       numeric={['Tools']}
       columns={{

@@ -80,6 +80,7 @@ function Replicas({ server }: { server: Server }): VNode {
       <Card title="Replicas" actions={<small>Breakers and latency as this node sees them</small>}>
         <Table
           rows={replicas}
+          keyOf={({ node }) => node}
           empty={<Empty title="No replicas are running" />}
           numeric={['In flight', 'Latency']}
           columns={{
@@ -105,6 +106,7 @@ function Replicas({ server }: { server: Server }): VNode {
         <Card title="Endpoints">
           <Table
             rows={endpoints}
+            keyOf={({ node, index }) => `${node} ${index}`}
             numeric={['Weight', 'Latency']}
             columns={{
               Endpoint: ({ index, node }) => `#${index} from ${node}`,

@@ -41,6 +41,7 @@ export function ToolsPage(): VNode {
             {text && <ErrorNotice error={search.error} />}
             <PagedTable
               rows={tools}
+              keyOf={({ name }) => name}
               empty={empty}
               columns={{
                 Tool: ({ name }) => (
