@@ -38,7 +38,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
     return () => removeEventListener('keydown', focusSearch)
   }, [])
   return (
-    <ClusterContext.Provider value={{ status, alerts }}>
+    <ClusterContext.Provider value={{ status, alerts, isStale: heartbeat.error !== undefined }}>
       <div class="shell">
         <header class="sidebar">
           <button type="button" class="skip" onClick={() => main.current?.focus()}>

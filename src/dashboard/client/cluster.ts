@@ -4,9 +4,14 @@ import { useContext } from 'preact/hooks'
 import type { Output, Status } from './operations.ts'
 import type { Query } from './query.ts'
 
-type Cluster = { readonly status: Query<Status>; readonly alerts: Query<Output<'alert.list'>> }
+type Cluster = {
+  readonly status: Query<Status>
+  readonly alerts: Query<Output<'alert.list'>>
+  /** The shell already says that the whole page is out of date. */
+  readonly isStale: boolean
+}
 
-export const ClusterContext = createContext<Cluster>({ status: {}, alerts: {} })
+export const ClusterContext = createContext<Cluster>({ status: {}, alerts: {}, isStale: false })
 export const useCluster = (): Cluster => useContext(ClusterContext)
 
 /** Query options. Runs are kept apart because they cause most events. */

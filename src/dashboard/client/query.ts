@@ -12,6 +12,8 @@ type QueryOptions = {
   readonly everyMs?: number
   /** The kinds of event that refresh the result early. */
   readonly events?: RegExp
+  /** Keeps the last result after a `not-found`, for something that may come back. */
+  readonly keepIfMissing?: boolean
 }
 
 const timeoutMs = 10_000
@@ -30,7 +32,7 @@ function refreshGapMs(): number {
 export function useQuery<Name extends OperationName>(
   name: Name,
   input: Input<Name> | null,
-  { everyMs = pollMs, events }: QueryOptions = {},
+  { everyMs = pollMs, events, keepIfMissing = false }: QueryOptions = {},
 ): Query<Output<Name>> {
   const key = JSON.stringify([name, input])
   const [state, setState] = useState<Query<Output<Name>> & { key?: string }>({})
@@ -55,7 +57,8 @@ export function useQuery<Name extends OperationName>(
         (error: ApiError) => ({ error }),
       )
       if (stopped.signal.aborted) return
-      setState((last) => ({ ...(last.key === key && next.error?.code !== 'not-found' ? last : {}), ...next, key }))
+      const isGone = next.error?.code === 'not-found' && !keepIfMissing
+      setState((last) => ({ ...(last.key === key && !isGone ? last : {}), ...next, key }))
       isLoading = false
       const intervalMs = next.error ? Math.min(everyMs, pollMs) : everyMs
       schedule(Math.max(refreshGapMs(), isOutdated ? 0 : intervalMs))

@@ -1,9 +1,10 @@
 /** Shows states. Every colour comes with an icon and a word. */
 import type { ComponentChildren, VNode } from 'preact'
 import { ApiError } from '../client/api.ts'
+import { useCluster } from '../client/cluster.ts'
 import type { Query } from '../client/query.ts'
 import { Icon, type IconName } from './icon.tsx'
-import { formatNumber } from '../core/format.ts'
+import { formatNumber, formatTime } from '../core/format.ts'
 
 export type Tone = 'good' | 'warn' | 'bad' | 'busy' | 'idle'
 
@@ -119,18 +120,37 @@ export function Empty({ title, children }: { title: string; children?: Component
   )
 }
 
-/** Renders the data of a query, or says why there is none. The shell reports a lost connection for the whole page. */
+/** Reports a failed refresh. One request can fail or time out while the connection is live. */
+export function RefreshFailure({
+  query: { error, updatedAt },
+  subject = 'data',
+}: {
+  query: Query<unknown>
+  subject?: string
+}): VNode | null {
+  const { isStale } = useCluster()
+  if (error === undefined || isStale || (error.code === 'forbidden' && updatedAt === undefined)) return null
+  return (
+    <Notice tone="warn">
+      {updatedAt === undefined ? `Cannot load ${subject}` : `Showing ${subject} from ${formatTime(updatedAt)}`}:{' '}
+      {error.message}
+    </Notice>
+  )
+}
+
+/** Renders the data of a query, or says why there is none. */
 export function Loaded<Data>({
-  query: { data, error },
+  query,
   children,
 }: {
   query: Query<Data>
   children: (data: Data) => ComponentChildren
 }): VNode {
+  const { data, error } = query
   if (data !== undefined)
     return (
       <>
-        {error && error.code !== 'disconnected' && <Notice tone="warn">Showing older data: {error.message}</Notice>}
+        <RefreshFailure query={query} />
         {children(data)}
       </>
     )

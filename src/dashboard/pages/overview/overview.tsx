@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { Card, Page, Stat } from '../../components/layout.tsx'
 import { ChartGrid, metricsOf } from '../../components/metric-charts.tsx'
-import { Badge, Loaded, Notice } from '../../components/status.tsx'
+import { Badge, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { formatDuration, formatPercent, formatRate, missing, optional, plural } from '../../core/format.ts'
 import { isServing, quorumOf } from '../../core/health.ts'
 import { summarize, weightedMean, type Values } from '../../core/series.ts'
@@ -19,7 +19,8 @@ const alertsShown = 5
 
 export function OverviewPage(): VNode {
   const { status, alerts } = useCluster()
-  const servers = useQuery('server.list', {}, onClusterEvents).data?.servers
+  const serverList = useQuery('server.list', {}, onClusterEvents)
+  const servers = serverList.data?.servers
   const history = useHistory('5m', { metric: [...metricsOf(charts), 'latency_mean'] })
   const firing = alerts.data?.alerts ?? []
   const isQuiet = alerts.data && !alerts.error && !status.error && status.data?.leader && firing.length === 0
@@ -33,6 +34,8 @@ export function OverviewPage(): VNode {
                 {warning}
               </Notice>
             ))}
+            <RefreshFailure query={serverList} subject="servers" />
+            <RefreshFailure query={alerts} subject="alerts" />
             <div class="stats">
               <ClusterStats status={status} servers={servers} />
               <TrafficStats history={history.data} />

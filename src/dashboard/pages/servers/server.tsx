@@ -3,7 +3,7 @@ import type { VNode } from 'preact'
 import { ActionButton } from '../../components/forms.tsx'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
 import { MetricCharts } from '../../components/metric-charts.tsx'
-import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
+import { Badge, Empty, Loaded, Notice, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
 import { formatDuration, optional, plural } from '../../core/format.ts'
 import { isServing, replicaState, serverState, wantedReplicas } from '../../core/health.ts'
@@ -57,13 +57,15 @@ export function ServerPage({ id: name }: { id: string }): VNode {
 
 function Replicas({ server }: { server: Server }): VNode {
   const { name, replicas } = server
-  const routing = useQuery('routing.show', replicas.length > 0 ? { name } : null, onClusterEvents).data
+  const query = useQuery('routing.show', replicas.length > 0 ? { name } : null, onClusterEvents)
+  const routing = query.data
   const observed = new Map(routing?.replicas.map((replica) => [replica.node, replica]))
   const endpoints = [...observed.values()].flatMap(({ node, endpoints }) =>
     endpoints.map((endpoint) => ({ ...endpoint, node })),
   )
   return (
     <>
+      {query.error?.code !== 'not-found' && <RefreshFailure query={query} subject="routing" />}
       <div class="card padded">
         <Facts
           facts={{

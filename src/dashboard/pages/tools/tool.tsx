@@ -19,7 +19,7 @@ export function hintsOf(definition: unknown): string[] {
 }
 
 export function ToolPage({ id: name }: { id: string }): VNode {
-  const query = useQuery('tool.show', { name }, { everyMs: 30_000 })
+  const query = useQuery('tool.show', { name }, { keepIfMissing: true })
   const definition = objectOf(query.data?.definition)
   const [outcome, setOutcome] = useState<Outcome | null>(null)
   const request = useRef<AbortController>(null)
