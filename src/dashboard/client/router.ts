@@ -31,6 +31,12 @@ export function setFilter(name: string, value: string): void {
   history.replaceState(null, '', hash.value)
 }
 
+/** Returns a function that tells whether the user is still on the current page. */
+export function rememberPage(): () => boolean {
+  const { section, id } = route.peek()
+  return () => route.peek().section === section && route.peek().id === id
+}
+
 function decode(text: string): string {
   try {
     return decodeURIComponent(text)

@@ -5,6 +5,7 @@ import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hook
 import { call } from '../client/api.ts'
 import type { Input, OperationName, Output } from '../client/operations.ts'
 import { useAction } from '../client/query.ts'
+import { rememberPage } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { ErrorNotice } from './status.tsx'
 
@@ -108,13 +109,14 @@ type ActionProps<Name extends OperationName> = {
   subject?: string
   /** Shown after a success. */
   done: string
+  /** Not called if the user has left the page. */
   onDone?: (output: Output<Name>) => void
   variant?: 'primary' | 'danger'
   /** The consequences of the action, and any fields that it needs. */
   children: ComponentChildren
 }
 
-const toast = signal('')
+export const toast = signal('')
 
 /** A button that asks for confirmation and calls an operation. It is absent if the user's role lacks the operation. */
 export function ActionButton<Name extends OperationName>(props: ActionProps<Name>): VNode | null {
@@ -136,6 +138,7 @@ function ActionDialog<Name extends OperationName>(props: ActionProps<Name> & { o
   const action = useAction()
   useLayoutEffect(() => dialog.current?.showModal(), [])
   const submit = async (values: FormValues): Promise<void> => {
+    const isOnPage = rememberPage()
     const output = await call(operation, input(values)).catch((error: Error) => {
       // The dialog may be gone by now, and a failure must still be seen.
       if (dialog.current?.open !== true) toast.value = `${label}: ${error.message}`
@@ -143,7 +146,7 @@ function ActionDialog<Name extends OperationName>(props: ActionProps<Name> & { o
     })
     dialog.current?.close()
     toast.value = props.done
-    props.onDone?.(output)
+    if (isOnPage()) props.onDone?.(output)
   }
   return (
     <dialog ref={dialog} aria-label={`${label} ${subject}`} onClose={props.onClose}>

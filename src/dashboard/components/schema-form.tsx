@@ -4,7 +4,8 @@ import { useMemo, useState } from 'preact/hooks'
 import { parseField, stringOf } from '../core/json.ts'
 import { fieldsOf, isFilled, valueOf, type Entries, type SchemaField } from '../core/schema-fields.ts'
 import { useAction } from '../client/query.ts'
-import { Field, Form, Segments } from './forms.tsx'
+import { rememberPage } from '../client/router.ts'
+import { Field, Form, Segments, toast } from './forms.tsx'
 import { ErrorNotice } from './status.tsx'
 
 type SchemaFormProps = {
@@ -31,8 +32,15 @@ export function SchemaForm({ schema, submitLabel, onSubmit, whileBusy }: SchemaF
     setEntries((last) => ({ ...last, [id]: text }))
     setJson(null)
   }
+  const submit = async (): Promise<void> => {
+    const isOnPage = rememberPage()
+    await onSubmit(value()).catch((error: Error) => {
+      if (!isOnPage()) toast.value = `${submitLabel}: ${error.message}`
+      throw error
+    })
+  }
   return (
-    <Form onSubmit={() => action.run(() => onSubmit(value()))}>
+    <Form onSubmit={() => action.run(submit)}>
       <Segments
         label="Editor"
         options={['Form', 'JSON']}

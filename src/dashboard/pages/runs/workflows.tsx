@@ -1,5 +1,6 @@
 /** The list of workflows, and the page that shows and starts one. */
 import type { VNode } from 'preact'
+import { toast } from '../../components/forms.tsx'
 import { Card, Code, Page, Tags } from '../../components/layout.tsx'
 import { SchemaForm } from '../../components/schema-form.tsx'
 import { Empty, Loaded } from '../../components/status.tsx'
@@ -8,7 +9,7 @@ import { formatTime, optional } from '../../core/format.ts'
 import { objectOf } from '../../core/json.ts'
 import { call } from '../../client/api.ts'
 import { useQuery } from '../../client/query.ts'
-import { link, route } from '../../client/router.ts'
+import { link, rememberPage, route } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
 import { StepGraph } from './graph.tsx'
 import { RunList } from './list.tsx'
@@ -63,8 +64,10 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
   const plan = useQuery('workflow.plan', { name, consistency: 'stale' }, onWorkflowEvents)
   const { step = '' } = route.value.parameters
   const start = async (inputs: unknown): Promise<void> => {
+    const isOnPage = rememberPage()
     const { id } = await call('workflow.run', { name, inputs })
-    location.assign(link('runs', id))
+    if (isOnPage()) location.assign(link('runs', id))
+    else toast.value = `Run started: ${name}`
   }
   return (
     <Page
