@@ -8,7 +8,13 @@ import { theme } from '../client/theme.ts'
 import { Card } from './layout.tsx'
 import { Table } from './table.tsx'
 
-export type Line = { readonly label: string; readonly values: Values; readonly isLimit?: boolean }
+export type Line = {
+  readonly label: string
+  readonly values: Values
+  readonly isLimit?: boolean
+  /** An index into `lineColors`. The default is the position of the line. */
+  readonly color?: number
+}
 type PlotProps = { times: readonly number[]; lines: readonly Line[]; format: Format }
 
 export const lineColors = ['#7470f2', '#14a79a', '#dd8a0b', '#e0569b', '#3b94e8', '#7fa523', '#b465dd', '#e5604d']
@@ -68,7 +74,7 @@ function Plot({ times, lines, format }: PlotProps): VNode {
       observer.disconnect()
       created.destroy()
     }
-  }, [theme.value, format, lines.map(({ label }) => label).join()])
+  }, [theme.value, format, lines.map(({ label, color }) => `${label} ${color}`).join()])
   useLayoutEffect(() => plot.current?.setData(data), [times])
   const summaries = lines.map(({ label, values }) => {
     const { mean, peak } = summarize(values) ?? {}
@@ -80,7 +86,8 @@ function Plot({ times, lines, format }: PlotProps): VNode {
 function optionsOf(lines: readonly Line[], format: Format, width: number): uPlot.Options {
   const [text, grid] = theme.value === 'dark' ? ['#9da7ba', '#282e3c'] : ['#596275', '#eceef3']
   const axis = { stroke: text, font: `11px ${getComputedStyle(document.body).fontFamily}`, ticks: { show: false } }
-  const colorOf = (index: number): string => (lines[index]?.isLimit ? text : (lineColors[index] ?? text))
+  const colorOf = (index: number): string =>
+    lines[index]?.isLimit ? text : (lineColors[lines[index]?.color ?? index] ?? text)
   const series = lines.map(({ label, isLimit }, index): uPlot.Series => ({
     label,
     stroke: colorOf(index),

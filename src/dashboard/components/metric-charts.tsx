@@ -5,7 +5,7 @@ import { summarize } from '../core/series.ts'
 import { useHistory } from '../client/history.ts'
 import type { History, Input, Series } from '../client/operations.ts'
 import type { Query } from '../client/query.ts'
-import { Chart, lineColors } from './chart.tsx'
+import { Chart, lineColors, type Line } from './chart.tsx'
 import { Loaded, Unreachable } from './status.tsx'
 
 type Metric = Series['metric']
@@ -59,6 +59,17 @@ export function MetricCharts({
   return <ChartGrid charts={charts} query={query} by={scope.by} />
 }
 
+/** Gives a name the same colour in every chart, unless another line of this chart has already taken it. */
+function colorByName(lines: readonly Line[], names: readonly string[]): Line[] {
+  const order = [...new Set(names)].sort()
+  const free = [...lineColors.keys()]
+  return lines.map((line) => {
+    const preferred = order.indexOf(line.label) % lineColors.length
+    const [color] = free.splice(Math.max(0, free.indexOf(preferred)), 1)
+    return { ...line, color }
+  })
+}
+
 export function ChartGrid({
   charts,
   query,
@@ -78,6 +89,7 @@ export function ChartGrid({
         mean: summarize(each.values)?.mean ?? -1,
       }))
     const highest = new Set(all.toSorted((a, b) => b.mean - a.mean).slice(0, lineColors.length))
+    const lines = all.filter((line) => highest.has(line))
     const note = all.length > highest.size ? `The ${highest.size} highest of ${all.length} ${by}s.` : undefined
     return (
       <Chart
@@ -85,7 +97,14 @@ export function ChartGrid({
         title={by !== 'cluster' && compared ? `${title} ${labels[compared]}` : title}
         note={note}
         times={times}
-        lines={all.filter((line) => highest.has(line))}
+        lines={
+          by === 'cluster'
+            ? lines
+            : colorByName(
+                lines,
+                series.map((each) => each[by] ?? ''),
+              )
+        }
         format={format}
       />
     )

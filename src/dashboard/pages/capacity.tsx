@@ -78,8 +78,9 @@ function TrendChart({ history, capacity }: { history: History; capacity: Series 
   )
   const limit = summarize(capacity.values)?.last ?? 0
   const trend = trendOf(highest, history.stepMs, limit)
+  const shares = capacity.values.map((declared, step) => (declared ? (highest[step] ?? 0) / declared : null))
   const note = [
-    limit > 0 && `Peak: ${formatPercent((summarize(highest)?.peak ?? 0) / limit)} of capacity.`,
+    limit > 0 && `Peak: ${formatPercent(summarize(shares)?.peak ?? 0)} of capacity.`,
     trend ? `Trend: ${trend.direction}.` : 'Too little data for a trend.',
     trend?.fullInMs && `Full in ${formatDuration(trend.fullInMs)} at this rate.`,
   ]
@@ -167,7 +168,7 @@ function Headroom(): VNode {
                   {node}
                 </a>
               ),
-              Hosts: ({ replicas }) => <span class="nowrap">{plural(replicas, 'replica')}</span>,
+              Hosts: ({ replicas }) => <span class="nowrap">{plural(replicas, 'placed replica')}</span>,
               'Without it': ({ fits }) => (
                 <Badge tone={fits ? 'good' : 'warn'} state={fits ? 'all replicas fit' : 'some do not fit'} />
               ),
