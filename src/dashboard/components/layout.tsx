@@ -31,7 +31,7 @@ export function Page({
           </div>
           {summary && <p class="muted">{summary}</p>}
         </div>
-        {actions}
+        {actions && <div class="row">{actions}</div>}
       </header>
       {children}
     </>

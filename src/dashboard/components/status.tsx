@@ -85,7 +85,7 @@ export function Notice({
     <div class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
       <Icon name={tone === 'bad' ? 'warn' : tone} />
       <div class="grow">{children}</div>
-      {actions}
+      {actions && <div class="row">{actions}</div>}
     </div>
   )
 }
