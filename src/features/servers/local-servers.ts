@@ -143,6 +143,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     capacity: declaredAmounts(config.node.capacity),
     clock,
   })
+  // The runner subscribed first, so it has already replaced the definitions.
+  registry.onChange(() => admission.policiesChanged())
   const suspended = new SuspendedCalls({
     node,
     upstreams: admission,

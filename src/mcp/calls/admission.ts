@@ -69,6 +69,14 @@ export class Admission implements Upstreams {
     }
   }
 
+  /** Applies each server's current `concurrencyMax` to its queued calls. */
+  policiesChanged(): void {
+    for (const waiter of this.#queue.waiting)
+      if (waiter.server !== reservations)
+        waiter.concurrencyMax = this.#options.policyOf(waiter.server as ServerName).concurrencyMax
+    this.#admit()
+  }
+
   usage(): AdmissionUsage {
     const { inUse, active, waiting } = this.#queue
     return {
@@ -158,7 +166,7 @@ export type AdmissionUsage = {
   readonly refused: number
 }
 
-type QueuedCall = Waiter & { settle(outcome: Outcome | null): void }
+type QueuedCall = Waiter & { concurrencyMax: number; settle(outcome: Outcome | null): void }
 
 /** Reservations queue under a name that no server can have. */
 const reservations = ''

@@ -5,6 +5,7 @@ import { Admission } from '../../../src/mcp/calls/admission.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
 import { headroomOf } from '../../../src/mcp/routing/headroom.ts'
 import { View } from '../../../src/mcp/routing/view.ts'
+import { isolationOf } from '../../../src/mcp/upstream/isolation-of.ts'
 import { oversized } from '../../../src/mcp/upstream/unanswered.ts'
 import { sessionEndedError } from '../../../src/mcp/calls/session-end.ts'
 import { balancingStrategies } from '../../../src/model/configured-server.ts'
@@ -260,6 +261,19 @@ describe('breakers', () => {
   })
 })
 
+it('keeps a session on a server with tasks under isolation auto, despite a full queue or an open breaker', async () => {
+  const shown = { initialize: '{"capabilities":{"tasks":{}}}', hasSession: false }
+  const world = simulate({ isolation: isolationOf({ isolation: 'auto', link: { kind: 'stdio' } }, shown) })
+  const full = { kind: 'rejected', error: new OperatingError('overloaded', 'full', { details: { limit: 'queue' } }) }
+  world.pin = 'a'
+  for (const outcome of [full, unknown]) {
+    world.answer = (node) => (node === 'a' ? outcome : ok)
+    await world.run(30)
+    expect(await world.run(3, 'read', session)).toEqual([3, 0, 0])
+  }
+  expect(world.breakers()[0]).toBe('open')
+})
+
 describe('retries', () => {
   it('back off with jitter on other replicas', async () => {
     const world = simulate()
@@ -330,4 +344,24 @@ it('holds a reservation until it is released, and drops a cancelled call from th
   release()
   expect(await Promise.all(waiting)).toEqual([{ kind: 'cancelled' }, ok])
   expect(admission.usage().inUse).toEqual({})
+})
+
+it('holds queued calls to a lowered concurrencyMax', async () => {
+  let concurrencyMax = 2
+  const answers = []
+  const admission = new Admission({
+    node: 'a',
+    upstreams: { call: () => new Promise((resolve) => answers.push(resolve)) },
+    policyOf: () => ({ ...defaultRoutingPolicy, concurrencyMax }),
+    capacity: {},
+    clock: { monotonic: () => 0, after: () => ({ cancel() {} }) },
+  })
+  const calls = [1, 2, 3].map(() => admission.call(callOf('write'), caller, new LightSignal()))
+  concurrencyMax = 1
+  admission.policiesChanged()
+  for (const [at, queued] of [1, 0].entries()) {
+    answers[at](ok)
+    await calls[at]
+    expect(admission.usage()).toMatchObject({ active: 1, queued })
+  }
 })
