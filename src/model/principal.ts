@@ -19,8 +19,8 @@ export type RequestContext = {
   readonly traceparent?: string
   /** The remote address of the client connection. */
   readonly address?: string
-  /** Set on the calls of a workflow step. */
-  readonly workflow?: { readonly run: string; readonly step: string }
+  /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */
+  readonly workflow?: { readonly run: string; readonly step: string; readonly depth?: number }
 }
 
 /** A request without an identity. It has no rights once authentication is on. */

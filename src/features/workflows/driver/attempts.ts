@@ -5,6 +5,7 @@ import { ChurningMap } from '../../../std/churning-map.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { BlobStore } from '../blobs/store.ts'
+import { depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, Effect } from '../core/ports.ts'
 import { blobKey, type RunSpec } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
@@ -66,7 +67,8 @@ export class Attempts {
     const { state, rpc, clock } = this.#options
     const { id: run } = spec
     const { task } = effect
-    const context = { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow: { run, step: task } }
+    const workflow = { run, step: task, depth: depthOf(spec) }
+    const context = { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
     const { id, node, generation } = effect.attempt
     for (let tries = 0; !stopped.aborted && state.tables.tasks.get(`${run}/${task}`)?.attempt?.id === id; tries++) {
       const call = tries === 0 && effect.call !== null ? { context, ...effect.call } : null

@@ -5,6 +5,7 @@ import { LightSignal } from '../../../std/signal.ts'
 import type { BlobStore } from '../blobs/store.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine } from '../core/engine.ts'
+import { checkNesting, depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
@@ -114,12 +115,11 @@ export class OwnedRun {
     const { definitions, liveness, tables } = this.#services
     const { id } = this.#spec
     const context = this.#services.options.contextOf?.(this.#spec) ?? this.#spec.context
-    const parent = { run: id, depth: (this.#spec.parent?.depth ?? 0) + 1 }
-    if (parent.depth > limits.nesting)
-      throw new ValueError(`workflows are nested deeper than the limit of ${limits.nesting}`)
+    const parent = { run: id, depth: depthOf(this.#spec) + 1 }
     if (tables.unfinished.size >= limits.unfinishedRuns)
       throw new ValueError(`the cluster has reached the limit of ${limits.unfinishedRuns} unfinished runs`)
     try {
+      checkNesting(workflow, { parent, context })
       const { spec, inputs } = definitions.prepareRun(workflow, given)
       return {
         spec: { ...spec, context, parent, inputs: this.#values.store(inputs, spec.id) },

@@ -5,6 +5,7 @@ import type { Principal, RequestContext } from '../../../model/principal.ts'
 import { isDeeperThan } from '../../../state/machine/frozen-json.ts'
 import type { OperationContext } from '../../operations/operation.ts'
 import { hashOf } from '../blobs/files.ts'
+import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
@@ -36,6 +37,7 @@ export class RunService {
   async start(name: string, inputs: unknown, context: OperationContext): Promise<string> {
     checkValue('inputs', inputs)
     const { request, idempotencyKey, timeoutMs } = context
+    checkNesting(name, { context: request })
     const idempotency =
       idempotencyKey === null
         ? undefined
