@@ -13,7 +13,9 @@ import { within } from '../../std/within.ts'
 import type { McpCaller, Operation, OperationContext, View } from '../operations/operation.ts'
 import { operationContext, type OperationRegistry } from '../operations/registry.ts'
 import { quoted } from '../operations/validation.ts'
+import { keyMember } from '../tools/idempotency/key.ts'
 import { toolCall } from '../tools/operations.ts'
+import { workflowRun } from '../workflows/operations.ts'
 import type { ClientRequests } from '../sessions/client-requests.ts'
 import {
   operationInput,
@@ -88,7 +90,7 @@ export class BuiltinServer implements Upstreams {
 
     const ended = new AbortController()
     const ms = call.timeoutMs ?? timeoutDefaultMs
-    const work = this.#invoke(operation, call, this.#contextOf(call, listener, ended.signal))
+    const work = this.#invoke(operation, call, this.#contextOf(operation, call, listener, ended.signal))
     const outcome = await within(work, { clock: this.#options.clock, ms, cancelled })
     if (outcome !== 'late') return outcome
     ended.abort()
@@ -123,16 +125,18 @@ export class BuiltinServer implements Upstreams {
       throw new OperatingError('bad-request', 'call_tool cannot call itself; name the tool that you want to call')
   }
 
-  #contextOf(call: Call, listener: CallListener, signal: AbortSignal): OperationContext {
+  #contextOf(operation: Operation, call: Call, listener: CallListener, signal: AbortSignal): OperationContext {
     const { origin } = call
     const range = jsonAt(call.params, ['_meta', 'progressToken'])
     const progressToken = range && sliceJson(call.params, range)
     const deliver = (message: JsonText, flow = unpaced): void => {
       if (!signal.aborted) listener.hear(message, flow)
     }
+    const key = jsonScalarAt(call.params, '_meta', keyMember)
     const mcp: McpCaller = {
       origin,
       progressToken,
+      idempotencyKey: typeof key === 'string' ? key : undefined,
       stateless: statelessCaller(call),
       deliver,
       capabilities: this.#options.capabilitiesOf(call),
@@ -144,7 +148,11 @@ export class BuiltinServer implements Upstreams {
       const params = withJsonMember(toJsonText(update), 'progressToken', progressToken)
       deliver(notificationText('notifications/progress', params))
     }
-    return { ...operationContext({ request: call.context ?? { principal: null }, via: 'mcp', signal, progress }), mcp }
+    const request = call.context ?? { principal: null }
+    // Dispatch does not deduplicate steps. Other writes get no key, because they would replay a conflict to every retry.
+    const isRunOfStep = request.workflow !== undefined && operation.name === workflowRun.name
+    const idempotencyKey = isRunOfStep ? (mcp.idempotencyKey ?? null) : null
+    return { ...operationContext({ request, via: 'mcp', signal, progress, idempotencyKey }), mcp }
   }
 }
 

@@ -101,6 +101,8 @@ export type McpCaller = {
   readonly origin: CallOrigin | null
   readonly capabilities: Readonly<Record<string, unknown>>
   readonly progressToken: JsonText | undefined
+  /** From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step. */
+  readonly idempotencyKey: string | undefined
   /** What a call on behalf of a stateless client carries in place of a session. */
   readonly stateless:
     | {

@@ -19,7 +19,7 @@ export class ToolCalls {
   }
 
   async call(request: ToolCall): Promise<ToolAnswer> {
-    const { name, arguments: given, timeoutMs, signal, context, idempotencyKey, mcp } = request
+    const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
     if (catalog().all.tools.find(name) === undefined) await evenIfRefused(catchUp(name))
@@ -44,6 +44,7 @@ export class ToolCalls {
       // The client resumes the built-in tool's call, not this one.
       origin: mcp?.origin ? { ...mcp.origin, isKept: false, isContinued: false } : null,
       context,
+      ...(idempotencyKey !== undefined && idempotencyKey === mcp?.idempotencyKey && { inheritsKey: true }),
     }
     const abandonment = new AbortController()
     this.#active.add(abandonment)

@@ -29,6 +29,8 @@ export type Call = {
   readonly resources?: Readonly<Record<string, number>>
   /** Made by an operation that has charged the caller's rate limit, and that filters the lists it receives. */
   readonly isMediated?: true
+  /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
+  readonly inheritsKey?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */
   readonly skipsQueue?: true
   /** Set if the client is stateless (MCP 2026-07-28). `params` do not contain the envelope. */

@@ -38,10 +38,10 @@ export class KeyedCalls {
     })
   }
 
-  /** Returns null for a call without a key. */
+  /** Returns null for a call without a key of its own. */
   call(call: Call, caller: Caller, run: Calls['call']): Promise<Outcome> | null {
     const key = callKeyOf(call)
-    if (key === null) return null
+    if (key === null || call.inheritsKey) return null
     if (key instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: key })
     const { node, kept } = this.#options
     // A client that reconnects resumes here. On the executing node it would take the call away from its recorder.
