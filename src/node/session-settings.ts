@@ -31,7 +31,7 @@ export function wireSessionSettings(
 
   servers.upstreams.onClientMessage((session, message) => {
     if (message.kind !== 'notification') clients.receive(session, message)
-    else if (message.method === 'notifications/roots/list_changed') settings.clientChangedRoots(session)
+    else if (message.method === 'notifications/roots/list_changed') void settings.clientChangedRoots(session)
   })
   handleSessionMounts(parts.operations, settings)
   state.watch(({ keys }) => keys.unmounted.forEach((id) => gateway.mountsChanged(id as SessionId)))

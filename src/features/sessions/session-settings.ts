@@ -53,10 +53,15 @@ export class SessionSettings {
     if (!isRunning) void this.#fetchRoots(id)
   }
 
-  /** Every node receives the client's notification, and one acts on it. */
-  clientChangedRoots(id: SessionId): void {
-    const { state, isLeader } = this.#options
-    if (this.#refreshing.has(id) || (isLeader() && state.tables.roots.has(id))) this.refreshRoots(id)
+  /** Every node receives the client's notification, and the leader or a node that is already fetching acts on it. */
+  async clientChangedRoots(id: SessionId): Promise<void> {
+    const { state, isLeader, log } = this.#options
+    if (this.#refreshing.has(id)) return this.refreshRoots(id)
+    // An election may be running, or the leader may not have applied the roots that another node stored.
+    await state.barrier().catch((error: unknown) => {
+      if (state.tables.roots.has(id)) log.warn('client-roots-failed', { session: id.slice(0, 8), error })
+    })
+    if (isLeader() && state.tables.roots.has(id)) this.refreshRoots(id)
   }
 
   /** On the leader, deletes the settings of sessions that have ended. */
