@@ -6,7 +6,7 @@ const after = [{ uri: 'file:///b' }]
 
 /** Delivers `roots/list_changed` to a node. `catchUp` changes the node as its read barrier would. */
 async function notify({ isLeader, isTracked, catchUp }) {
-  const node = { isLeader, roots: new Map(isTracked ? [['s', before]] : []), warn: vi.fn() }
+  const node = { isLeader, roots: new Map(isTracked ? [['s', before]] : []), warn: vi.fn<() => void>() }
   const settings = new SessionSettings({
     state: {
       tables: { roots: node.roots },
