@@ -83,7 +83,9 @@ function failover(): Promise<Row[]> {
     { nodes: 3, servers: { only: { ...fixtures.stdio(), placement: { replicas: 1 } } } },
     async (cluster) => {
       for (const node of cluster.nodes) await untilHealthy(node, 'only', 1)
-      const host = (await replicasOf(cluster.node('n1'), 'only')).find(({ health }) => health === 'healthy')?.node ?? ''
+      const { node: host } = await waitFor('a healthy replica', async () =>
+        (await replicasOf(cluster.node('n1'), 'only')).find(({ health }) => health === 'healthy'),
+      )
       const entry = cluster.node(host === 'n1' ? 'n2' : 'n1')
       const role = host === (await cluster.leader()) ? 'leader' : 'follower'
       const killedAt = performance.now()
