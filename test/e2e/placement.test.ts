@@ -42,6 +42,14 @@ beforeAll(async () => {
     fronted: async (plans) => void (await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))),
   })
   n1 = cluster.node('n1')
+  // Until the first plan, any node may run an unassigned copy.
+  const unassigned = ['runs on every eligible node', 'no longer assigned to this node']
+  for (const node of cluster.nodes)
+    await serverWhen(
+      node,
+      'single',
+      ({ replicas }) => replicas.length === 1 && !unassigned.includes(replicas[0].placement),
+    )
 })
 afterAll(async () => {
   await cluster?.stop()
