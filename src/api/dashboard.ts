@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
+import path from 'node:path'
+import { packageRoot } from '../std/package-root.ts'
 import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
 import { OperatingError } from '../model/operating-error.ts'
@@ -36,7 +38,7 @@ async function loadPage(): Promise<Page> {
 async function readBuilt(name: string): Promise<string> {
   try {
     // This module is two levels below the package root, both as source and in the bundle.
-    return await readFile(new URL(`../../dist/dashboard/${name}`, import.meta.url), 'utf8')
+    return await readFile(path.join(packageRoot, 'dist/dashboard', name), 'utf8')
   } catch (cause) {
     throw new OperatingError('not-found', `cannot read dist/dashboard/${name}; run "npm run build"`, { cause })
   }

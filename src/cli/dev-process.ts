@@ -6,6 +6,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, existsSync, openSync, readFileSync, renameSync } from 'node:fs'
 import path from 'node:path'
+import { packageRoot } from '../std/package-root.ts'
 import type { DevNode } from '../config/dev.ts'
 import { realClock } from '../std/clock.ts'
 
@@ -32,7 +33,7 @@ export function startDevNode(node: DevNode, env: Readonly<Record<string, string 
   const logFile = path.join(node.dataDir, 'node.log')
   if (existsSync(logFile)) renameSync(logFile, `${logFile}.1`)
   const log = openSync(logFile, 'a', 0o600)
-  const main = path.resolve(import.meta.dirname, '../cli/main.js')
+  const main = path.join(packageRoot, 'dist/cli/main.js')
   const child = spawn(process.execPath, [main, 'start', '--config', node.configFile, '--stop-with-stdin'], {
     stdio: ['pipe', log, log],
     detached: true,

@@ -4,6 +4,7 @@
  */
 import { connect } from 'node:net'
 import path from 'node:path'
+import { packageRoot } from '../std/package-root.ts'
 import type { Command } from 'commander'
 import { deriveDevNodes, type DevNode } from '../config/dev.ts'
 import type { LoadedConfig } from '../config/load.ts'
@@ -25,9 +26,8 @@ import { hasAuthentication } from '../config/sections/auth.ts'
 
 type DevOptions = { readonly nodes: string; readonly config?: string; readonly dataDir: string }
 
-const packageFolder = path.resolve(import.meta.dirname, '../..')
 /** The file that the package ships; it is the reference too. */
-const exampleFile = path.join(packageFolder, 'cluster.example.yaml')
+const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
 
 const readyWithinMs = 60_000
 /** Slower servers are reported in the background. */
@@ -81,7 +81,7 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
 /** The example names its servers as seen from the package's folder; `dev` may be called from any. */
 function withOwnPrograms(example: LoadedConfig): LoadedConfig {
   const found = (_: string, value: unknown): unknown =>
-    typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageFolder, value)) : value
+    typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageRoot, value)) : value
   return { ...example, written: JSON.parse(JSON.stringify(example.written), found) as LoadedConfig['written'] }
 }
 

@@ -1,5 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { packageRoot } from '../../std/package-root.ts'
 import { checkStart } from '../../config/check.ts'
 import { nodeReady } from '../../features/monitoring/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -164,6 +166,5 @@ const reportEveryMs = 10_000
 
 /** Every built file is two folders below the package root. */
 function packageVersion(): string {
-  return (JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as { version: string })
-    .version
+  return (JSON.parse(readFileSync(path.join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version
 }
