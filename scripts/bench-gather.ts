@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { ApiClient } from '../src/api/client/client.ts'
-import { resourceGather, resourceResolve } from '../src/features/resources/operations.ts'
+import { resourceGather, resourceResolve } from '../src/features/clients/resources/operations.ts'
 import { waitFor } from '../test/wait.ts'
 import { scriptCommand } from './lib/child-script.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict'
 import type { Gossip } from '../../src/cluster/gossip/gossip.ts'
-import type { Placement, PlanNode, PlanServer } from '../../src/features/placement/core/model.ts'
-import { plan } from '../../src/features/placement/core/planner.ts'
+import type { Placement, PlanNode, PlanServer } from '../../src/features/servers/placement/core/model.ts'
+import { plan } from '../../src/features/servers/placement/core/planner.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import { GossipNetwork } from './gossip-network.ts'
 

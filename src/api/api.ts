@@ -1,7 +1,7 @@
 import { Hono } from 'hono'
 import type { ContentfulStatusCode, StatusCode } from 'hono/utils/http-status'
 import { OperatingError } from '../model/operating-error.ts'
-import { quoted } from '../features/operations/validation.ts'
+import { quoted } from '../operations/validation.ts'
 import { mountOperations } from './operation-routes.ts'
 import type { Api, RouteOptions } from './operation-routes.ts'
 import { methodNotAllowed, rawPath, refuseUnsupportedConditions } from './request-input.ts'

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../std/clock.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import type { Operation } from '../features/operations/operation.ts'
+import type { Operation } from '../operations/operation.ts'
 
 /**
  * The timeout of one request, shared by its steps. On expiry a step's signal is aborted first, so that the step can still

@@ -1,4 +1,4 @@
-import type { Operation } from '../features/operations/operation.ts'
+import type { Operation } from '../operations/operation.ts'
 
 /** Where an input field travels in an HTTP request. The server, the client and OpenAPI share this rule. */
 export function locationOf(operation: Operation, field: string): 'path' | 'header' | 'query' | 'body' {

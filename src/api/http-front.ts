@@ -1,6 +1,6 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
-import type { Draining } from '../features/membership/draining.ts'
-import type { Traffic } from '../features/membership/traffic.ts'
+import type { Draining } from '../features/cluster/drain/draining.ts'
+import type { Traffic } from '../features/cluster/drain/traffic.ts'
 import type { RequestContext } from '../model/principal.ts'
 import { authenticated, contextOf, type AuthenticationOptions } from './authentication.ts'
 import { listenMethod } from '../mcp/protocol/modern.ts'

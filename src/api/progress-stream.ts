@@ -1,5 +1,5 @@
-import type { OperationContext } from '../features/operations/operation.ts'
-import { EventStream, type StreamEvent } from '../features/operations/streams.ts'
+import type { OperationContext } from '../operations/operation.ts'
+import { EventStream, type StreamEvent } from '../operations/streams.ts'
 import { deferred } from '../std/deferred.ts'
 
 /**

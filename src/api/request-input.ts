@@ -4,8 +4,8 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../model/operating-error.ts'
-import { timeoutDefaultMs } from '../features/operations/operation.ts'
-import { checkedIdempotencyKey, quoted } from '../features/operations/validation.ts'
+import { timeoutDefaultMs } from '../operations/operation.ts'
+import { checkedIdempotencyKey, quoted } from '../operations/validation.ts'
 
 export const timeoutMaxMs = 60_000
 

@@ -1,7 +1,7 @@
 /** OAuth protected resource metadata (RFC 9728), and the challenge that points clients to it. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { JwtConfig } from '../config/sections/auth.ts'
-import { credentialOf } from '../features/access/authenticator.ts'
+import { credentialOf } from '../features/security/access/authenticator.ts'
 
 export const metadataPath = '/.well-known/oauth-protected-resource'
 

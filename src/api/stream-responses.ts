@@ -2,8 +2,8 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock, Timer } from '../std/clock.ts'
 import { asJsonText, jsonLine } from '../std/json-text.ts'
-import { RawJson, stringifyJson } from '../features/operations/raw-json.ts'
-import type { ByteSource, EventFeed, StreamEvent } from '../features/operations/streams.ts'
+import { RawJson, stringifyJson } from '../operations/raw-json.ts'
+import type { ByteSource, EventFeed, StreamEvent } from '../operations/streams.ts'
 import { writeAtPace } from './outgoing.ts'
 
 export type StreamTarget = {

@@ -1,6 +1,6 @@
 /** `quorate alert`: list alerts and test the webhook. */
 import { Option, type Command } from 'commander'
-import { alertList, alertSchema, alertTest, type Alert } from '../features/alerts/operations.ts'
+import { alertList, alertSchema, alertTest, type Alert } from '../features/observability/alerts/operations.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'
 import { printJson, printRows, timeText } from './printers.ts'

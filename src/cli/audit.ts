@@ -1,6 +1,6 @@
 /** `quorate audit`: search and verify the audit logs. */
 import type { Command } from 'commander'
-import { auditList, auditVerify, type AuditFilter, type AuditRecord } from '../features/audit/operations.ts'
+import { auditList, auditVerify, type AuditFilter, type AuditRecord } from '../features/security/audit/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { parseDuration } from './duration.ts'

@@ -1,7 +1,7 @@
 /** `quorate status`: what the cluster looks like from one node. */
 import type { Command } from 'commander'
-import { clusterStatus } from '../features/monitoring/operations.ts'
-import { serverList } from '../features/servers/operations.ts'
+import { clusterStatus } from '../features/observability/status/operations.ts'
+import { serverList } from '../features/servers/registry/operations.ts'
 import { fieldText, listOf, objectOf } from './client.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { printJson, printPairs, printRows, type Column } from './printers.ts'

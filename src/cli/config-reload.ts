@@ -1,6 +1,6 @@
 /** `quorate config reload`: make one running node read its configuration file again. */
 import type { Command } from 'commander'
-import { configReload } from '../features/reload/operations.ts'
+import { configReload } from '../features/cluster/reload/operations.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { printJson, printPairs } from './printers.ts'
 import { say, warn } from './terminal.ts'

@@ -1,8 +1,8 @@
 /** `quorate history`: metric history as a summary on a terminal, or as one line for each point in a pipe. */
 import { InvalidArgumentError, Option, type Command } from 'commander'
-import { metricNames, type MetricName } from '../features/history/core/metrics.ts'
-import { historyShow, type HistoryInput, type HistoryView } from '../features/history/operations.ts'
-import { parseDuration } from '../features/history/times.ts'
+import { metricNames, type MetricName } from '../features/observability/history/core/metrics.ts'
+import { historyShow, type HistoryInput, type HistoryView } from '../features/observability/history/operations.ts'
+import { parseDuration } from '../features/observability/history/times.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'
 import { printJson, printRows, timeText, type Column } from './printers.ts'

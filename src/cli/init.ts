@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import path from 'node:path'
 import type { Command } from 'commander'
-import type { ClusterLayout } from '../features/tls/initial-files.ts'
+import type { ClusterLayout } from '../features/security/tls/initial-files.ts'
 import { isLoopbackHost, isWildcardHost } from '../model/addresses.ts'
 import { isNodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -31,7 +31,7 @@ export function addInit(program: Command, context: CommandContext): void {
 
 async function init(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
   const layout = layoutOf(dir, options)
-  const { initialFiles } = await import('../features/tls/initial-files.ts')
+  const { initialFiles } = await import('../features/security/tls/initial-files.ts')
   const { files, nodes: planned } = await initialFiles(layout, Date.now())
   writeAll(dir, files)
   const nodes = planned.map(({ id, host, url }) => ({ id, host, url, configFile: path.join(dir, id, 'cluster.yaml') }))

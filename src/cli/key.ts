@@ -1,6 +1,6 @@
 /** `quorate key` and `quorate whoami`. */
 import type { Command } from 'commander'
-import { authWhoami, keyCreate, keyList, keyRevoke } from '../features/access/operations.ts'
+import { authWhoami, keyCreate, keyList, keyRevoke } from '../features/security/access/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { parseDuration } from './duration.ts'

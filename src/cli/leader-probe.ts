@@ -6,7 +6,7 @@ import { connect } from 'node:net'
 import { formatAddress, parseAddress } from '../model/addresses.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { ApiClient } from '../api/client/client.ts'
-import { raftStatus } from '../features/membership/operations.ts'
+import { raftStatus } from '../features/cluster/membership/operations.ts'
 import { objectOf } from './client.ts'
 
 export type ProbeOptions = {

@@ -13,9 +13,9 @@ import {
   nodeLeave,
   nodeRemove,
   raftStatus,
-} from '../features/membership/operations.ts'
-import { clusterStatus } from '../features/monitoring/operations.ts'
-import type { MemberView } from '../features/membership/schemas.ts'
+} from '../features/cluster/membership/operations.ts'
+import { clusterStatus } from '../features/observability/status/operations.ts'
+import type { MemberView } from '../features/cluster/membership/schemas.ts'
 import { fieldText, objectOf } from './client.ts'
 import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'

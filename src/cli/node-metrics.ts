@@ -1,6 +1,6 @@
 /** `quorate node metrics`. */
 import type { Command } from 'commander'
-import { nodeMetrics } from '../features/monitoring/operations.ts'
+import { nodeMetrics } from '../features/observability/status/operations.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { printJson, printRows } from './printers.ts'
 

@@ -1,7 +1,7 @@
 /** `quorate prompt`: list prompts and render one. */
 import type { Command } from 'commander'
-import { promptGet } from '../features/resources/operations.ts'
-import { promptList } from '../features/tools/operations.ts'
+import { promptGet } from '../features/clients/resources/operations.ts'
+import { promptList } from '../features/clients/tools/operations.ts'
 import { parseObject } from '../mcp/protocol/json-rpc.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { fieldText, listOf, objectOf } from './client.ts'

@@ -1,6 +1,6 @@
 /** `quorate query`: the answer goes to stdout and its trace to stderr. */
 import type { Command } from 'commander'
-import { queryRun } from '../features/query/operations.ts'
+import { queryRun } from '../features/clients/query/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { fieldText, listOf } from './client.ts'
 import { argumentText, withClient, type CommandContext } from './command.ts'

@@ -3,8 +3,8 @@
  * in so many words, a new cluster out of it. Says what it will do, what is lost, what it did, and what comes next.
  */
 import type { Command } from 'commander'
-import type { Founded } from '../features/backup/bootstrap-files.ts'
-import type { SurvivorFacts } from '../features/backup/lost-quorum.ts'
+import type { Founded } from '../features/cluster/backup/bootstrap-files.ts'
+import type { SurvivorFacts } from '../features/cluster/backup/lost-quorum.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { printsJson, type CommandContext } from './command.ts'
 import { loadFor } from './config-file.ts'
@@ -66,14 +66,14 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
   const place = placeOf(terminal, options)
   const isForced = options.forceNewCluster === true
   if (isForced) {
-    const { finishFounding } = await import('../features/backup/bootstrap-files.ts')
+    const { finishFounding } = await import('../features/cluster/backup/bootstrap-files.ts')
     const finished = await finishFounding(place.dataDir)
     if (finished !== null) {
       say(terminal, 'completed an interrupted recovery')
       return report(context, options, { place, founded: finished })
     }
   }
-  const { Survivor } = await import('../features/backup/lost-quorum.ts')
+  const { Survivor } = await import('../features/cluster/backup/lost-quorum.ts')
   const survivor = await Survivor.open(place.dataDir)
   try {
     if (options.json !== true || !isForced) show(terminal, options, survivor.facts)

@@ -2,7 +2,13 @@
 import type { Command } from 'commander'
 import { OperatingError } from '../model/operating-error.ts'
 import type { ApiClient } from '../api/client/client.ts'
-import { raftStatus, raftTransfer, raftAddLearner, raftPromote, raftRemove } from '../features/membership/operations.ts'
+import {
+  raftStatus,
+  raftTransfer,
+  raftAddLearner,
+  raftPromote,
+  raftRemove,
+} from '../features/cluster/membership/operations.ts'
 import { fieldText, listOf, objectOf } from './client.ts'
 import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'

@@ -1,8 +1,8 @@
 /** `quorate resource`: list, read, gather and resolve. */
 import type { Command } from 'commander'
-import type { Gathered, GatherInput } from '../features/resources/gather.ts'
-import { resourceGather, resourceRead, resourceResolve } from '../features/resources/operations.ts'
-import { resourceList } from '../features/tools/operations.ts'
+import type { Gathered, GatherInput } from '../features/clients/resources/gather.ts'
+import { resourceGather, resourceRead, resourceResolve } from '../features/clients/resources/operations.ts'
+import { resourceList } from '../features/clients/tools/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { fieldText, listOf, memberText, objectOf } from './client.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from './command.ts'

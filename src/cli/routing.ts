@@ -1,6 +1,6 @@
 /** `quorate routing`: inspect replicas, breakers and resource usage. */
 import type { Command } from 'commander'
-import { routingShow, routingUsage } from '../features/routing/operations.ts'
+import { routingShow, routingUsage } from '../features/servers/routing/operations.ts'
 import type { Amounts } from '../model/routing-policy.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'

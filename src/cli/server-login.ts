@@ -2,7 +2,12 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { serverAuthorize, serverCredentials, serverLogin, serverLogout } from '../features/credentials/operations.ts'
+import {
+  serverAuthorize,
+  serverCredentials,
+  serverLogin,
+  serverLogout,
+} from '../features/security/credentials/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { deferred } from '../std/deferred.ts'
 import { wholeNumberOption } from './command.ts'

@@ -1,6 +1,6 @@
 /** `quorate server diff`, `approve` and `unpin`. */
-import type { View } from '../features/operations/operation.ts'
-import { serverApprove, serverDiff, serverUnpin } from '../features/pinning/operations.ts'
+import type { View } from '../operations/operation.ts'
+import { serverApprove, serverDiff, serverUnpin } from '../features/servers/pinning/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { onward } from './command.ts'
 import { printJson } from './printers.ts'

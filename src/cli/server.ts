@@ -1,11 +1,23 @@
 /** `quorate server`: inspect and change the MCP servers of the cluster. */
 import { Option, type Command } from 'commander'
 import type { ApiClient } from '../api/client/client.ts'
-import type { View } from '../features/operations/operation.ts'
-import { serverHeadroom } from '../features/placement/operations.ts'
-import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate } from '../features/servers/operations.ts'
-import { serverFollow, serverList, serverLogs, serverMatrix, serverShow } from '../features/servers/operations.ts'
-import type { LogLine } from '../features/servers/operations.ts'
+import type { View } from '../operations/operation.ts'
+import { serverHeadroom } from '../features/servers/placement/operations.ts'
+import {
+  isSettled,
+  serverAdd,
+  serverRemove,
+  serverRestart,
+  serverUpdate,
+} from '../features/servers/registry/operations.ts'
+import {
+  serverFollow,
+  serverList,
+  serverLogs,
+  serverMatrix,
+  serverShow,
+} from '../features/servers/registry/operations.ts'
+import type { LogLine } from '../features/servers/registry/operations.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { pause } from '../std/pause.ts'
 import { onward, talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from './command.ts'

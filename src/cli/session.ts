@@ -1,7 +1,7 @@
 /** `quorate session`: the sessions of MCP clients, which every node of the cluster serves: listed, ended. */
 import type { Command } from 'commander'
-import { sessionList, sessionClose, sessionMount, sessionUnmount } from '../features/sessions/operations.ts'
-import type { SessionView } from '../features/sessions/operations.ts'
+import { sessionList, sessionClose, sessionMount, sessionUnmount } from '../features/clients/sessions/operations.ts'
+import type { SessionView } from '../features/clients/sessions/operations.ts'
 import { fieldText } from './client.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'

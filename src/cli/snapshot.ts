@@ -2,8 +2,8 @@
 import type { Command } from 'commander'
 import { isNodeId, type ClusterId, type NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import type { SnapshotFacts } from '../features/backup/snapshot-file.ts'
-import { snapshotSave } from '../features/backup/operations.ts'
+import type { SnapshotFacts } from '../features/cluster/backup/snapshot-file.ts'
+import { snapshotSave } from '../features/cluster/backup/operations.ts'
 import { printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { printJson, printPairs } from './printers.ts'
@@ -47,7 +47,7 @@ function save(context: CommandContext, file: string, options: SaveOptions): Prom
   const { terminal } = context
   const consistency = options.stale === true ? 'stale' : undefined
   return withClient(context, options, async (client) => {
-    const { writeSnapshotFile } = await import('../features/backup/snapshot-file.ts')
+    const { writeSnapshotFile } = await import('../features/cluster/backup/snapshot-file.ts')
     const parts = client.download(snapshotSave, { consistency }, { waitMs: encodeMsMax, silenceMs })
     const facts = await writeSnapshotFile({ file, parts, replace: options.force === true }).catch((error: unknown) => {
       const isLeaderless = error instanceof OperatingError && withoutQuorum.has(error.code) && options.stale !== true
@@ -68,7 +68,7 @@ const silenceMs = 30_000
 const withoutQuorum: ReadonlySet<string> = new Set(['no-leader', 'no-quorum'])
 
 async function inspect(context: CommandContext, file: string, options: NodeOptions): Promise<ExitCode> {
-  const { readSnapshotFile } = await import('../features/backup/snapshot-file.ts')
+  const { readSnapshotFile } = await import('../features/cluster/backup/snapshot-file.ts')
   const { facts } = await readSnapshotFile(file)
   print(context, options, { file, ...facts })
   return exitCodes.done
@@ -95,7 +95,7 @@ async function restore(context: CommandContext, file: string, options: RestoreOp
   const nodeId = nodeIdOf('--node-id', options.nodeId)
   const voters = votersOf(options.voters ?? nodeId)
   const clusterId = clusterIdOf(options.clusterId)
-  const { restoreSnapshot } = await import('../features/backup/restore.ts')
+  const { restoreSnapshot } = await import('../features/cluster/backup/restore.ts')
   const { founded, facts } = await restoreSnapshot({
     file,
     dataDir,

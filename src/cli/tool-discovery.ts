@@ -1,6 +1,6 @@
 /** `quorate tool search` and `quorate tool show`. */
 import type { Command } from 'commander'
-import { toolSearch, toolShow } from '../features/tools/operations.ts'
+import { toolSearch, toolShow } from '../features/clients/tools/operations.ts'
 import { fieldText, objectOf } from './client.ts'
 import { onward, talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'

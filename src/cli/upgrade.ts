@@ -1,6 +1,6 @@
 /** `quorate upgrade`: inspect and raise the cluster's feature level. */
 import type { Command } from 'commander'
-import { upgradeFinalize, upgradeStatus } from '../features/upgrades/operations.ts'
+import { upgradeFinalize, upgradeStatus } from '../features/cluster/upgrades/operations.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from './command.ts'
 import type { ExitCode } from './exit-codes.ts'
 import { printJson, printRows } from './printers.ts'

@@ -1,13 +1,13 @@
 import type { StateModule } from '../state/machine/module.ts'
-import { placementState } from './placement/state.ts'
-import { registryState } from './servers/state/registry.ts'
-import { callKeysState } from './tools/idempotency/state.ts'
+import { placementState } from './servers/placement/state.ts'
+import { registryState } from './servers/registry/state/registry.ts'
+import { callKeysState } from './clients/idempotency/state.ts'
 import { workflowState } from './workflows/state/module.ts'
-import { accessState } from './access/state.ts'
-import { sessionSettingsState } from './sessions/state/settings.ts'
-import { auditState } from './audit/state.ts'
-import { credentialsState } from './credentials/state.ts'
-import { pinningState } from './pinning/state.ts'
+import { accessState } from './security/access/state.ts'
+import { sessionSettingsState } from './clients/sessions/state/settings.ts'
+import { auditState } from './security/audit/state.ts'
+import { credentialsState } from './security/credentials/state.ts'
+import { pinningState } from './servers/pinning/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
 export const stateModules: readonly StateModule[] = [

@@ -2,14 +2,20 @@
 import { availableParallelism, totalmem } from 'node:os'
 import path from 'node:path'
 import { getHeapStatistics } from 'node:v8'
-import { Alerts } from '../features/alerts/alerts.ts'
-import { highLatency, nodesDown, noQuorum, resourcesExhausted, serversDown } from '../features/alerts/core/rules.ts'
-import type { ResourceObservation } from '../features/alerts/core/rules.ts'
-import { StuckRuns } from '../features/alerts/core/stuck-runs.ts'
-import type { Condition } from '../features/alerts/core/tracker.ts'
-import { SharedConditions } from '../features/alerts/shared-conditions.ts'
-import type { Usage } from '../features/history/process-usage.ts'
-import { serverViews } from '../features/servers/views.ts'
+import { Alerts } from '../features/observability/alerts/alerts.ts'
+import {
+  highLatency,
+  nodesDown,
+  noQuorum,
+  resourcesExhausted,
+  serversDown,
+} from '../features/observability/alerts/core/rules.ts'
+import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
+import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
+import type { Condition } from '../features/observability/alerts/core/tracker.ts'
+import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
+import type { Usage } from '../features/observability/history/process-usage.ts'
+import { serverViews } from '../features/servers/registry/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeId } from '../model/ids.ts'
 import { memberIds, type Measurements } from './history.ts'

@@ -1,7 +1,7 @@
 import type { GossipDriver } from '../cluster/gossip-driver/gossip-driver.ts'
 import type { Config } from '../config/schema.ts'
-import { AutopilotDriver } from '../features/membership/autopilot.ts'
-import type { AutopilotDriverOptions } from '../features/membership/autopilot.ts'
+import { AutopilotDriver } from '../features/cluster/membership/autopilot.ts'
+import type { AutopilotDriverOptions } from '../features/cluster/membership/autopilot.ts'
 import type { Agreement } from './consensus.ts'
 
 /** Starts autopilot, which re-evaluates the voters whenever Raft or gossip reports a change. */

@@ -1,5 +1,5 @@
 /** Wires backups, which hold the replicated state and the blobs of workflow runs. */
-import { handleBackup } from '../features/backup/handlers.ts'
+import { handleBackup } from '../features/cluster/backup/handlers.ts'
 import { BlobFiles } from '../features/workflows/blobs/files.ts'
 import { BlobStore } from '../features/workflows/blobs/store.ts'
 import { workflowState } from '../features/workflows/state/module.ts'

@@ -16,18 +16,18 @@ import type {
 import { newCounters } from '../cluster/consensus/status-report.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Index } from '../cluster/raft/entry.ts'
-import { CatalogSource } from '../features/servers/catalog-source.ts'
+import { CatalogSource } from '../features/servers/registry/catalog-source.ts'
 import { Cluster } from '../features/cluster-state/cluster.ts'
-import { refuseUnfinished } from '../features/membership/data-dir.ts'
-import { Leadership } from '../features/membership/leadership.ts'
+import { refuseUnfinished } from '../features/cluster/membership/data-dir.ts'
+import { Leadership } from '../features/cluster/membership/leadership.ts'
 import { Snapshots } from '../state/snapshots.ts'
 import { StateChecks } from '../state/state-checks.ts'
 import { parseSecrets, secretList } from '../net/identity/secret.ts'
 import { keyringState } from '../state/machine/keyring.ts'
 import { Sealer } from '../state/sealer.ts'
 import { encodeSnapshot } from '../features/cluster-state/snapshot.ts'
-import { FeatureLevels } from '../features/upgrades/feature-levels.ts'
-import { HeldSecrets } from '../features/tls/held-secrets.ts'
+import { FeatureLevels } from '../features/cluster/upgrades/feature-levels.ts'
+import { HeldSecrets } from '../features/security/tls/held-secrets.ts'
 
 /**
  * What the cluster agrees on and the thread that makes it agree: starts consensus, feeds what it commits to the cluster's

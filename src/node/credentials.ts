@@ -1,11 +1,11 @@
 import { setMaxListeners } from 'node:events'
 import { Counter } from 'prom-client'
-import { targetOf, type Target } from '../features/credentials/grant.ts'
-import { handleCredentials } from '../features/credentials/handlers.ts'
-import { Logins } from '../features/credentials/logins.ts'
-import { OAuthHttp } from '../features/credentials/oauth-http.ts'
-import { ServerTokens } from '../features/credentials/server-tokens.ts'
-import { credentialsState } from '../features/credentials/state.ts'
+import { targetOf, type Target } from '../features/security/credentials/grant.ts'
+import { handleCredentials } from '../features/security/credentials/handlers.ts'
+import { Logins } from '../features/security/credentials/logins.ts'
+import { OAuthHttp } from '../features/security/credentials/oauth-http.ts'
+import { ServerTokens } from '../features/security/credentials/server-tokens.ts'
+import { credentialsState } from '../features/security/credentials/state.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { within } from '../std/within.ts'
 import type { NodeParts } from './parts.ts'
@@ -34,7 +34,7 @@ export function wireCredentials(parts: NodeParts): void {
     return new ServerTokens(target, {
       ...ports,
       renew: async (previous) =>
-        (await import('../features/credentials/issuer.ts')).renew(httpOf(target), previous, clock.now()),
+        (await import('../features/security/credentials/issuer.ts')).renew(httpOf(target), previous, clock.now()),
       report(result, error) {
         refreshes.inc({ server, result })
         if (result !== 'refreshed') log.warn('oauth-refresh-failed', { server, error })

@@ -1,6 +1,6 @@
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { Draining } from '../features/membership/draining.ts'
+import { Draining } from '../features/cluster/drain/draining.ts'
 import type { NodeBase, NodeParts } from './parts.ts'
 
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */

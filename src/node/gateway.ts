@@ -1,9 +1,9 @@
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { makeGateway } from '../mcp/gateway/gateway.ts'
-import { refreshOwners, serveListRefreshes } from '../features/tools/list-refresh.ts'
+import { refreshOwners, serveListRefreshes } from '../features/clients/tools/list-refresh.ts'
 import type { NodeNetwork, NodeParts } from './parts.ts'
-import { withAuthenticatedHandoffs } from '../features/access/handoffs.ts'
-import { sessionSettingsState } from '../features/sessions/state/settings.ts'
+import { withAuthenticatedHandoffs } from '../features/security/access/handoffs.ts'
+import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
 
 /** Builds the MCP endpoints. */
 export function wireGateway(parts: NodeNetwork, calls: Dispatch): NodeParts['gateway'] {

@@ -1,9 +1,9 @@
 /** Wires metric history into a node. */
 import path from 'node:path'
-import { handleHistory } from '../features/history/handlers.ts'
-import { ProcessUsage } from '../features/history/process-usage.ts'
-import { Recorder, type Gauge } from '../features/history/recorder.ts'
-import { HistoryStore } from '../features/history/store.ts'
+import { handleHistory } from '../features/observability/history/handlers.ts'
+import { ProcessUsage } from '../features/observability/history/process-usage.ts'
+import { Recorder, type Gauge } from '../features/observability/history/recorder.ts'
+import { HistoryStore } from '../features/observability/history/store.ts'
 import { compareIds, type NodeId } from '../model/ids.ts'
 import type { NodeParts } from './parts.ts'
 

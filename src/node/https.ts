@@ -1,7 +1,7 @@
 import { Gauge } from 'prom-client'
 import type { HttpListener } from '../api/http-listener.ts'
 import type { ServerCertificate } from '../config/certificates.ts'
-import { CertificateWatcher } from '../features/tls/certificate-watcher.ts'
+import { CertificateWatcher } from '../features/security/tls/certificate-watcher.ts'
 import type { NodeBase } from './parts.ts'
 
 /** Reloads the HTTP listener's certificate and reports when it expires. */

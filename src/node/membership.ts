@@ -1,11 +1,11 @@
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { startAutopilot } from './autopilot.ts'
-import { Directory } from '../features/membership/directory.ts'
-import { NamingDifferences } from '../features/membership/naming-differences.ts'
-import { NodeCommands } from '../features/membership/node-commands.ts'
-import { Publisher } from '../features/servers/publisher.ts'
-import { goneByGossip } from '../features/membership/removal.ts'
-import { SelfReport } from '../features/membership/self-report.ts'
+import { Directory } from '../features/cluster/membership/directory.ts'
+import { NamingDifferences } from '../features/cluster/membership/naming-differences.ts'
+import { NodeCommands } from '../features/cluster/membership/node-commands.ts'
+import { Publisher } from '../features/servers/registry/publisher.ts'
+import { goneByGossip } from '../features/cluster/membership/removal.ts'
+import { SelfReport } from '../features/cluster/membership/self-report.ts'
 import type { NodeNetwork, MembershipParts } from './parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */

@@ -1,7 +1,7 @@
 import { Gauge } from 'prom-client'
-import { handlePinning } from '../features/pinning/handlers.ts'
-import { Pins } from '../features/pinning/pins.ts'
-import { pinningState } from '../features/pinning/state.ts'
+import { handlePinning } from '../features/servers/pinning/handlers.ts'
+import { Pins } from '../features/servers/pinning/pins.ts'
+import { pinningState } from '../features/servers/pinning/state.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Gives replicas the approved tool definitions. It must run before servers start. */

@@ -1,11 +1,11 @@
-import { refuseIfDrained } from '../features/membership/refuse-drained.ts'
-import type { QueryPorts } from '../features/query/answer.ts'
-import { queryRun } from '../features/query/operations.ts'
-import { Activity } from '../features/resources/activity.ts'
-import { sourcesOf } from '../features/resources/core/sources.ts'
-import { handleResources } from '../features/resources/handlers.ts'
-import { handleToolDiscovery } from '../features/tools/discovery.ts'
-import { ToolIndex } from '../features/tools/search-index.ts'
+import { refuseIfDrained } from '../features/cluster/drain/refuse-drained.ts'
+import type { QueryPorts } from '../features/clients/query/answer.ts'
+import { queryRun } from '../features/clients/query/operations.ts'
+import { Activity } from '../features/clients/resources/activity.ts'
+import { sourcesOf } from '../features/clients/resources/core/sources.ts'
+import { handleResources } from '../features/clients/resources/handlers.ts'
+import { handleToolDiscovery } from '../features/clients/tools/discovery.ts'
+import { ToolIndex } from '../features/clients/tools/search-index.ts'
 import { evenIfRefused } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeParts } from './parts.ts'
 import { toJsonText } from '../std/json-text.ts'
@@ -50,7 +50,7 @@ export function wireQueries(parts: NodeParts): void {
   handleResources(operations, ports)
   operations.register(queryRun, (input, caller) =>
     activity.run(queryRun, caller, async (context) => {
-      const { answerQuery } = await import('../features/query/answer.ts')
+      const { answerQuery } = await import('../features/clients/query/answer.ts')
       return answerQuery(ports, input, context)
     }),
   )

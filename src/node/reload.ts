@@ -1,5 +1,5 @@
-import { configReload } from '../features/reload/operations.ts'
-import { watchFile } from '../features/reload/watch-file.ts'
+import { configReload } from '../features/cluster/reload/operations.ts'
+import { watchFile } from '../features/cluster/reload/watch-file.ts'
 import { LightSignal } from '../std/signal.ts'
 import type { NodeParts } from './parts.ts'
 

@@ -1,6 +1,6 @@
 import { Gauge } from 'prom-client'
-import { secretRotate, secretStatus } from '../features/tls/operations.ts'
-import { SecretRotation } from '../features/tls/rotation.ts'
+import { secretRotate, secretStatus } from '../features/security/tls/operations.ts'
+import { SecretRotation } from '../features/security/tls/rotation.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { ClusterSecret } from '../net/identity/secret.ts'
 import { keyringState } from '../state/machine/keyring.ts'

@@ -1,13 +1,13 @@
-import { ClientRequests } from '../features/sessions/client-requests.ts'
-import { SessionSettings } from '../features/sessions/session-settings.ts'
-import { sessionSettingsState } from '../features/sessions/state/settings.ts'
+import { ClientRequests } from '../features/clients/sessions/client-requests.ts'
+import { SessionSettings } from '../features/clients/sessions/session-settings.ts'
+import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
 import { makeQuestionIds } from '../mcp/calls/server-request-ids.ts'
 import type { ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { NodeNetwork, NodeParts } from './parts.ts'
-import { handleSessionMounts } from '../features/sessions/handlers.ts'
+import { handleSessionMounts } from '../features/clients/sessions/handlers.ts'
 
 /** Wires per-session mounts and client roots. Every node enforces them, whether or not a program embeds it. */
 export function wireSessionSettings(

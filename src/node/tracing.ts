@@ -1,12 +1,12 @@
-import { traceOperations } from '../features/tracing/call-spans.ts'
-import { Tracer } from '../features/tracing/tracer.ts'
+import { traceOperations } from '../features/observability/tracing/call-spans.ts'
+import { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { NodeBase } from './parts.ts'
 
 /** Starts tracing. It starts before the parts that it traces, so it stops after them and exports their last spans. */
 export async function startTracing(parts: Pick<NodeBase, Needed>): Promise<Tracer> {
   const { config, node, version, operations, metrics, stops, clock, log } = parts
   if (config.tracing.otlp.url === null) return new Tracer(config.tracing, null)
-  const { startOtlp } = await import('../features/tracing/otlp.ts')
+  const { startOtlp } = await import('../features/observability/tracing/otlp.ts')
   const cluster = config.cluster.name
   const { exportSpan, stop } = startOtlp({
     config: config.tracing,

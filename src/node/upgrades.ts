@@ -1,5 +1,5 @@
 import { Gauge } from 'prom-client'
-import { registerUpgradeOperations } from '../features/upgrades/handlers.ts'
+import { registerUpgradeOperations } from '../features/cluster/upgrades/handlers.ts'
 import type { NodeParts } from './parts.ts'
 import { sealedByAnotherSecret } from '../state/sealer.ts'
 

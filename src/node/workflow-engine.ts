@@ -8,7 +8,7 @@ import type { RunAccess } from '../features/workflows/service/runs.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { NodeParts } from './parts.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
-import { RunSpans } from '../features/tracing/run-spans.ts'
+import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 
 export function startWorkflowEngine(
   parts: NodeParts,

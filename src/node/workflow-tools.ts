@@ -1,5 +1,5 @@
 /** Mounts the server of exposed workflows for as long as there are any. */
-import { inProcessServer } from '../features/servers/in-process-server.ts'
+import { inProcessServer } from '../features/servers/registry/in-process-server.ts'
 import { ExposedServer } from '../features/workflows/service/exposed-server.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { inProcessLinks } from '../mcp/upstream/in-process-link.ts'

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
-import type { ToolCall } from '../../src/features/tools/tool-calls.ts'
+import type { ToolCall } from '../../src/features/clients/tools/tool-calls.ts'
 import { sessionIdOf } from '../state/arbitrary.ts'
 import { InvariantError } from '../../src/std/assert.ts'
 import { asJsonText } from '../../src/std/json-text.ts'

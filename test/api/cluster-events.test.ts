@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
-import type { ClusterEventView } from '../../src/features/monitoring/cluster-events.ts'
+import type { ClusterEventView } from '../../src/features/observability/events/cluster-events.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 import { waitFor } from '../wait.ts'

@@ -1,6 +1,6 @@
 import { request } from 'node:http'
 import { afterEach, describe, expect, it } from 'vitest'
-import type { ByteSource } from '../../src/features/operations/streams.ts'
+import type { ByteSource } from '../../src/operations/streams.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { waitFor } from '../wait.ts'
 import { startAdmin } from './scripted.ts'

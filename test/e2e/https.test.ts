@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { parse } from 'yaml'
 import { freePorts } from '../../scripts/lib/free-ports.ts'
 import { builtCli } from '../../scripts/lib/node-process.ts'
-import { createAuthority } from '../../src/features/tls/authority.ts'
+import { createAuthority } from '../../src/features/security/tls/authority.ts'
 import { waitFor } from '../wait.ts'
 import { fixture } from './server-api.ts'
 

@@ -13,7 +13,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { planCluster } from '../../scripts/lib/cluster-plan.ts'
 import { freePorts } from '../../scripts/lib/free-ports.ts'
 import { builtCli, logTail, spawnNode } from '../../scripts/lib/node-process.ts'
-import { createAuthority } from '../../src/features/tls/authority.ts'
+import { createAuthority } from '../../src/features/security/tls/authority.ts'
 import { waitFor } from '../wait.ts'
 import { editConfig, fixture } from './server-api.ts'
 

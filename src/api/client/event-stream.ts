@@ -1,6 +1,6 @@
 /** Reads Server-Sent Events from a response body, with a limit on the size of one event. */
 import { createParser } from 'eventsource-parser'
-import type { Progress } from '../../features/operations/operation.ts'
+import type { Progress } from '../../operations/operation.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { parseError } from './errors.ts'
 

@@ -1,8 +1,8 @@
 /** Encodes the input of an operation as an HTTP request. */
 import { isObject } from '../../std/is-object.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import type { Operation } from '../../features/operations/operation.ts'
-import { stringifyJson } from '../../features/operations/raw-json.ts'
+import type { Operation } from '../../operations/operation.ts'
+import { stringifyJson } from '../../operations/raw-json.ts'
 import { hasBody, locationOf, pathParameter } from '../field-location.ts'
 
 export type EncodedRequest = {

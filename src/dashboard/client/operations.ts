@@ -3,17 +3,17 @@
  * the routes with the node's OpenAPI document.
  */
 import type { z } from 'zod'
-import type * as access from '../../features/access/operations.ts'
-import type * as alerts from '../../features/alerts/operations.ts'
-import type * as audit from '../../features/audit/operations.ts'
-import type * as history from '../../features/history/operations.ts'
-import type * as membership from '../../features/membership/operations.ts'
-import type * as monitoring from '../../features/monitoring/operations.ts'
-import type { Result } from '../../features/operations/operation.ts'
-import type * as placement from '../../features/placement/operations.ts'
-import type * as routing from '../../features/routing/operations.ts'
-import type * as servers from '../../features/servers/operations.ts'
-import type * as tools from '../../features/tools/operations.ts'
+import type * as access from '../../features/security/access/operations.ts'
+import type * as alerts from '../../features/observability/alerts/operations.ts'
+import type * as audit from '../../features/security/audit/operations.ts'
+import type * as history from '../../features/observability/history/operations.ts'
+import type * as membership from '../../features/cluster/membership/operations.ts'
+import type * as monitoring from '../../features/observability/status/operations.ts'
+import type { Result } from '../../operations/operation.ts'
+import type * as placement from '../../features/servers/placement/operations.ts'
+import type * as routing from '../../features/servers/routing/operations.ts'
+import type * as servers from '../../features/servers/registry/operations.ts'
+import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
 type Route<Declaration> = { readonly method: string; readonly path: string; readonly declaration?: Declaration }

@@ -5,8 +5,8 @@ import type { Replica } from '../../model/replica.ts'
 import type { MachineReader } from '../../state/machine/state-machine.ts'
 import type { KvEntry } from '../kv/state/codec.ts'
 import type { KvEvent } from '../kv/state/key-values.ts'
-import type { JoinToken } from '../membership/state/token-codec.ts'
-import type { SessionPin } from '../sessions/state/session-store.ts'
+import type { JoinToken } from '../cluster/membership/state/token-codec.ts'
+import type { SessionPin } from '../clients/sessions/state/session-store.ts'
 
 /** What the rest of a node may read of the replicated state. Synchronous; what it returns is never changed afterwards. */
 export type StateReader = MachineReader & {

@@ -7,12 +7,12 @@ import type { MachineImage } from '../../state/machine/snapshot-codec.ts'
 import { runSteps } from '../../state/machine/steps.ts'
 import { kvRecords } from '../kv/state/codec.ts'
 import type { KvEntry } from '../kv/state/codec.ts'
-import { drainRecords, memberRecords } from '../membership/state/member-codec.ts'
-import type { MemberLists } from '../membership/state/members.ts'
-import { tokenRecords } from '../membership/state/token-codec.ts'
-import type { JoinToken } from '../membership/state/token-codec.ts'
-import { replicaRecords } from '../servers/state/replica-codec.ts'
-import { sessionRecords } from '../sessions/state/codec.ts'
+import { drainRecords, memberRecords } from '../cluster/membership/state/member-codec.ts'
+import type { MemberLists } from '../cluster/membership/state/members.ts'
+import { tokenRecords } from '../cluster/membership/state/token-codec.ts'
+import type { JoinToken } from '../cluster/membership/state/token-codec.ts'
+import { replicaRecords } from '../servers/registry/state/replica-codec.ts'
+import { sessionRecords } from '../clients/sessions/state/codec.ts'
 
 /** The records of feature level 1. Sessions are in order of last use, the others in order of creation. */
 export type FeatureLists = MemberLists & {

@@ -1,10 +1,10 @@
 /** Operations on the replicated key-value store. */
 import { z } from 'zod'
-import { consistency } from '../operations/fields.ts'
-import { defineOperation } from '../operations/operation.ts'
-import { pageInput, pageOutput } from '../operations/paging.ts'
-import { rawJson } from '../operations/raw-json.ts'
-import { eventStream } from '../operations/streams.ts'
+import { consistency } from '../../operations/fields.ts'
+import { defineOperation } from '../../operations/operation.ts'
+import { pageInput, pageOutput } from '../../operations/paging.ts'
+import { rawJson } from '../../operations/raw-json.ts'
+import { eventStream } from '../../operations/streams.ts'
 
 const key = z
   .string()

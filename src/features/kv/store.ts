@@ -3,7 +3,7 @@ import { kvBytesMax } from '../../model/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Cluster } from '../cluster-state/cluster.ts'
 import type { Command } from '../cluster-state/command.ts'
-import type { Consistency } from '../operations/fields.ts'
+import type { Consistency } from '../../operations/fields.ts'
 import type { KvWatch } from './watches.ts'
 
 /**

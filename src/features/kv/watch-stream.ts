@@ -1,6 +1,6 @@
-import { RawJson } from '../operations/raw-json.ts'
-import { EventStream } from '../operations/streams.ts'
-import type { StreamEvent } from '../operations/streams.ts'
+import { RawJson } from '../../operations/raw-json.ts'
+import { EventStream } from '../../operations/streams.ts'
+import type { StreamEvent } from '../../operations/streams.ts'
 import type { KvWatch } from './watches.ts'
 
 /** A watch as a stream. Every event has an id, so a client that reconnects with the last one misses nothing. */

@@ -1,8 +1,8 @@
 /** The operations on workflows and runs. */
 import { z } from 'zod'
-import { consistency } from '../operations/fields.ts'
-import { defineOperation, type Operation } from '../operations/operation.ts'
-import { pageInput, pageOutput } from '../operations/paging.ts'
+import { consistency } from '../../operations/fields.ts'
+import { defineOperation, type Operation } from '../../operations/operation.ts'
+import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
 import { plan, report, run, runStatus, runSummary, taskDetail, workflowSummary } from './schemas.ts'
 

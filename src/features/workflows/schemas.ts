@@ -1,7 +1,7 @@
 /** What the API shows of workflows and runs. */
 import { z } from 'zod'
-import { timestamp } from '../operations/fields.ts'
-import type { View } from '../operations/operation.ts'
+import { timestamp } from '../../operations/fields.ts'
+import type { View } from '../../operations/operation.ts'
 import { runStatuses } from './state/records.ts'
 
 export const runStatus = z.enum(runStatuses)

@@ -1,6 +1,6 @@
 import type { z } from 'zod'
-import type { Operation, Result } from '../../features/operations/operation.ts'
-import type { eventStream } from '../../features/operations/streams.ts'
+import type { Operation, Result } from '../../operations/operation.ts'
+import type { eventStream } from '../../operations/streams.ts'
 import type { CallOptions } from './types.ts'
 
 /** Carries operations to a node, in this process or over HTTP. Results are plain JSON either way. */

@@ -6,7 +6,7 @@ import type { JsonObject, Root } from '../content.ts'
 import type { Listenable } from '../emitter.ts'
 import type { Server } from '../server/types.ts'
 import type { Authenticate, Awaitable, PingOptions, ServerEvents, Session } from '../session.ts'
-import type { Model } from '../../features/query/model.ts'
+import type { Model } from '../../features/clients/query/model.ts'
 
 export type CreateNodeOptions<Data = JsonObject> = {
   /** An object or the path of a file. Default: a single node on 127.0.0.1:6270 with its data in `./data`. */

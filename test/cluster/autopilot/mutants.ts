@@ -2,11 +2,11 @@ import type { Mutant } from '../../simulation/mutants/mutant.ts'
 
 /**
  * Rules of autopilot that are left out or turned round: see test/simulation/mutants. `autopilot.test.ts` holds one sentence for
- * each rule, `properties.test.ts` what must hold whatever happens, `test/features/membership/autopilot.test.ts` how they are carried out.
+ * each rule, `properties.test.ts` what must hold whatever happens, `test/features/cluster/membership/autopilot.test.ts` how they are carried out.
  */
 const rules = 'test/cluster/autopilot/autopilot.test.ts'
 const properties = 'test/cluster/autopilot/properties.test.ts'
-const driver = 'test/features/membership/autopilot.test.ts'
+const driver = 'test/features/cluster/membership/autopilot.test.ts'
 
 const core = 'src/cluster/autopilot/autopilot.ts'
 const health = 'src/cluster/autopilot/health.ts'
@@ -167,7 +167,7 @@ export const autopilotMutants: readonly Mutant[] = [
   {
     name: 'proposes-by-an-old-status',
     what: 'a decision is made by a configuration from before the last change',
-    file: 'src/features/membership/autopilot.ts',
+    file: 'src/features/cluster/membership/autopilot.ts',
     search: 'if (raft.commitIndex >= this.#options.state.appliedIndex) void',
     replace: 'if (raft.commitIndex >= 0) void',
     within: driver,
@@ -175,7 +175,7 @@ export const autopilotMutants: readonly Mutant[] = [
   {
     name: 'proposes-twice',
     what: 'a change is proposed again while the first one is under way',
-    file: 'src/features/membership/autopilot.ts',
+    file: 'src/features/cluster/membership/autopilot.ts',
     search: 'if (decision === null || this.#isChanging || this.#pause !== null) return',
     replace: 'if (decision === null || this.#pause !== null) return',
     within: driver,
@@ -183,7 +183,7 @@ export const autopilotMutants: readonly Mutant[] = [
   {
     name: 'does-not-rest',
     what: 'a node that was deposed remembers what it saw while it led',
-    file: 'src/features/membership/autopilot.ts',
+    file: 'src/features/cluster/membership/autopilot.ts',
     search: '    this.#core.rest()\n',
     replace: '',
     within: driver,

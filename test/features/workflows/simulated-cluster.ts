@@ -4,7 +4,7 @@
  * reordered and lost. A seed fixes everything.
  */
 import { setImmediate as settlePromises } from 'node:timers/promises'
-import { OperationRegistry, operationContext } from '../../../src/features/operations/registry.ts'
+import { OperationRegistry, operationContext } from '../../../src/operations/registry.ts'
 import { serveWorkflowRpc } from '../../../src/features/workflows/driver/messages.ts'
 import { notSent } from '../../../src/features/workflows/driver/outcomes.ts'
 import { handleWorkflows } from '../../../src/features/workflows/handlers.ts'

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { withAuthenticatedHandoffs } from '../../../src/features/access/handoffs.ts'
+import { withAuthenticatedHandoffs } from '../../../src/features/security/access/handoffs.ts'
 import type { HandAnswer } from '../../../src/mcp/calls/call.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'

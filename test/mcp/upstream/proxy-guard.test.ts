@@ -1,7 +1,7 @@
 // The resolver and both of undici's connecting classes are replaced: nothing in this file can open a connection.
 import type { LookupFunction } from 'node:net'
 import { expect, it, vi } from 'vitest'
-import { guardedLookup } from '../../../src/features/servers/guarded-lookup.ts'
+import { guardedLookup } from '../../../src/features/servers/registry/guarded-lookup.ts'
 import { openPool } from '../../../src/mcp/upstream/http-pool.ts'
 import { proxyGuard } from '../../../src/mcp/upstream/proxy-guard.ts'
 

@@ -6,7 +6,7 @@
 import { open } from 'node:fs/promises'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Row } from '../../../state/machine/table-store.ts'
-import type { ByteSource } from '../../operations/streams.ts'
+import type { ByteSource } from '../../../operations/streams.ts'
 import { matchesKey, type BlobKey } from './files.ts'
 
 export type BlobList = readonly (readonly [key: BlobKey, bytes: number])[]

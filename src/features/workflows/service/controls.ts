@@ -1,7 +1,7 @@
 /** The operations that change a run. Each returns once the owner has acted on it. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import type { OperationContext } from '../../operations/operation.ts'
+import type { OperationContext } from '../../../operations/operation.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import type { RunView } from '../schemas.ts'
 import { isFinished, type RunRequest } from '../state/records.ts'

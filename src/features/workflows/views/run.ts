@@ -9,7 +9,7 @@ import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import { outlineOf } from './plan.ts'
-import { runTraceId } from '../../tracing/run-spans.ts'
+import { runTraceId } from '../../observability/tracing/run-spans.ts'
 
 /** A run as it was at one moment. */
 export type RunSnapshot = {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Traffic } from '../../../../src/features/membership/traffic.ts'
+import { Traffic } from '../../../../src/features/cluster/drain/traffic.ts'
 import { continuationOf, inputTimeoutMs } from '../../../../src/mcp/calls/stateless.ts'
 import { SuspendedCalls } from '../../../../src/mcp/upstream/modern/suspended-calls.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'

@@ -1,0 +1,191 @@
+import { z } from 'zod'
+import type { Config } from '../../../config/schema.ts'
+import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { asJsonText, jsonMember, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { within } from '../../../std/within.ts'
+import { RawJson } from '../../../operations/raw-json.ts'
+import { quoted } from '../../../operations/validation.ts'
+import { instructions, truncate } from './core/prompt.ts'
+import type { Model, ModelMessage, ModelToolCall } from './model.ts'
+import type { TracedCall } from './operations.ts'
+import { argumentProblem, type OfferedTool } from './toolbox.ts'
+
+/** Alternates between the model and its tool calls until it answers. An invalid call is not sent; the model is told why. */
+export class Conversation {
+  readonly #options: ConversationOptions
+  readonly #ended = new AbortController()
+  readonly #messages: ModelMessage[] = []
+  readonly #calls: TracedCall[] = []
+  #charsLeft: number
+  #mayHaveWritten = false
+
+  constructor(options: ConversationOptions) {
+    this.#options = options
+    const tools = JSON.stringify(options.tools.map(({ definition }) => definition))
+    this.#charsLeft = options.limits.contextCharsMax - instructions.length - tools.length
+  }
+
+  /** A failure carries the calls made so far in `details.calls`. */
+  async run(prompt: string, cancelled: AbortSignal): Promise<Answer> {
+    const { clock, limits } = this.#options
+    this.#append({ role: 'user', text: prompt })
+    try {
+      const answer = cancelled.aborted
+        ? 'late'
+        : await within(this.#rounds(), { clock, ms: limits.timeoutMs, cancelled })
+      if (answer !== 'late') return answer
+      if (cancelled.aborted) throw new OperatingError('cancelled', 'the query was cancelled')
+      throw generationFailed(`the query did not finish within ${limits.timeoutMs} ms; see query.timeoutMs`)
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error
+      const { code, message, retry, retryAfterMs } = error
+      throw new OperatingError(code, message, {
+        ...(this.#mayHaveWritten ? { retry: 'outcome-unknown' } : { retry, ...(retryAfterMs && { retryAfterMs }) }),
+        details: { calls: [...this.#calls] },
+      })
+    } finally {
+      this.#ended.abort()
+    }
+  }
+
+  async #rounds(): Promise<Answer> {
+    const { roundsMax } = this.#options.limits
+    for (let round = 1; ; round += 1) {
+      if (this.#charsLeft < 0) throw generationFailed('the conversation exceeds query.contextCharsMax')
+      const isLast = round === roundsMax || this.#charsLeft < roundCharsMin
+      const { text, toolCalls = [], truncated } = await this.#generate(round, isLast)
+      if (truncated === true) throw generationFailed("the model's reply was truncated; raise its output token limit")
+      if (toolCalls.length === 0) {
+        if (!text?.trim()) throw generationFailed('the model returned neither an answer nor a tool call')
+        return { answer: text, calls: this.#calls, rounds: round }
+      }
+      if (isLast) {
+        const limit = round === roundsMax ? 'roundsMax' : 'contextCharsMax'
+        throw generationFailed(`the model gave no answer in ${round} rounds; see query.${limit}`)
+      }
+      if (toolCalls.length > roundCallsMax)
+        throw generationFailed(`the model requested ${toolCalls.length} calls at once; the limit is ${roundCallsMax}`)
+      const calls = toolCalls.map((call, at) => requestedCall(call, `call_${round}_${at}`))
+      // Endpoints refuse a history that contains malformed arguments.
+      const echoed = calls.map(({ id, name, json, value }) => ({ id, name, arguments: value ? json : '{}' }))
+      this.#append({ role: 'assistant', text: text ?? '', toolCalls: echoed })
+      // Half of the remaining context stays free for later rounds.
+      const outputMax = Math.floor(this.#charsLeft / 2 / calls.length)
+      for (const call of calls) await this.#perform(call, round, outputMax)
+    }
+  }
+
+  async #generate(round: number, isLast: boolean): Promise<z.output<typeof replySchema>> {
+    const { model, tools, progress, log } = this.#options
+    const { signal } = this.#ended
+    signal.throwIfAborted()
+    progress(`asking the model (round ${round})`)
+    try {
+      const reply = await model({
+        system: instructions,
+        messages: [...this.#messages],
+        tools: tools.map(({ definition }) => definition),
+        toolChoice: isLast ? 'none' : 'auto',
+        signal,
+      })
+      const { data } = replySchema.safeParse(typeof reply === 'string' ? { text: reply } : reply)
+      if (data !== undefined) return data
+    } catch (error) {
+      if (signal.aborted || (error instanceof OperatingError && error.code === 'generation-failed')) throw error
+      log.warn('model-failed', { error })
+      throw generationFailed('the model function threw an error; see model-failed in the node log')
+    }
+    throw generationFailed('the model function must return a string or {text, toolCalls}')
+  }
+
+  async #perform(call: RequestedCall, round: number, outputMax: number): Promise<void> {
+    const { tools, clock } = this.#options
+    this.#ended.signal.throwIfAborted()
+    const tool = tools.find(({ definition }) => definition.name === call.name)
+    const startedAt = clock.monotonic()
+    const traced = {
+      round,
+      tool: tool?.publicName ?? call.name,
+      arguments: new RawJson(call.value ? asJsonText(call.json) : toJsonText(call.json)),
+    }
+    // The trace shows this entry if the query times out during the call.
+    const at = this.#calls.push({ ...traced, status: 'unknown', output: '', durationMs: 0 }) - 1
+    const { status, output: whole } = await this.#execute(call, tool)
+    const output = truncate(whole, outputMax)
+    this.#calls[at] = { ...traced, status, output, durationMs: Math.round(clock.monotonic() - startedAt) }
+    // The model would probably try again, which could apply the change twice.
+    if (status === 'unknown' && tool?.isReadOnly === false)
+      throw new OperatingError('outcome-unknown', `the query stopped because ${traced.tool} may have run: ${output}`)
+    this.#append({ role: 'tool', toolCallId: call.id, text: output, isError: status !== 'succeeded' })
+  }
+
+  async #execute({ name, json, value }: RequestedCall, tool: OfferedTool | undefined): Promise<CallResult> {
+    if (tool === undefined) return { status: 'rejected', output: `tool ${quoted(name)} is not available` }
+    const problem = value ? argumentProblem(tool.definition, value) : `expected a JSON object, got ${quoted(json)}`
+    if (problem !== null) return { status: 'rejected', output: `invalid arguments: ${problem}` }
+    this.#options.progress(`calling ${tool.publicName}`)
+    this.#mayHaveWritten ||= !tool.isReadOnly
+    try {
+      return resultOf(await this.#options.callTool(tool.publicName, asJsonText(json), this.#ended.signal))
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code === 'internal') throw error
+      const isUnknown = error.code === 'outcome-unknown' || error.retry === 'outcome-unknown'
+      return { status: isUnknown ? 'unknown' : 'failed', output: error.said ?? error.message }
+    }
+  }
+
+  #append(message: ModelMessage): void {
+    this.#messages.push(message)
+    this.#charsLeft -= message.text.length + ('toolCalls' in message ? JSON.stringify(message.toolCalls).length : 0)
+  }
+}
+
+export type ConversationOptions = {
+  readonly model: Model
+  readonly tools: readonly OfferedTool[]
+  readonly limits: Config['query']
+  readonly callTool: (name: string, args: JsonText, signal: AbortSignal) => Promise<JsonText>
+  readonly progress: (message: string) => void
+  readonly clock: Clock
+  readonly log: Log
+}
+
+type Answer = { readonly answer: string; readonly calls: readonly TracedCall[]; readonly rounds: number }
+type CallResult = Pick<TracedCall, 'status' | 'output'>
+/** `value` is undefined unless `json` is a JSON object. */
+type RequestedCall = Readonly<Record<'id' | 'name' | 'json', string>> & { readonly value: object | undefined }
+
+const roundCallsMax = 32
+const roundCharsMin = 1000
+
+const replySchema = z.object({
+  text: z.string().nullish(),
+  toolCalls: z
+    .array(z.object({ id: z.string().nullish(), name: z.string(), arguments: z.unknown().optional() }))
+    .optional(),
+  truncated: z.boolean().optional(),
+})
+
+function generationFailed(message: string): OperatingError {
+  return new OperatingError('generation-failed', message)
+}
+
+function requestedCall({ id, name, arguments: given }: ModelToolCall, fallbackId: string): RequestedCall {
+  const json = typeof given === 'string' ? given.trim() || '{}' : JSON.stringify(given ?? {})
+  return { id: id || fallbackId, name, json, value: parseObject(json) }
+}
+
+function resultOf(result: JsonText): CallResult {
+  const { content, isError } = parseObject(result) ?? {}
+  const texts = (Array.isArray(content) ? content : []).filter(isObject).map((block) => {
+    const { text, uri } = isObject(block['resource']) ? block['resource'] : block
+    return typeof text === 'string' ? text : JSON.stringify({ type: block['type'], uri })
+  })
+  const structured = jsonMember(result, 'structuredContent')
+  const output = texts.join('\n') || (structured === undefined ? '' : sliceJson(result, structured))
+  return { status: isError === true ? 'failed' : 'succeeded', output }
+}

@@ -1,0 +1,37 @@
+/** The operation that answers a question with a language model. */
+import { z } from 'zod'
+import { defineOperation, type View } from '../../../operations/operation.ts'
+import { rawJson } from '../../../operations/raw-json.ts'
+import { gatherFailures, gatherScope, resolution } from '../resources/operations.ts'
+
+const tracedCall = z.object({
+  round: z.int(),
+  tool: z.string(),
+  arguments: rawJson.describe('A string if the model did not produce a JSON object.'),
+  status: z.enum(['succeeded', 'failed', 'rejected', 'unknown']).describe('A rejected call was never sent.'),
+  output: z.string().describe('The result or error as the model saw it.'),
+  durationMs: z.number(),
+})
+export type TracedCall = View<typeof tracedCall>
+
+export const queryRun = defineOperation({
+  name: 'query.run',
+  summary: 'Answer a question from the resources and tools of the servers',
+  description: 'A language model chooses the tool calls. The result lists the entities and calls behind the answer.',
+  method: 'POST',
+  path: '/v1/query',
+  input: z.strictObject({ query: z.string().trim().min(1, 'the question is empty').max(10_000), ...gatherScope }),
+  output: z.object({
+    answer: z.string(),
+    entities: z.array(resolution.extend({ mention: z.string() })),
+    calls: z.array(tracedCall),
+    rounds: z.int(),
+    failures: gatherFailures,
+    warnings: z.array(z.string()).describe('What was left out to fit the limits.'),
+  }),
+  permission: 'use',
+  // The operator may allow tools that write.
+  mutates: true,
+  reportsProgress: true,
+  tool: { name: 'process_query', tier: 'all' },
+})

@@ -1,0 +1,87 @@
+import { setMaxListeners } from 'node:events'
+import pLimit from 'p-limit'
+import { Counter, Histogram, type Registry } from 'prom-client'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Operation, OperationContext } from '../../../operations/operation.ts'
+import type { Resolution } from './core/entities.ts'
+import type { Gathered } from './gather.ts'
+
+/** Limits, measures and logs the gathers, resolves and queries of a node, and ends them when it stops. */
+export class Activity {
+  /** Bounds the memory that entity indexes hold at once. */
+  readonly limitIndexing = pLimit(2)
+  readonly #options: ActivityOptions
+  readonly #active = new Set<AbortController>()
+  readonly #durations: Histogram<'operation' | 'outcome'>
+  readonly #conflicts: Counter
+
+  constructor(options: ActivityOptions) {
+    this.#options = options
+    const registers = [options.metrics]
+    this.#durations = new Histogram({
+      name: 'quorate_query_duration_seconds',
+      help: 'Duration of gathers, resolves and queries, by outcome (ok or an error code).',
+      labelNames: ['operation', 'outcome'],
+      buckets: [0.025, 0.1, 0.5, 1, 5, 15, 60, 300],
+      registers,
+    })
+    this.#conflicts = new Counter({
+      name: 'quorate_entity_conflicts_total',
+      help: 'Resolved entities that more than one server defined.',
+      registers,
+    })
+  }
+
+  async run<Value>(
+    { name, mutates }: Pick<Operation, 'name' | 'mutates'>,
+    context: OperationContext,
+    work: (context: OperationContext) => Promise<Value>,
+  ): Promise<Value> {
+    this.#options.admit()
+    if (this.#active.size >= activeMax)
+      throw new OperatingError('overloaded', `this node is already running ${activeMax} gathers and queries`)
+    const stopped = new AbortController()
+    const signal = AbortSignal.any([context.signal, stopped.signal])
+    setMaxListeners(0, signal)
+    const observe = this.#durations.startTimer({ operation: name })
+    this.#active.add(stopped)
+    try {
+      const value = await work({ ...context, signal })
+      observe({ outcome: 'ok' })
+      return value
+    } catch (error) {
+      observe({ outcome: error instanceof OperatingError ? error.code : 'internal' })
+      if (!stopped.signal.aborted) throw error
+      throw new OperatingError(mutates ? 'outcome-unknown' : 'stopped', `the node stopped during ${name}`)
+    } finally {
+      this.#active.delete(stopped)
+    }
+  }
+
+  reportFailures(failures: Gathered['failures']): void {
+    this.#options.log.warn('gather-failed', { failures })
+    this.#options.publish('gather-failed', { servers: failures.map(({ server }) => server) })
+  }
+
+  reportConflicts({ server, entity, priority, conflicts }: Resolution): void {
+    if (conflicts.length === 0) return
+    this.#conflicts.inc()
+    const losers = conflicts.map((conflict) => ({ server: conflict.server, priority: conflict.priority }))
+    this.#options.log.info('entity-conflict', { entity: entity.name, winner: server, priority, losers })
+  }
+
+  stop(): void {
+    for (const stopped of this.#active) stopped.abort()
+  }
+}
+
+type ActivityOptions = {
+  /** Throws if this node no longer accepts client requests. */
+  readonly admit: () => void
+  readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
+  readonly metrics: Registry
+  readonly log: Log
+}
+
+const activeMax = 128

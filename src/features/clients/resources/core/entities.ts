@@ -1,0 +1,127 @@
+import { OperatingError } from '../../../../model/operating-error.ts'
+import { isJson } from '../../../../std/json-syntax.ts'
+import { asJsonText, jsonKind, jsonMembers, sliceJson, toJsonText, type JsonText } from '../../../../std/json-text.ts'
+import { RawJson } from '../../../../operations/raw-json.ts'
+import type { View } from '../../../../operations/operation.ts'
+import type { GatheredResource, GatheredServer, resolution } from '../operations.ts'
+import { normalize, similarity, wordsOf } from './names.ts'
+
+/**
+ * The entities of one gather: resource names and the top-level keys of JSON resources. An exact match beats one that differs
+ * in case or separators, which beats a typo. Within each class, the order of the servers decides.
+ */
+export class Entities {
+  readonly #byName = new Map<string, Entity[]>();
+
+  /** `servers` is in priority order. */
+  static *index(servers: readonly GatheredServer[]): Work<Entities> {
+    const entities = new Entities()
+    let count = 0
+    for (const [rank, { name: server, priority, resources }] of servers.entries())
+      for (const resource of resources)
+        for (const entity of entitiesOf(resource)) {
+          if ((count += 1) > entitiesMax)
+            throw new OperatingError('too-large', `the resources define over ${entitiesMax} entities; choose a domain`)
+          const key = normalize(entity.name)
+          const same = entities.#byName.get(key) ?? []
+          same.push({ server, priority, rank, entity })
+          entities.#byName.set(key, same)
+          if (entity.kind === 'resource' || count % batchSize === 0) yield
+        }
+    return entities
+  }
+
+  *resolve(name: string, threshold = thresholdDefault): Work<Resolution | null> {
+    const key = normalize(name)
+    const same = this.#byName.get(key)
+    if (same === undefined) return resolutionOf(yield* this.#similar(key, threshold))
+    const scored = same.map((each) => ({ ...each, score: each.entity.name === name ? 1 : normalizedScore }))
+    return resolutionOf(scored.filter(({ score }) => score >= threshold).sort((a, b) => b.score - a.score))
+  }
+
+  /** The entities that a question mentions, in its order. Case means nothing in a sentence, so priority outranks it. */
+  *mentionedIn(question: string): Work<Mention[]> {
+    const words = wordsOf(question)
+    const taken = new Set<number>()
+    const found = new Map<object, { readonly mention: Mention; readonly at: number }>()
+    const candidates = (yield* this.#candidates(words)).sort((a, b) => b.weight - a.weight)
+    for (const { positions, mention } of candidates) {
+      if (positions.some((at) => taken.has(at))) continue
+      for (const at of positions) taken.add(at)
+      if (!found.has(mention.entity)) found.set(mention.entity, { mention, at: positions[0] ?? 0 })
+    }
+    const best = [...found.values()].slice(0, mentionsMax)
+    return best.sort((a, b) => a.at - b.at).map(({ mention }) => mention)
+  }
+
+  /** Every phrase that matches an entity. Long names weigh more and typos less, which settles overlaps. */
+  *#candidates(words: readonly string[]): Work<Candidate[]> {
+    const candidates: Candidate[] = []
+    let comparisonsLeft = comparisonsMax
+    for (let length = 1; length <= phraseWordsMax; length += 1)
+      for (let start = 0; start + length <= words.length; start += 1) {
+        yield
+        const phrase = words.slice(start, start + length).join(' ')
+        const key = normalize(phrase)
+        if (key.length < 2) continue
+        const same = this.#byName.get(key)?.map((each) => ({ ...each, score: 1 }))
+        if (same === undefined && (comparisonsLeft -= this.#byName.size) < 0) continue
+        const best = resolutionOf(same ?? (yield* this.#similar(key, thresholdDefault)))
+        if (best === null) continue
+        const positions = Array.from({ length }, (_, offset) => start + offset)
+        candidates.push({ positions, weight: key.length * best.score ** 2, mention: { mention: phrase, ...best } })
+      }
+    return candidates
+  }
+
+  *#similar(key: string, threshold: number): Work<Scored[]> {
+    const matches: Scored[] = []
+    let count = 0
+    for (const [other, entities] of this.#byName) {
+      if ((count += 1) % batchSize === 0) yield
+      if (Math.min(key.length, other.length) / Math.max(key.length, other.length) < threshold) continue
+      const score = Math.min(typoScoreMax, similarity(key, other))
+      if (score > 0 && score >= threshold) for (const each of entities) matches.push({ ...each, score })
+    }
+    return matches.sort((a, b) => (a.priority === b.priority && b.score - a.score) || a.rank - b.rank)
+  }
+}
+
+/** A long computation. It yields wherever its driver may let other work run. */
+export type Work<Result> = Generator<void, Result, void>
+export type Resolution = View<typeof resolution>
+export type Mention = Resolution & { readonly mention: string }
+type Entity = Pick<Resolution, 'server' | 'priority' | 'entity'> & { readonly rank: number }
+type Scored = Entity & { readonly score: number }
+type Candidate = { readonly positions: readonly number[]; readonly weight: number; readonly mention: Mention }
+
+const thresholdDefault = 0.8
+const normalizedScore = 0.99
+const typoScoreMax = 0.98
+const entitiesMax = 250_000
+const batchSize = 256
+const mentionsMax = 32
+const phraseWordsMax = 8
+/** Bounds the search for typos in one question. Correctly spelled names are always found. */
+const comparisonsMax = 1_000_000
+
+/** The first match wins. The best match of each other server is a conflict. */
+function resolutionOf(matches: readonly Scored[]): Resolution | null {
+  const best = new Map<string, Resolution['conflicts'][number]>()
+  for (const { server, entity, priority, score } of matches)
+    if (!best.has(server)) best.set(server, { server, entity, priority, score: Math.round(score * 1000) / 1000 })
+  const [winner, ...conflicts] = best.values()
+  return winner === undefined ? null : { ...winner, conflicts }
+}
+
+function* entitiesOf({ uri, name, contents }: GatheredResource): Generator<Resolution['entity']> {
+  // Trimming also removes a byte order mark. The MIME type is ignored, because servers often label JSON as text.
+  const values = contents.flatMap(({ text }): JsonText[] =>
+    typeof text === 'string' ? [isJson(text.trim()) ? asJsonText(text.trim()) : toJsonText(text)] : [],
+  )
+  const whole = values.length > 1 ? `[${values.join(',')}]` : (values[0] ?? 'null')
+  yield { name: name ?? uri, kind: 'resource', uri, value: new RawJson(asJsonText(whole)) }
+  for (const json of values.filter((value) => jsonKind(value) === 'object'))
+    for (const [key, range] of jsonMembers(json))
+      yield { name: key, kind: 'key', uri, value: new RawJson(sliceJson(json, range)) }
+}

@@ -1,0 +1,35 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { Slice } from '../../../std/slice.ts'
+import type { Activity } from './activity.ts'
+import { Entities, type Work } from './core/entities.ts'
+import type { GatheredServer } from './operations.ts'
+
+/** Indexes the entities of one gather and searches them, while the node keeps serving other requests. */
+export function searchEntities<Result>(
+  { activity, clock }: { readonly activity: Activity; readonly clock: Clock },
+  servers: readonly GatheredServer[],
+  { signal }: { readonly signal: AbortSignal },
+  search: (index: Entities) => Work<Result>,
+): Promise<Result> {
+  return activity.limitIndexing(async () => {
+    const index = await runSliced(Entities.index(servers), clock, signal)
+    return runSliced(search(index), clock, signal)
+  })
+}
+
+/** Runs a computation to its end, and lets the event loop turn every few milliseconds. */
+export async function runSliced<Result>(
+  work: Work<Result>,
+  clock: Clock,
+  signal: Pick<Signal, 'aborted'>,
+): Promise<Result> {
+  const slice = new Slice(clock)
+  while (!signal.aborted) {
+    const step = work.next()
+    if (step.done === true) return step.value
+    await slice.rest()
+  }
+  throw new OperatingError('cancelled', 'the request was cancelled')
+}

@@ -1,0 +1,54 @@
+import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Command } from '../../cluster-state/command.ts'
+import type { CommandResult } from '../../../state/machine/result.ts'
+import type { StateReader } from '../../cluster-state/reader.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { LogTime } from '../../../state/log-time.ts'
+
+/**
+ * Sessions expire in log time, which stands still while nothing is logged. The leader, whose clock it is, logs a word that
+ * changes nothing when a session would have expired otherwise, also where log time is ahead of the clock.
+ */
+export class SessionExpiry {
+  readonly #options: SessionExpiryOptions
+  #timer: Timer | null = null
+  #isStopped = false
+
+  constructor(options: SessionExpiryOptions) {
+    this.#options = options
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(lookMs, () => void this.#look())
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  async #look(): Promise<void> {
+    const { state, logTime, isLeader, propose, clock, log } = this.#options
+    const endsAt = state.nextSessionEnd
+    // Where it is ahead of the clock it goes on more slowly: then it takes a few entries.
+    const now = Math.max(clock.now(), logTime.now())
+    if (endsAt !== null && endsAt <= now && isLeader()) {
+      await propose({ kind: 'session-touch', ids: [] }, proposeTimeoutMs).catch((error: unknown) =>
+        log.debug('session-expiry-deferred', { error }),
+      )
+    }
+    if (!this.#isStopped) this.start()
+  }
+}
+
+export type SessionExpiryOptions = {
+  readonly state: StateReader
+  readonly logTime: LogTime
+  readonly isLeader: () => boolean
+  readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+const lookMs = 1000
+const proposeTimeoutMs = 5000

@@ -1,0 +1,55 @@
+/** Operations on MCP client sessions. Every node serves every session. */
+import { z } from 'zod'
+import { timestamp } from '../../../operations/fields.ts'
+import { defineOperation } from '../../../operations/operation.ts'
+import type { View } from '../../../operations/operation.ts'
+
+const session = z.object({
+  id: z.string(),
+  client: z.string().describe('The name and version that the client reported.'),
+  protocolVersion: z.string(),
+  path: z.string().describe('`/mcp`, `/mcp/{server}` or `/mcp/group/{group}`.'),
+  startedAt: timestamp,
+  lastUsedAt: timestamp.describe('May lag by up to a quarter of the idle timeout.'),
+})
+export type SessionView = View<typeof session>
+
+export const sessionList = defineOperation({
+  name: 'session.list',
+  summary: 'List the MCP client sessions, oldest first',
+  method: 'GET',
+  path: '/v1/sessions',
+  input: z.strictObject({}),
+  output: z.object({ sessions: z.array(session) }),
+  permission: 'read',
+  mutates: false,
+})
+
+export const sessionClose = defineOperation({
+  name: 'session.close',
+  summary: 'Close an MCP client session',
+  method: 'DELETE',
+  path: '/v1/sessions/{id}',
+  input: z.strictObject({ id: z.string() }),
+  output: z.object({ id: z.string() }),
+  permission: 'operate',
+  mutates: true,
+})
+
+export const sessionUnmount = defineOperation({
+  name: 'session.unmount',
+  summary: 'Hide a server from one session',
+  method: 'DELETE',
+  path: '/v1/sessions/{id}/servers/{server}',
+  input: z.strictObject({ id: z.string(), server: z.string() }),
+  output: z.object({ id: z.string(), unmounted: z.array(z.string()) }),
+  permission: 'operate',
+  mutates: true,
+})
+
+export const sessionMount = defineOperation({
+  ...sessionUnmount,
+  name: 'session.mount',
+  summary: 'Show an unmounted server to its session again',
+  method: 'PUT',
+})

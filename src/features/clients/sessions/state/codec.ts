@@ -1,0 +1,113 @@
+import type { SessionOpening, SessionRecord, Subscription } from '../../../../model/client-session.ts'
+import type { NodeId, ServerName, SessionId } from '../../../../model/ids.ts'
+import { logLevels } from '../../../../model/log-level.ts'
+import type { LogLevel } from '../../../../model/log-level.ts'
+import type { CommandSpecs } from '../../../../state/machine/command-codec.ts'
+import { isNode, isServer } from '../../../../state/machine/fields.ts'
+import type { RecordCodec } from '../../../../state/machine/records.ts'
+import {
+  isSession,
+  levelAt,
+  openingFields,
+  openingOf,
+  sessionFields,
+  sessionLength,
+  sessionOf,
+  subscriptionOf,
+  touchedOf,
+} from './session-fields.ts'
+
+/** Client session commands and records, and their stored form. */
+export type SessionCommand =
+  /** A client's session begins. Refused: an id that exists, and one session more than `clientSessionsMax`. */
+  | { readonly kind: 'session-open'; readonly session: SessionOpening }
+  | { readonly kind: 'session-close'; readonly id: SessionId }
+  /** Sessions that were used since a node said so last: at most `touchesMax` of them. Unknown ones are ignored. */
+  | { readonly kind: 'session-touch'; readonly ids: readonly SessionId[] }
+  | { readonly kind: 'session-level'; readonly id: SessionId; readonly level: LogLevel }
+  /** Refused beyond `subscriptionsMax` of one session. A repeat is done. */
+  | ({ readonly kind: 'session-subscribe'; readonly id: SessionId } & Subscription)
+  | ({ readonly kind: 'session-unsubscribe'; readonly id: SessionId } & Subscription)
+  /** Where the session's own upstream of the server is. The oldest pin goes beyond `pinsMax`. */
+  | { readonly kind: 'session-pin'; readonly id: SessionId; readonly server: ServerName; readonly node: NodeId }
+
+export const sessionCommands: CommandSpecs<SessionCommand> = {
+  'session-open': {
+    tag: 13,
+    title: 'open session',
+    fields: ({ session }) => openingFields(session),
+    parse: (fields) => {
+      const session = openingOf(fields)
+      return session && { kind: 'session-open', session }
+    },
+  },
+  'session-close': {
+    tag: 14,
+    title: 'close session',
+    fields: ({ id }) => [id],
+    parse: ([id, ...rest]) => (isSession(id) && rest.length === 0 ? { kind: 'session-close', id } : undefined),
+  },
+  'session-touch': {
+    tag: 15,
+    title: 'keep sessions',
+    fields: ({ ids }) => [...ids],
+    parse: (fields) => {
+      const ids = touchedOf(fields)
+      return ids && { kind: 'session-touch', ids }
+    },
+  },
+  'session-level': {
+    tag: 16,
+    title: 'set the log level of a session',
+    fields: ({ id, level }) => [id, logLevels.indexOf(level)],
+    parse: (fields) => {
+      const [id, place] = fields
+      const level = levelAt(place)
+      if (fields.length !== 2 || !isSession(id) || level === undefined) return undefined
+      return { kind: 'session-level', id, level }
+    },
+  },
+  'session-subscribe': {
+    tag: 17,
+    title: 'subscribe',
+    fields: ({ id, server, uri }) => [id, server, uri],
+    parse: (fields) => sessionSubscriptionOf('session-subscribe', fields),
+  },
+  'session-unsubscribe': {
+    tag: 18,
+    title: 'unsubscribe',
+    fields: ({ id, server, uri }) => [id, server, uri],
+    parse: (fields) => sessionSubscriptionOf('session-unsubscribe', fields),
+  },
+  'session-pin': {
+    tag: 19,
+    title: 'pin a session to a node',
+    fields: ({ id, server, node }) => [id, server, node],
+    parse: sessionPinOf,
+  },
+}
+
+export const sessionRecords: RecordCodec<SessionRecord> = {
+  section: 9,
+  seed: 7,
+  key: ({ id }) => id,
+  fields: sessionFields,
+  parse: sessionOf,
+  length: sessionLength,
+}
+
+function sessionSubscriptionOf(
+  kind: 'session-subscribe' | 'session-unsubscribe',
+  fields: readonly unknown[],
+): SessionCommand | undefined {
+  const [id, server, uri] = fields
+  const subscription = subscriptionOf(server, uri)
+  if (fields.length !== 3 || !isSession(id) || subscription === undefined) return undefined
+  return { kind, id, ...subscription }
+}
+
+function sessionPinOf(fields: readonly unknown[]): SessionCommand | undefined {
+  const [id, server, node] = fields
+  if (fields.length !== 3 || !isSession(id) || !isServer(server) || !isNode(node)) return undefined
+  return { kind: 'session-pin', id, server, node }
+}

@@ -1,0 +1,65 @@
+import type { CallSessions } from '../../../mcp/calls/affinity.ts'
+import { homeOf } from '../../../mcp/routing/choose.ts'
+import type { View } from '../../../mcp/routing/view.ts'
+import type { StateReader } from '../../cluster-state/reader.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import type { ServerName, SessionId } from '../../../model/ids.ts'
+
+/**
+ * Subscriptions outlive the node that keeps them: where that has no replica of the server that can take calls, look after
+ * look, the leader pins the session to another node, which subscribes anew; not where only the link to it is away. A call of
+ * the session may do the same sooner.
+ */
+export class SubscriptionPins {
+  readonly #options: SubscriptionPinsOptions
+  #timer: Timer | null = null
+  /** Whose node could not keep them at the last look: at most all sessions that are subscribed to something. */
+  #doubtful: ReadonlySet<string> = new Set()
+
+  constructor(options: SubscriptionPinsOptions) {
+    this.#options = options
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.after(lookMs, () => {
+      this.#look()
+      this.start()
+    })
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+  }
+
+  #look(): void {
+    const { state, isLeader } = this.#options
+    const doubtful = new Set<string>()
+    const sessions = isLeader() ? state.clientSessions() : []
+    for (const { id, subscriptions } of sessions) {
+      if (subscriptions.length === 0) continue
+      for (const server of new Set(subscriptions.map((subscription) => subscription.server)))
+        if (!this.#isKept(id, server)) doubtful.add(`${id} ${server}`)
+    }
+    this.#doubtful = doubtful
+  }
+
+  /** Pins the session anew where it was not kept at the last look either. */
+  #isKept(session: SessionId, server: ServerName): boolean {
+    const { view, sessions } = this.#options
+    const pin = sessions.pinOf(session, server)
+    const best = homeOf(view, server, { session, pin })
+    if (best === undefined || best === pin || (pin !== undefined && view.awayOf(server, pin) === 'alive')) return true
+    if (this.#doubtful.has(`${session} ${server}`)) sessions.pin(session, server, best)
+    return false
+  }
+}
+
+export type SubscriptionPinsOptions = {
+  readonly state: Pick<StateReader, 'clientSessions'>
+  readonly view: View
+  readonly sessions: Pick<CallSessions, 'pinOf' | 'pin'>
+  readonly isLeader: () => boolean
+  readonly clock: Pick<Clock, 'after'>
+}
+
+const lookMs = 2000

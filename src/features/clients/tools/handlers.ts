@@ -1,0 +1,59 @@
+import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { Listing } from '../../../mcp/routing/listing.ts'
+import { RawJson } from '../../../operations/raw-json.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { quoted } from '../../../operations/validation.ts'
+import { promptList, resourceList, toolCall, toolList } from './operations.ts'
+import type { ToolCalls } from './tool-calls.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+
+/** Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte. */
+export function handleTools(operations: OperationRegistry, { catalog, toolCalls, admit }: ToolParts): void {
+  operations.register(toolList, (_, { request }) => ({ tools: entriesOf(catalog(request).all.tools) }))
+  operations.register(promptList, (_, { request }) => ({ prompts: entriesOf(catalog(request).all.prompts) }))
+  operations.register(resourceList, (_, { request }) => {
+    const { resources, resourceTemplates } = catalog(request).all
+    return {
+      resources: entriesOf(resources).map(({ name, ...entry }) => ({ uri: name, ...entry })),
+      resourceTemplates: entriesOf(resourceTemplates).map(({ name, ...entry }) => ({ uriTemplate: name, ...entry })),
+    }
+  })
+  operations.register(toolCall, async (input, { signal, request, mcp, idempotencyKey: header }) => {
+    admit()
+    const idempotencyKey = input.idempotencyKey ?? header ?? undefined
+    if (header !== null && header !== idempotencyKey)
+      throw new OperatingError('bad-request', 'idempotencyKey differs from the Idempotency-Key header; send only one')
+    const answer = await toolCalls.call({
+      ...input,
+      arguments: input.arguments?.text ?? asJsonText('{}'),
+      idempotencyKey,
+      signal,
+      context: request,
+      mcp,
+    })
+    if (answer.kind === 'error') throw serverError(answer.error)
+    return { result: new RawJson(answer.result) }
+  })
+}
+
+export type ToolParts = {
+  readonly catalog: (context: RequestContext) => Catalog
+  readonly toolCalls: Pick<ToolCalls, 'call'>
+  /** Throws if this node no longer accepts client requests. */
+  readonly admit: () => void
+}
+
+function entriesOf(listing: Listing): { name: string; server: string; definition: RawJson }[] {
+  return listing.entries.map(({ name, server, text }) => ({ name, server, definition: new RawJson(text) }))
+}
+
+/** The server wrote its JSON-RPC error for the caller, so the caller receives all of it. */
+function serverError(said: JsonText): OperatingError {
+  const [code, message] = [jsonScalarAt(said, 'code'), jsonScalarAt(said, 'message')]
+  const what = typeof code === 'number' ? `error ${code}` : 'an error'
+  const detail = typeof message === 'string' ? `: ${quoted(message)}` : ''
+  return new OperatingError('server-failed', `the server returned ${what}${detail}`, { said })
+}

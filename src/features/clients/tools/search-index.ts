@@ -1,0 +1,79 @@
+import type MiniSearch from 'minisearch'
+import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
+import { sameListing, type Listing, type ListingEntry } from '../../../mcp/routing/listing.ts'
+import { isObject } from '../../../std/is-object.ts'
+
+/** Ranks tools by BM25 over their names, descriptions and parameters. The index is built by the first search after a change. */
+export class ToolIndex {
+  readonly #all: () => Listing
+  #built: { readonly listing: Listing; readonly index: Promise<MiniSearch> } | null = null
+
+  constructor(all: () => Listing) {
+    this.#all = all
+  }
+
+  /** The matches among `visible`, best first. A tool whose name is the query always leads. */
+  async search(query: string, visible: Listing): Promise<ToolMatch[]> {
+    const listing = this.#all()
+    const index = this.#built && sameListing(this.#built.listing, listing) ? this.#built.index : buildIndex(listing)
+    this.#built = { listing, index }
+    const terms = [...new Set(tokenize(query))].slice(0, termsMax).join(' ')
+    const matches = (await index).search(terms).flatMap(({ id, score }) => {
+      const entry = visible.find(String(id))
+      return entry === undefined ? [] : [{ entry, score }]
+    })
+    const isNamed = ({ entry }: ToolMatch): number => Number(entry.name === query || entry.own === query)
+    return matches.sort((a, b) => isNamed(b) - isNamed(a))
+  }
+}
+
+export type ToolMatch = { readonly entry: ListingEntry; readonly score: number }
+
+const termsMax = 64
+const fieldLengthMax = 4000
+const stopWords: ReadonlySet<string> = new Set('a an and are for i in is it me my of on or the to with'.split(' '))
+
+async function buildIndex({ entries }: Listing): Promise<MiniSearch> {
+  const { default: Index } = await import('minisearch')
+  const index = new Index({
+    fields: ['name', 'description', 'parameters'],
+    tokenize,
+    searchOptions: {
+      boost: { name: 3, parameters: 0.5 },
+      prefix: (term) => term.length >= 3,
+      fuzzy: (term) => term.length >= 5 && term.length <= 30 && 0.2,
+      maxFuzzy: 2,
+    },
+  })
+  await index.addAllAsync(entries.map(documentOf), { chunkSize: 200 })
+  return index
+}
+
+function documentOf({ name, server, own, text }: ListingEntry): object {
+  const { title, description, inputSchema } = parseObject(text) ?? {}
+  const properties = isObject(inputSchema) && isObject(inputSchema['properties']) ? inputSchema['properties'] : {}
+  const parameters = Object.entries(properties).flatMap(([key, value]) => [
+    key,
+    isObject(value) && value['description'],
+  ])
+  const field = (parts: readonly unknown[]): string =>
+    parts
+      .filter((part) => typeof part === 'string')
+      .join(' ')
+      .slice(0, fieldLengthMax)
+  return {
+    id: name,
+    name: field([server, own, title]),
+    description: field([description]),
+    parameters: field(parameters),
+  }
+}
+
+/** A camelCase word yields itself and its parts, so that "github" finds "GitHub" and "issue" finds "createIssue". */
+function tokenize(text: string): string[] {
+  const words = text.replaceAll(/\p{Ideographic}/gu, ' $& ').match(/[\p{L}\p{M}\p{N}]+/gu) ?? []
+  return words
+    .flatMap((word) => [...new Set([word, ...word.split(/(?<=\p{Ll})(?=\p{Lu})/u)])])
+    .map((word) => word.toLowerCase())
+    .filter((word) => !stopWords.has(word))
+}

@@ -1,0 +1,106 @@
+import type { RequestContext } from '../../../model/principal.ts'
+import { asJsonText, type JsonText } from '../../../std/json-text.ts'
+import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
+import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { unavailableOwnerHint } from '../../../mcp/routing/unknown-names.ts'
+import type { McpCaller } from '../../../operations/operation.ts'
+import { keyMember } from '../idempotency/key.ts'
+import { patched } from '../../../mcp/protocol/modern.ts'
+
+/** Makes tool calls for operations. */
+export class ToolCalls {
+  readonly #options: ToolCallsOptions
+  readonly #active = new Set<AbortController>()
+
+  constructor(options: ToolCallsOptions) {
+    this.#options = options
+  }
+
+  async call(request: ToolCall): Promise<ToolAnswer> {
+    const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
+    const { catalog, catchUp, nextCallId, calls } = this.#options
+    // The server may have a new tool, or another node may be ahead of this one.
+    if (catalog().all.tools.find(name) === undefined) await evenIfRefused(catchUp(name))
+    const tool = catalog().all.tools.find(name)
+    if (tool === undefined) {
+      const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })
+      throw new OperatingError('not-found', `unknown tool ${JSON.stringify(name)}${hint}`)
+    }
+    const members = [
+      ...(idempotencyKey === undefined ? [] : [`"${keyMember}":${JSON.stringify(idempotencyKey)}`]),
+      ...(mcp?.progressToken === undefined ? [] : [`"progressToken":${mcp.progressToken}`]),
+    ]
+    const meta = members.length === 0 ? '' : `,"_meta":{${members.join(',')}}`
+    const params = asJsonText(`{"name":${JSON.stringify(tool.own)},"arguments":${given}${meta}}`)
+    const call: Call = {
+      id: nextCallId(),
+      server: tool.server,
+      method: 'tools/call',
+      ...mcp?.stateless?.call,
+      params: mcp?.stateless ? patched(params, mcp.stateless.params) : params,
+      timeoutMs,
+      // The client resumes the built-in tool's call, not this one.
+      origin: mcp?.origin ? { ...mcp.origin, isKept: false, isContinued: false } : null,
+      context,
+      ...(idempotencyKey !== undefined && idempotencyKey === mcp?.idempotencyKey && { inheritsKey: true }),
+    }
+    const abandonment = new AbortController()
+    this.#active.add(abandonment)
+    const cancelled = AbortSignal.any([signal, abandonment.signal])
+    const caller: Caller = { hear: ({ message }, flow) => mcp?.deliver(message, flow), cancelled, left: null }
+    const outcome = await calls.call(call, caller).finally(() => this.#active.delete(abandonment))
+    switch (outcome.kind) {
+      case 'result':
+        return { kind: 'result', result: outcome.result }
+      case 'error':
+        return { kind: 'error', error: outcome.error }
+      case 'not-sent':
+      case 'rejected':
+      case 'unknown':
+        // A built-in tool must be able to tell a refusal from an answer, which an idempotency key would keep.
+        if (outcome.error.said !== undefined && mcp === undefined) return { kind: 'error', error: outcome.error.said }
+        throw outcome.error
+      case 'left':
+      case 'cancelled':
+        if (abandonment.signal.aborted)
+          throw new OperatingError(
+            'outcome-unknown',
+            `the node was drained during the call of ${name}; the call may have run`,
+          )
+        throw new OperatingError('cancelled', `the client cancelled the call of ${name}`)
+    }
+  }
+
+  /** Ends all calls with an unknown outcome. */
+  abandon(): void {
+    for (const abandonment of this.#active) abandonment.abort()
+  }
+}
+
+export type ToolCallsOptions = {
+  readonly calls: Calls
+  readonly catalog: () => Catalog
+  /** Brings the catalog up to date for a tool that it lacks. Rejects if that takes too long. */
+  readonly catchUp: (name: string) => Promise<void>
+  readonly nextCallId: () => Call['id']
+}
+
+export type ToolCall = {
+  /** The public name. */
+  readonly name: string
+  readonly arguments: JsonText
+  /** Null selects the server's timeout. */
+  readonly timeoutMs: number | null
+  readonly signal: AbortSignal
+  readonly idempotencyKey?: string | undefined
+  readonly context: RequestContext
+  /** Makes the call in this client's session, which receives its progress and server-initiated requests. */
+  readonly mcp?: McpCaller | undefined
+}
+
+/** The server's response, unchanged: a result (possibly with `isError`) or a JSON-RPC error object. */
+export type ToolAnswer =
+  | { readonly kind: 'result'; readonly result: JsonText }
+  | { readonly kind: 'error'; readonly error: JsonText }

@@ -1,0 +1,80 @@
+import { randomUUID } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { crc32 } from '../../../std/hash.ts'
+import { compareIds } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ClusterId, NodeId } from '../../../model/ids.ts'
+import { namesIn } from '../membership/data-dir.ts'
+import { blobsIn, readBlobs } from '../../workflows/blobs/backup.ts'
+import { foundCluster } from './bootstrap-files.ts'
+import type { Founded } from './bootstrap-files.ts'
+import { readSnapshotFile } from './snapshot-file.ts'
+import type { SnapshotFacts } from './snapshot-file.ts'
+import { ClusterSecret } from '../../../net/identity/secret.ts'
+import { isKeyringRow } from '../../../state/machine/keyring.ts'
+import { sealedByAnotherSecret } from '../../../state/sealer.ts'
+import type { StateImage } from '../../cluster-state/snapshot.ts'
+
+/**
+ * Makes the data directory of one voter of a new cluster out of a saved snapshot. Only in an empty directory: what is in
+ * another may be the last copy of something. Errors: `bad-request`, `not-found`, `storage-failed`; nothing is left then.
+ */
+export async function restoreSnapshot(options: {
+  readonly file: string
+  readonly dataDir: string
+  readonly nodeId: NodeId
+  readonly voters: readonly NodeId[]
+  /** Null: a new one. */
+  readonly clusterId: ClusterId | null
+  /** The new cluster's secret, to verify that it decrypts the snapshot's sealed values. */
+  readonly secretFile?: string | undefined
+  /** Drops the data key, so that the new cluster can use any secret. Sealed values must then be set again. */
+  readonly discardSecrets?: boolean | undefined
+}): Promise<{ readonly founded: Founded; readonly facts: SnapshotFacts }> {
+  const { file, dataDir, nodeId, voters, clusterId, secretFile, discardSecrets = false } = options
+  if (!voters.includes(nodeId))
+    throw new OperatingError('bad-request', `node ${nodeId} is not one of the voters ${voters.join(', ')}`)
+  const found = await namesIn(dataDir)
+  if (found.length > 0)
+    throw new OperatingError(
+      'bad-request',
+      `the data directory ${dataDir} is not empty (${found.slice(0, 5).join(', ')}): empty it or choose another directory`,
+    )
+  const { facts, snapshot, image: saved } = await readSnapshotFile(file)
+  const image = discardSecrets ? { ...saved, rows: saved.rows.filter((row) => !isKeyringRow(row)) } : saved
+  if (secretFile !== undefined) await verifySecret(image, secretFile)
+  if (clusterId === facts.cluster)
+    throw new OperatingError(
+      'bad-request',
+      `${clusterId} is the id of the original cluster; a restored cluster needs a new id, so omit --cluster-id`,
+    )
+  const mark = markOf(facts, voters, discardSecrets)
+  if (clusterId !== null && !clusterId.endsWith(mark))
+    throw new OperatingError(
+      'bad-request',
+      `cluster ${clusterId} was restored from a different snapshot or with different options; use the same file, --voters and --discard-secrets on every voter`,
+    )
+  const blobs = readBlobs(file, blobsIn(image.rows))
+  const founding = { dataDir, nodeId, voters, image, blobs, term: snapshot.term, aside: null }
+  const founded = await foundCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
+  return { founded, facts }
+}
+
+async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {
+  const text = await readFile(secretFile, 'utf8').catch((cause: unknown) => {
+    throw new OperatingError('bad-request', `cannot read --secret-file ${secretFile}`, { cause })
+  })
+  const { id } = ClusterSecret.from(text.trim())
+  const keys = rows.filter(isKeyringRow)
+  if (keys.length > 0 && !keys.some(({ key }) => key === id)) throw sealedByAnotherSecret()
+}
+
+/** Ends with what all voters must have alike: two of one cluster that begin with different logs would be two clusters. */
+function newClusterId(mark: string): ClusterId {
+  return `${randomUUID().slice(0, -mark.length)}${mark}` as ClusterId
+}
+
+function markOf({ checksum }: SnapshotFacts, voters: readonly NodeId[], discardSecrets: boolean): string {
+  const alike = `${checksum} ${[...voters].sort(compareIds).join()}${discardSecrets ? ' without secrets' : ''}`
+  return crc32(Buffer.from(alike)).toString(16).padStart(8, '0')
+}

@@ -1,0 +1,42 @@
+import type { Amounts } from '../../../model/routing-policy.ts'
+import type { MemberView } from './schemas.ts'
+import type { Config } from '../../../config/schema.ts'
+
+/** The amounts that a node declares. */
+export function declaredAmounts(capacity: Config['node']['capacity']): Amounts {
+  return Object.fromEntries(
+    Object.entries(capacity).flatMap(([name, amount]) => (amount === null ? [] : [[name, amount]])),
+  )
+}
+
+/** A node's capacity as gossip state, with one key for each declared amount. */
+export function capacityState(capacity: Config['node']['capacity']): ReadonlyMap<string, string> {
+  const amounts = Object.entries(declaredAmounts(capacity))
+  return new Map(amounts.map(([name, amount]) => [keyOf(name === 'memory' ? 'memoryBytes' : name), String(amount)]))
+}
+
+/** The amounts that a member has gossiped. Null until they have all arrived: a node gossips its role after them. */
+export function gossipedAmounts(state: ReadonlyMap<string, string>): Amounts | null {
+  if (!state.has('role')) return null
+  const prefix = keyOf('')
+  const nameOf = (key: string): string => (key === keyOf('memoryBytes') ? 'memory' : key.slice(prefix.length))
+  return Object.fromEntries(
+    [...state].flatMap(([key, text]) => (key.startsWith(prefix) ? [[nameOf(key), Number(text)]] : [])),
+  )
+}
+
+/** What a member said; null: nothing. What is no amount counts as not said. */
+export function saidCapacity(state: ReadonlyMap<string, string>): MemberView['capacity'] {
+  const said = (name: (typeof amountNames)[number]): number | null => {
+    const text = state.get(keyOf(name)) ?? ''
+    return /^\d{1,16}$/.test(text) ? Number(text) : null
+  }
+  const capacity = { cpu: said('cpu'), gpu: said('gpu'), memoryBytes: said('memoryBytes') }
+  return amountNames.every((name) => capacity[name] === null) ? null : capacity
+}
+
+const amountNames = ['cpu', 'gpu', 'memoryBytes'] as const
+
+function keyOf(name: string): string {
+  return `capacity.${name}`
+}

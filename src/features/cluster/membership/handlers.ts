@@ -1,0 +1,115 @@
+/** Handles the operations on nodes, the Raft configuration and join tokens. */
+import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
+import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import type { Directory } from './directory.ts'
+import type { Leadership } from './leadership.ts'
+import type { NodeCommands } from './node-commands.ts'
+import {
+  nodeDrain,
+  nodeLeave,
+  nodeList,
+  nodeRemove,
+  nodeUndrain,
+  raftAddLearner,
+  raftPromote,
+  raftRemove,
+  raftStatus,
+  raftTransfer,
+  tokenCreate,
+  tokenList,
+  tokenRevoke,
+} from './operations.ts'
+import type { MemberView, RaftView } from './schemas.ts'
+import type { OperatorTokens } from './tokens.ts'
+
+export type MembershipHandlerParts = {
+  readonly views: { members(): readonly MemberView[]; raft(): RaftView }
+  readonly nodeCommands: NodeCommands
+  readonly leadership: Pick<Leadership, 'transfer'>
+  readonly directory: Pick<Directory, 'introduce'>
+  readonly cluster: Pick<Cluster, 'change'>
+  readonly tokens: OperatorTokens
+}
+
+export function handleMembership(operations: OperationRegistry, parts: MembershipHandlerParts): void {
+  handleNodes(operations, parts)
+  handleRaft(operations, parts)
+  handleTokens(operations, parts)
+}
+
+function handleNodes(operations: OperationRegistry, { views, nodeCommands }: MembershipHandlerParts): void {
+  operations.register(nodeList, () => ({ members: views.members() }))
+  operations.register(
+    nodeDrain,
+    async ({ id }, context) => {
+      await nodeCommands.drain(id, context)
+      return { id, wanted: 'drain' as const }
+    },
+    ({ id }) => nodeCommands.checkDrain(id),
+  )
+  operations.register(
+    nodeUndrain,
+    async ({ id }, context) => {
+      await nodeCommands.undrain(id, context)
+      return { id, wanted: null }
+    },
+    ({ id }) => nodeCommands.checkUndrain(id),
+  )
+  operations.register(
+    nodeLeave,
+    async ({ id }, context) => {
+      await nodeCommands.leave(id, context)
+      return { id, wanted: 'leave' as const }
+    },
+    ({ id }) => nodeCommands.checkLeave(id),
+  )
+  operations.register(
+    nodeRemove,
+    async ({ id, force }, { timeoutMs }) => {
+      await nodeCommands.remove(id, { force, timeoutMs })
+      return { id }
+    },
+    ({ id, force }) => nodeCommands.checkRemove(id, force),
+  )
+}
+
+function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts): void {
+  const { views, leadership, directory, cluster, nodeCommands } = parts
+  operations.register(raftStatus, () => views.raft())
+  operations.register(raftTransfer, async ({ to }, { timeoutMs }) => ({
+    leader: await leadership.transfer(to, timeoutMs),
+  }))
+  operations.register(raftAddLearner, async ({ id, address, promote }, { timeoutMs }) => {
+    // Record the address first: after an unknown outcome, a retry would be refused because the learner already exists.
+    if (address !== null) directory.introduce(id, address)
+    await cluster.change({ kind: 'add-learner', node: id, promote }, timeoutMs)
+    return { id }
+  })
+  operations.register(raftPromote, async ({ id }, { timeoutMs }) => {
+    await cluster.change({ kind: 'promote', node: id }, timeoutMs)
+    return { id }
+  })
+  operations.register(
+    raftRemove,
+    async ({ id }, { timeoutMs }) => {
+      await nodeCommands.removeMember(id, timeoutMs)
+      return { id }
+    },
+    ({ id }) => nodeCommands.checkRemoveMember(id),
+  )
+}
+
+function handleTokens(operations: OperationRegistry, { tokens }: MembershipHandlerParts): void {
+  operations.register(tokenList, () => ({ tokens: tokens.list() }))
+  operations.register(tokenCreate, ({ expiresInMs, uses, note }, context) =>
+    tokens.create(
+      { lifetimeMs: expiresInMs ?? joinTokenLifetimeDefaultMs, uses: uses ?? joinTokenUsesDefault, note: note ?? '' },
+      context,
+    ),
+  )
+  operations.register(tokenRevoke, async ({ id }, context) => {
+    await tokens.revoke(id, context)
+    return { id }
+  })
+}

@@ -1,0 +1,163 @@
+import { readFile, stat } from 'node:fs/promises'
+import type { Clock } from '../../../std/clock.ts'
+import { decodeText } from '../../../std/decode-text.ts'
+import type { Random } from '../../../std/random.ts'
+import type { ClusterId } from '../../../model/ids.ts'
+import type { JoinGrant } from '../../../model/join.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { membershipFileName } from '../../../config/check.ts'
+import type { Config } from '../../../config/schema.ts'
+import { parseJoinToken } from '../../../net/identity/join-token.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { joinCluster } from '../../../net/peers/joining.ts'
+import { settleNodeId } from '../../../cluster/storage/node-id.ts'
+import { namesIn, refuseUnfinished } from './data-dir.ts'
+import { readMembership, writeMembership } from './membership-file.ts'
+import type { KeptMembership } from './membership-file.ts'
+
+/**
+ * Which cluster a node is of, before anything else of it starts: as configured; or as its data directory says, where it has
+ * joined by a token; or of the cluster that it joins here and now. What comes out has a secret, and forms nothing where
+ * it joined.
+ */
+export async function settleMembership(config: Config, options: SettleOptions): Promise<Config> {
+  const { dataDir } = config.node
+  const kept = await readMembership(dataDir)
+  if (kept?.joined) return startedFrom(config, { ...kept, joined: kept.joined }, options)
+  const { tokenFile, secret } = config.cluster
+  if (tokenFile === null) {
+    if (secret !== null) return config
+    throw new OperatingError(
+      'bad-config',
+      `${dataDir} belongs to node ${kept?.node ?? ''}, which has not finished joining: start it with --join HOST:PORT and --token-file FILE`,
+    )
+  }
+  await refuseFormed(dataDir)
+  const token = parseToken(tokenFile, await readToken(tokenFile, options.log))
+  const node = settleNodeId({ given: config.node.id, stored: kept?.node ?? null, where: dataDir })
+  if (kept === null) await writeMembership(dataDir, { node, joined: null }, { first: true })
+  const { listen, advertise, cluster } = config
+  const addresses = cluster.join.filter((address) => address !== (advertise.peer ?? listen.peer))
+  const { log } = options
+  log.info('joining', { node, clusterId: token.clusterId, addresses })
+  const joined = await joinCluster({
+    ...options,
+    addresses,
+    token,
+    node,
+    clusterName: options.isNameGiven ? cluster.name : null,
+  })
+  await writeMembership(dataDir, { node, joined, addresses: { listen, advertise } })
+  log.info('let-in', { node, clusterId: joined.clusterId, clusterName: joined.clusterName, peers: joined.peers })
+  return asMember(config, { node, joined })
+}
+
+export type SettleOptions = {
+  /** The cluster's name is configured, rather than the default. */
+  readonly isNameGiven: boolean
+  readonly version: string
+  /** Ends a join with `stopped`. */
+  readonly signal: AbortSignal
+  /** Told what a join waits for, when that changes. */
+  readonly waiting: (why: string) => void
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+}
+
+type Member = { readonly node: KeptMembership['node']; readonly joined: JoinGrant }
+
+async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: SettleOptions): Promise<Config> {
+  const { name, tokenFile } = config.cluster
+  const { clusterId, clusterName } = kept.joined
+  const { dataDir } = config.node
+  if (isNameGiven && name !== clusterName) {
+    throw new OperatingError(
+      'wrong-cluster',
+      `${dataDir} belongs to cluster "${clusterName}", but the configuration says "${name}": remove cluster.name, or use another node.dataDir`,
+    )
+  }
+  if (tokenFile !== null) {
+    const other = await clusterNamedIn(tokenFile)
+    if (other !== null && other !== clusterId) {
+      throw new OperatingError(
+        'wrong-cluster',
+        `${dataDir} belongs to cluster ${clusterId}, but the join token is for ${other}: remove cluster.tokenFile, or use another node.dataDir`,
+      )
+    }
+    log.info('join-token-not-used', { why: `${dataDir} already records this node's cluster`, clusterId })
+  }
+  return asMember(config, kept)
+}
+
+/** Null: it has been taken away, or is no token any more, which does no harm now. */
+async function clusterNamedIn(tokenFile: string): Promise<ClusterId | null> {
+  try {
+    return parseJoinToken(decodeText(await readFile(tokenFile))).clusterId
+  } catch {
+    return null
+  }
+}
+
+/** A secret that is configured all the same counts: it is the operator's newer word. */
+function asMember(config: Config, { node, joined }: Member): Config {
+  const { cluster } = config
+  const { dataDir } = config.node
+  return {
+    ...config,
+    cluster: {
+      ...cluster,
+      name: joined.clusterName,
+      secret: cluster.secret ?? joined.secret,
+      join: [...new Set([...cluster.join, ...joined.peers])],
+      bootstrapExpect: null,
+    },
+    node: { ...config.node, id: settleNodeId({ given: config.node.id, stored: node, where: dataDir }) },
+  }
+}
+
+/** What was formed, or joined in another way, needs the secret that it was formed with. */
+async function refuseFormed(dataDir: string): Promise<void> {
+  await refuseUnfinished(dataDir)
+  const names = await namesIn(dataDir)
+  if (!names.includes('raft') && !names.includes('vote')) return
+  throw new OperatingError(
+    'bad-config',
+    `${dataDir} already belongs to a cluster and has no ${membershipFileName} from a token join: start it with cluster.secretFile instead of cluster.tokenFile, or use an empty node.dataDir`,
+  )
+}
+
+async function readToken(file: string, log: Log): Promise<string> {
+  if (/^qj\d+\./.test(file)) {
+    // Never repeated: it would stand in logs ever after.
+    const message = 'cluster.tokenFile (--token-file) must be a path, not the token itself; save the token in a file'
+    throw new OperatingError(
+      'bad-config',
+      `${message}; this token may have been exposed, so revoke it: quorate token revoke`,
+    )
+  }
+  try {
+    const { mode, size } = await stat(file)
+    if (size > tokenBytesMax) throw new OperatingError('bad-config', `it is larger than ${tokenBytesMax} bytes`)
+    if ((mode & 0o077) !== 0) {
+      log.warn('join-token-readable', { file, why: `other users of this machine can read it; run: chmod 600 ${file}` })
+    }
+    return decodeText(await readFile(file))
+  } catch (cause) {
+    throw new OperatingError(
+      'bad-config',
+      `cluster.tokenFile: ${file} cannot be read; it must contain the output of \`quorate token create\``,
+      { cause },
+    )
+  }
+}
+
+function parseToken(file: string, text: string): ReturnType<typeof parseJoinToken> {
+  try {
+    return parseJoinToken(text)
+  } catch (cause) {
+    throw new OperatingError('bad-config', `cluster.tokenFile: ${file} cannot be used`, { cause })
+  }
+}
+
+const tokenBytesMax = 4096

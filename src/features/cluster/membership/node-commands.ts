@@ -1,0 +1,243 @@
+import type { MemberView as GossipMember } from '../../../cluster/gossip/effects.ts'
+import type { Configuration, ConfigurationChange } from '../../../cluster/raft/configuration.ts'
+import type { RaftStatus } from '../../../cluster/raft/effects.ts'
+import { isMember } from '../../../cluster/raft/quorum.ts'
+import type { Command } from '../../cluster-state/command.ts'
+import type { CommandResult } from '../../../state/machine/result.ts'
+import type { Drain } from '../../../model/member.ts'
+import type { StateReader } from '../../cluster-state/reader.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+
+/**
+ * What operators want of a node: to drain, to leave, to be taken out though it can not leave. Any node takes that. A wish is
+ * made known to all, and the node that it is about acts on it; a removal is done here. What would do harm is refused with a
+ * sentence that says what to do instead.
+ */
+export class NodeCommands {
+  readonly #options: NodeCommandsOptions
+
+  constructor(options: NodeCommandsOptions) {
+    this.#options = options
+  }
+
+  /** Like the other checks, it uses local state only and changes nothing. */
+  checkDrain(id: string): NodeId {
+    const node = this.#known(id, 'drain')
+    this.#refuseDead(node, 'drain')
+    return node
+  }
+
+  checkUndrain(id: string): NodeId {
+    return this.#known(id, 'drain')
+  }
+
+  checkLeave(id: string): NodeId {
+    const node = this.#known(id, 'leave')
+    this.#refuseDead(node, 'leave')
+    this.#refuseTheLast(node)
+    this.#refuseWithoutQuorum(node, 'leave')
+    return node
+  }
+
+  checkRemove(id: string, force: boolean): NodeId {
+    const node = this.#known(id, 'remove')
+    if (!force) this.#refuseLive(node)
+    if (!force && this.#counts(node)) this.#refuseUnheardOf(node)
+    this.checkRemoveMember(node)
+    return node
+  }
+
+  checkRemoveMember(node: NodeId): void {
+    this.#refuseWithoutQuorum(node, 'remove')
+  }
+
+  async drain(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkDrain(id), 'drain', { what: 'drain', timeoutMs })
+  }
+
+  async undrain(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkUndrain(id), null, { what: 'cancel the drain of', timeoutMs })
+  }
+
+  async leave(id: string, { timeoutMs }: Limits): Promise<void> {
+    await this.#want(this.checkLeave(id), 'leave', { what: 'leave', timeoutMs })
+  }
+
+  async remove(id: string, { force, timeoutMs }: Limits & { readonly force: boolean }): Promise<void> {
+    const node = this.checkRemove(id, force)
+    const refuse = (): void => (force ? undefined : this.#refuseLive(node))
+    const { clock, newestConfiguration } = this.#options
+    const endMs = clock.monotonic() + timeoutMs
+    // A node that is missing from the local configuration may have just joined.
+    const isCounted = this.#counts(node) || isMember(await newestConfiguration(timeoutMs), node)
+    if (!force && isCounted) this.#refuseUnheardOf(node)
+    if (isCounted) await this.#takeOut(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse })
+    this.#tellGossip(node)
+  }
+
+  /** By hand: whoever counts, whether it lives or not; a change that is under way is not waited for. */
+  async removeMember(node: NodeId, timeoutMs: number): Promise<void> {
+    this.checkRemoveMember(node)
+    await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs)
+    this.#tellGossip(node)
+  }
+
+  /** Takes this node out of the configuration, which it may be already. */
+  async leaveConfiguration(timeoutMs: number): Promise<void> {
+    const { self: node, raft } = this.#options
+    const isCounted = (): boolean => {
+      const status = raft()
+      return status === null || isMember(status.configuration, node)
+    }
+    if (!isCounted()) return
+    try {
+      await this.#takeOut(node, { what: 'leave', timeoutMs })
+    } catch (error) {
+      // That it is done may be all that is known of it.
+      if (isCounted()) throw error
+    }
+  }
+
+  /** Whom gossip, Raft or the directory know; who has left for good is not among them. */
+  #known(id: string, what: string): NodeId {
+    const { self, state, gossip } = this.#options
+    const node = id as NodeId
+    const isListed = state.members().some((member) => member.node === node)
+    const isGossiped = gossip.members().some((member) => member.node === node && member.status !== 'left')
+    if (node === self || this.#counts(node) || isListed || isGossiped) return node
+    throw new OperatingError('not-found', `${what} ${id}: there is no such node; see: quorate node list`)
+  }
+
+  /** As far as this node knows, which may lag behind. */
+  #counts(node: NodeId): boolean {
+    const configuration = this.#options.raft()?.configuration
+    return configuration !== undefined && isMember(configuration, node)
+  }
+
+  #statusOf(node: NodeId): GossipMember['status'] | 'unknown' {
+    const { self, gossip } = this.#options
+    if (node === self) return 'alive'
+    return gossip.members().find((member) => member.node === node)?.status ?? 'unknown'
+  }
+
+  #refuseDead(node: NodeId, what: string): void {
+    const status = this.#statusOf(node)
+    if (status !== 'dead' && status !== 'left') return
+    const way = `it cannot ${what}; to remove it: quorate node remove ${node}`
+    throw refused(`${what} ${node}: gossip reports that it ${status === 'dead' ? 'is dead' : 'has left'}; ${way}`)
+  }
+
+  #refuseUnheardOf(node: NodeId): void {
+    if (this.#statusOf(node) !== 'unknown') return
+    const way = `retry shortly; if it is permanently gone: quorate node remove ${node} --force`
+    throw refused(`remove ${node}: gossip has not heard of it since this node started, so it may be alive; ${way}`)
+  }
+
+  #refuseLive(node: NodeId): void {
+    const status = this.#statusOf(node)
+    if (status !== 'alive' && status !== 'suspect') return
+    const way = `to remove it gracefully: quorate node leave ${node}; to force removal: quorate node remove ${node} --force`
+    throw refused(`remove ${node}: gossip reports that it is ${status}; ${way}`)
+  }
+
+  /** Who leaves is followed by those that are to leave already: somebody has to stay. */
+  #refuseTheLast(node: NodeId): void {
+    const { state, raft } = this.#options
+    const others = (raft()?.configuration.voters ?? []).filter((voter) => voter !== node)
+    const isStaying = (voter: NodeId): boolean => state.drains().get(voter) !== 'leave'
+    const [first] = others
+    if (first === undefined || others.some(isStaying)) return
+    const way = `to shut down the cluster, stop the processes; otherwise keep one voter: quorate node drain ${first} --cancel`
+    throw refused(`leave ${node}: the other voters (${others.join(', ')}) are already leaving; ${way}`)
+  }
+
+  /** Those that are there have to be able to decide it, and those that are left to decide anything after it. */
+  #refuseWithoutQuorum(node: NodeId, what: string): void {
+    const voters = this.#options.raft()?.configuration.voters ?? []
+    if (!voters.includes(node)) return
+    const rest = voters.filter((voter) => voter !== node)
+    const without = (ids: readonly NodeId[]): NodeId[] => ids.filter((voter) => this.#statusOf(voter) !== 'alive')
+    if (rest.length === 0) {
+      throw refused(
+        `${what} ${node}: it is the only voter; to shut down the cluster, stop the process; otherwise add another node first: quorate token create`,
+      )
+    }
+    // Of two neither decides anything without the other, not even that it is gone.
+    const needed = voters.length === 2 ? voters : rest
+    const way = `start ${without(needed).join(', ')} first; if that is impossible: quorate raft recover --help`
+    if (without(voters).length * 2 >= voters.length) {
+      const alive = voters.length - without(voters).length
+      throw new OperatingError(
+        'no-quorum',
+        `${what} ${node}: ${alive} of ${voters.length} voters are alive, which is not a quorum: ${way}`,
+        { retry: 'after', retryAfterMs: 1000 },
+      )
+    }
+    if (without(rest).length * 2 < rest.length) return
+    const left = rest.join(', ')
+    throw refused(`${what} ${node}: too few of the remaining voters (${left}) are alive to form a quorum: ${way}`)
+  }
+
+  async #want(
+    node: NodeId,
+    drain: Drain | null,
+    { what, timeoutMs }: { what: string; timeoutMs: number },
+  ): Promise<void> {
+    const result = await this.#options.propose({ kind: 'member-drain', node, drain }, timeoutMs)
+    if (result.kind === 'done') return
+    throw new OperatingError('not-found', `${what} ${node}: it has not registered yet; see: quorate node list`)
+  }
+
+  /**
+   * Waits for another change to end, as long as there is time. Whether the rest can do without the node is looked at anew each
+   * time, and what else there is to `refuse`: others may have died or gone since the last, and the node be back.
+   */
+  async #takeOut(
+    node: NodeId,
+    { what, timeoutMs, refuse }: { what: string; timeoutMs: number; refuse?: () => void },
+  ): Promise<void> {
+    const { clock, changeConfiguration } = this.#options
+    const endMs = clock.monotonic() + timeoutMs
+    for (;;) {
+      refuse?.()
+      this.#refuseWithoutQuorum(node, what)
+      const leftMs = Math.max(1, endMs - clock.monotonic())
+      try {
+        return await changeConfiguration({ kind: 'remove', node }, leftMs)
+      } catch (error) {
+        const isUnderWay = error instanceof OperatingError && error.code === 'change-under-way'
+        if (!isUnderWay || leftMs <= retryMs) throw error
+      }
+      await pause(retryMs, { clock })
+    }
+  }
+
+  /** Of itself gossip says who has left; of the others the one who removed them does. */
+  #tellGossip(removed: NodeId): void {
+    if (removed !== this.#options.self) this.#options.gossip.remove(removed)
+  }
+}
+
+const retryMs = 100
+
+export type NodeCommandsOptions = {
+  readonly self: NodeId
+  /** Null before the cluster has formed. */
+  readonly raft: () => RaftStatus | null
+  /** As new as a linearizable read. */
+  readonly newestConfiguration: (timeoutMs: number) => Promise<Configuration>
+  readonly state: StateReader
+  readonly gossip: { members(): readonly GossipMember[]; remove(node: NodeId): void }
+  readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
+  readonly changeConfiguration: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
+  readonly clock: Clock
+}
+
+type Limits = { readonly timeoutMs: number }
+
+function refused(message: string): OperatingError {
+  return new OperatingError('change-refused', message)
+}

@@ -1,0 +1,189 @@
+/** Operations on nodes, the Raft configuration and join tokens. A change returns once it is committed. */
+import { z } from 'zod'
+import { parseAddress } from '../../../model/addresses.ts'
+import {
+  isJoinTokenId,
+  joinTokenLifetimeMaxMs,
+  joinTokenLifetimeMinMs,
+  joinTokenNoteMax,
+  joinTokenUsesMax,
+} from '../../../model/join-token-limits.ts'
+import { integerBetween, nodeId } from '../../../operations/fields.ts'
+import { defineOperation } from '../../../operations/operation.ts'
+import { createdTokenSchema, memberSchema, raftSchema, tokenSchema } from './schemas.ts'
+
+const change = { deadline: true, bodyBytesMax: 4096 }
+const changed = z.object({ id: z.string() })
+const desiredState = changed.extend({ wanted: z.enum(['drain', 'leave']).nullable() })
+const raftAddress = z
+  .string()
+  .max(256)
+  .refine((text) => (parseAddress(text)?.port ?? 0) !== 0, "expected HOST:PORT of the node's raft listener")
+
+export const nodeList = defineOperation({
+  name: 'node.list',
+  summary: 'List the nodes with their liveness, roles and load',
+  method: 'GET',
+  path: '/v1/members',
+  input: z.strictObject({}),
+  output: z.object({ members: z.array(memberSchema) }),
+  permission: 'read',
+  mutates: false,
+  tool: { name: 'list_nodes', tier: 'read' },
+})
+
+export const nodeDrain = defineOperation({
+  name: 'node.drain',
+  summary: 'Make a node refuse new work and finish the work in flight',
+  method: 'POST',
+  path: '/v1/nodes/{id}/drain',
+  input: z.strictObject({ id: nodeId }),
+  output: desiredState,
+  permission: 'operate',
+  mutates: true,
+  ...change,
+})
+
+export const nodeUndrain = defineOperation({
+  name: 'node.undrain',
+  summary: 'Cancel a drain or a pending leave',
+  method: 'DELETE',
+  path: '/v1/nodes/{id}/drain',
+  input: z.strictObject({ id: nodeId }),
+  output: desiredState,
+  permission: 'operate',
+  mutates: true,
+  ...change,
+})
+
+export const nodeLeave = defineOperation({
+  name: 'node.leave',
+  summary: 'Drain a node, remove it from the cluster and stop it',
+  method: 'POST',
+  path: '/v1/nodes/{id}/leave',
+  input: z.strictObject({ id: nodeId }),
+  output: desiredState,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const nodeRemove = defineOperation({
+  name: 'node.remove',
+  summary: 'Remove a dead node from the cluster',
+  method: 'DELETE',
+  path: '/v1/nodes/{id}',
+  input: z.strictObject({ id: nodeId, force: z.boolean().default(false).describe('Remove it even if it is alive.') }),
+  output: changed,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const raftStatus = defineOperation({
+  name: 'raft.status',
+  summary: "Show this node's Raft state",
+  method: 'GET',
+  path: '/v1/raft',
+  input: z.strictObject({}),
+  output: raftSchema,
+  permission: 'read',
+  mutates: false,
+})
+
+export const raftTransfer = defineOperation({
+  name: 'raft.transfer',
+  summary: 'Transfer leadership',
+  method: 'POST',
+  path: '/v1/raft/transfer',
+  input: z.strictObject({ to: nodeId.nullable().default(null).describe('Default: the most up-to-date voter.') }),
+  output: z.object({ leader: z.string() }),
+  permission: 'operate',
+  mutates: true,
+  description: 'Only the leader accepts this. Another node returns `not-leader` with the address of the leader.',
+  ...change,
+})
+
+export const raftAddLearner = defineOperation({
+  name: 'raft.add-learner',
+  summary: 'Add a learner',
+  method: 'POST',
+  path: '/v1/raft/learners',
+  input: z.strictObject({
+    id: nodeId,
+    address: raftAddress.nullable().default(null),
+    promote: z.boolean().default(false).describe('Promote it once it has caught up.'),
+  }),
+  output: changed,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const raftPromote = defineOperation({
+  name: 'raft.promote',
+  summary: 'Promote a learner to voter',
+  method: 'POST',
+  path: '/v1/raft/promote',
+  input: z.strictObject({ id: nodeId }),
+  output: changed,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const raftRemove = defineOperation({
+  name: 'raft.remove',
+  summary: 'Remove a voter or learner, even a live one',
+  method: 'DELETE',
+  path: '/v1/raft/members/{id}',
+  input: z.strictObject({ id: nodeId }),
+  output: changed,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const tokenList = defineOperation({
+  name: 'token.list',
+  summary: 'List the join tokens, without their secrets',
+  method: 'GET',
+  path: '/v1/tokens',
+  input: z.strictObject({}),
+  output: z.object({ tokens: z.array(tokenSchema) }),
+  permission: 'admin',
+  mutates: false,
+})
+
+export const tokenCreate = defineOperation({
+  name: 'token.create',
+  summary: 'Create a join token',
+  method: 'POST',
+  path: '/v1/tokens',
+  input: z.strictObject({
+    expiresInMs: integerBetween(joinTokenLifetimeMinMs, joinTokenLifetimeMaxMs)
+      .nullish()
+      .describe('Default: one hour.'),
+    uses: integerBetween(1, joinTokenUsesMax).nullish().describe('Default: 1.'),
+    note: z
+      .string(`expected a string of at most ${joinTokenNoteMax} characters`)
+      .refine((text) => text.length <= joinTokenNoteMax)
+      .nullish(),
+  }),
+  output: createdTokenSchema,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})
+
+export const tokenRevoke = defineOperation({
+  name: 'token.revoke',
+  summary: 'Revoke a join token',
+  method: 'DELETE',
+  path: '/v1/tokens/{id}',
+  input: z.strictObject({ id: z.string().refine(isJoinTokenId, 'expected a join token id: 16 hexadecimal digits') }),
+  output: changed,
+  permission: 'admin',
+  mutates: true,
+  ...change,
+})

@@ -1,0 +1,13 @@
+import { removedError } from '../../../cluster/consensus/removals.ts'
+import type { GossipPhase } from '../../../cluster/gossip/effects.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+
+/** Why a node ends whom the others take for gone, as gossip tells it. */
+export function goneByGossip(node: NodeId, phase: Extract<GossipPhase, 'removed' | 'superseded'>): OperatingError {
+  if (phase === 'removed') return removedError(node)
+  return new OperatingError(
+    'duplicate-node',
+    `cannot run node ${node}: its peers know a newer generation of it; if another process has its id, stop one of them or give it its own node.id and node.dataDir; if its node.dataDir is an older copy, it has lost acknowledged writes: run "quorate node remove ${node}" on a member, and start it with an empty node.dataDir and a join token ("quorate token create")`,
+  )
+}

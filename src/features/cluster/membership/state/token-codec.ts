@@ -1,0 +1,107 @@
+import type { SequenceValue } from '../../../../std/hash.ts'
+import { isNodeId } from '../../../../model/ids.ts'
+import type { NodeId } from '../../../../model/ids.ts'
+import {
+  isJoinTokenId,
+  joinTokenLifetimeMaxMs,
+  joinTokenLifetimeMinMs,
+  joinTokenNoteMax,
+  joinTokenUsesMax,
+} from '../../../../model/join-token-limits.ts'
+import type { CommandSpecs } from '../../../../state/machine/command-codec.ts'
+import { isNode, isText, isWhole } from '../../../../state/machine/fields.ts'
+import type { RecordCodec } from '../../../../state/machine/records.ts'
+
+/** Join token commands and records, and their stored form. */
+export type TokenCommand =
+  /** Makes a join token known that nobody has used. Refused: an id that exists, and what the limits do not allow. */
+  | { readonly kind: 'token-set'; readonly token: JoinToken }
+  /** A node uses it; a repeat by the same node is done without a further use. Refused with a `TokenRefusal` as reason. */
+  | { readonly kind: 'token-use'; readonly id: string; readonly node: NodeId }
+  | { readonly kind: 'token-revoke'; readonly id: string }
+
+/** A short-lived right to join, as all nodes know it: what its holder has to prove is not in it. */
+export type JoinToken = {
+  /** 16 hexadecimal digits. */
+  readonly id: string
+  readonly createdAt: number
+  /** Log time, ms: at this time it lets nobody in any more. */
+  readonly expiresAt: number
+  readonly usesMax: number
+  /** Each once, in the order of their coming. */
+  readonly usedBy: readonly NodeId[]
+  readonly isRevoked: boolean
+  /** What its maker wants to remember. */
+  readonly note: string
+}
+
+export const tokenCommands: CommandSpecs<TokenCommand> = {
+  'token-set': {
+    tag: 9,
+    title: 'create join token',
+    fields: ({ token }) => tokenFields(token),
+    parse: (fields) => {
+      const token = tokenOf(fields)
+      return token?.usedBy.length === 0 && !token.isRevoked ? { kind: 'token-set', token } : undefined
+    },
+  },
+  'token-use': {
+    tag: 10,
+    title: 'use join token',
+    fields: ({ id, node }) => [id, node],
+    parse: tokenUseOf,
+  },
+  'token-revoke': {
+    tag: 11,
+    title: 'revoke join token',
+    fields: ({ id }) => [id],
+    parse: tokenRevokeOf,
+  },
+}
+
+export const tokenRecords: RecordCodec<JoinToken> = {
+  section: 7,
+  seed: 5,
+  key: ({ id }) => id,
+  fields: tokenFields,
+  parse: tokenOf,
+}
+
+function tokenUseOf(fields: readonly unknown[]): TokenCommand | undefined {
+  const [id, node] = fields
+  if (fields.length !== 2 || !isText(id) || !isJoinTokenId(id) || !isNode(node)) return undefined
+  return { kind: 'token-use', id, node }
+}
+
+function tokenRevokeOf(fields: readonly unknown[]): TokenCommand | undefined {
+  const [id] = fields
+  if (fields.length !== 1 || !isText(id) || !isJoinTokenId(id)) return undefined
+  return { kind: 'token-revoke', id }
+}
+
+function tokenFields(token: JoinToken): SequenceValue[] {
+  const { id, createdAt, expiresAt, usesMax, usedBy, isRevoked, note } = token
+  return [id, createdAt, expiresAt, usesMax, [...usedBy], isRevoked ? 1 : 0, note]
+}
+
+function tokenOf(fields: readonly unknown[]): JoinToken | undefined {
+  const [id, createdAt, expiresAt, usesMax, usedByList, revoked, note] = fields
+  if (fields.length !== 7 || !isText(id) || !isJoinTokenId(id) || !isText(note, joinTokenNoteMax)) return undefined
+  if (!isWhole(createdAt) || !isWhole(expiresAt) || (revoked !== 0 && revoked !== 1)) return undefined
+  const lifetimeMs = expiresAt - createdAt
+  if (lifetimeMs < joinTokenLifetimeMinMs || lifetimeMs > joinTokenLifetimeMaxMs) return undefined
+  if (!isWhole(usesMax) || usesMax < 1 || usesMax > joinTokenUsesMax) return undefined
+  const usedBy = nodesOf(usedByList, usesMax)
+  return usedBy && { id, createdAt, expiresAt, usesMax, usedBy, isRevoked: revoked === 1, note }
+}
+
+/** Each once. */
+function nodesOf(value: unknown, countMax: number): NodeId[] | undefined {
+  if (!Array.isArray(value) || value.length > countMax) return undefined
+  const nodes = new Set<NodeId>()
+  for (const node of value as unknown[]) {
+    if (!isText(node) || !isNodeId(node)) return undefined
+    nodes.add(node)
+  }
+  return nodes.size === value.length ? [...nodes] : undefined
+}

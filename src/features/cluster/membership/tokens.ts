@@ -1,0 +1,99 @@
+import type { CreatedToken, TokenStatus, TokenView } from './schemas.ts'
+import { makeJoinToken } from '../../../net/identity/join-token.ts'
+import type { ClusterSecret } from '../../../net/identity/secret.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { CommandResult } from '../../../state/machine/result.ts'
+import type { JoinToken } from './state/token-codec.ts'
+import type { ClusterId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Cluster } from '../../cluster-state/cluster.ts'
+
+/**
+ * Join tokens for operators: made of the cluster's secret and told to the cluster, listed and revoked. The text of one is
+ * nowhere but in the answer to who asked for it.
+ */
+export class OperatorTokens {
+  readonly #options: OperatorTokensOptions
+
+  constructor(options: OperatorTokensOptions) {
+    this.#options = options
+  }
+
+  async create(
+    { lifetimeMs, uses: usesMax, note }: { readonly lifetimeMs: number; readonly uses: number; readonly note: string },
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<CreatedToken> {
+    const { cluster, secret, log } = this.#options
+    const clusterId = this.#options.clusterId()
+    if (clusterId === null) {
+      const message = 'cannot create a join token: the cluster has not formed yet'
+      throw new OperatingError('no-leader', message, { retry: 'after', retryAfterMs: 1000 })
+    }
+    const { id, text } = makeJoinToken(secret, clusterId)
+    const createdAt = this.#now()
+    const expiresAt = createdAt + lifetimeMs
+    const token: JoinToken = { id, createdAt, expiresAt, usesMax, usedBy: [], isRevoked: false, note }
+    settle(await cluster.propose({ kind: 'token-set', token }, timeoutMs), id)
+    log.info('join-token-created', { id, expiresAt, usesMax })
+    return { token: text, id, expiresAt, usesMax }
+  }
+
+  list(): readonly TokenView[] {
+    const now = this.#now()
+    return this.#options.cluster.state.tokens().map((token) => {
+      const { id, createdAt, expiresAt, usesMax, usedBy, note } = token
+      return { id, createdAt, expiresAt, usesMax, uses: usedBy.length, usedBy, status: statusOf(token, now), note }
+    })
+  }
+
+  async revoke(id: string, { timeoutMs }: { readonly timeoutMs: number }): Promise<void> {
+    const { cluster, log } = this.#options
+    settle(await cluster.propose({ kind: 'token-revoke', id }, timeoutMs), id)
+    log.info('join-token-revoked', { id })
+  }
+
+  sample(): TokenSample {
+    const statusNow: Record<TokenStatus, number> = { usable: 0, expired: 0, 'used-up': 0, revoked: 0 }
+    let usesNow = 0
+    for (const { status, uses } of this.list()) {
+      statusNow[status] += 1
+      usesNow += uses
+    }
+    return { statusNow, usesNow }
+  }
+
+  /** Tokens expire by log time, which may be ahead of this node's clock. */
+  #now(): number {
+    return Math.max(this.#options.now(), this.#options.cluster.state.logTime)
+  }
+}
+
+export type TokenSample = { readonly statusNow: Readonly<Record<TokenStatus, number>>; readonly usesNow: number }
+
+export type OperatorTokensOptions = {
+  readonly cluster: Pick<Cluster, 'state' | 'propose'>
+  readonly secret: ClusterSecret
+  /** Null before this node belongs to a cluster. */
+  readonly clusterId: () => ClusterId | null
+  readonly now: () => number
+  readonly log: Log
+}
+
+function statusOf({ isRevoked, expiresAt, usedBy, usesMax }: JoinToken, now: number): TokenStatus {
+  if (isRevoked) return 'revoked'
+  if (expiresAt <= now) return 'expired'
+  return usedBy.length >= usesMax ? 'used-up' : 'usable'
+}
+
+function settle(result: CommandResult, id: string): void {
+  switch (result.kind) {
+    case 'done':
+      return
+    case 'not-found':
+      throw new OperatingError('not-found', `join token ${id} not found; it may have expired and been deleted`)
+    case 'refused':
+      throw new OperatingError('change-refused', `cannot create the join token: ${result.reason}`)
+    case 'revision-mismatch':
+      throw new OperatingError('internal', 'join tokens have no revisions')
+  }
+}

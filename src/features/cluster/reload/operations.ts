@@ -1,0 +1,23 @@
+/** The operation that reloads a node's configuration file. */
+import { z } from 'zod'
+import { defineOperation } from '../../../operations/operation.ts'
+
+const names = z.array(z.string())
+
+export const configReload = defineOperation({
+  name: 'config.reload',
+  summary: "Read this node's configuration file again and apply all of its changes or none",
+  method: 'POST',
+  path: '/v1/config/reload',
+  input: z.strictObject({}),
+  output: z.object({
+    file: z.string(),
+    added: names.describe('Servers that are new in the file.'),
+    changed: names,
+    removed: names,
+    settings: names.describe('Other keys that changed.'),
+    warnings: names,
+  }),
+  permission: 'operate',
+  mutates: true,
+})

@@ -1,0 +1,119 @@
+import { Counter, Gauge, type Registry } from 'prom-client'
+import type { AlertsConfig } from '../../../config/sections/alerts.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Timer } from '../../../std/clock.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { AlertTracker, type Condition } from './core/tracker.ts'
+import { Notifier, type NotifierOptions } from './notifier.ts'
+import { alertList, alertSchema, alertTest, type Alert } from './operations.ts'
+import { postWebhook, testNotification } from './webhook.ts'
+
+/** Evaluates the rules on this node and reports the result. Nothing here uses Raft, so alerts work without a quorum. */
+export class Alerts {
+  readonly #options: AlertsOptions
+  readonly #tracker = new AlertTracker()
+  readonly #notifier: Notifier
+  readonly #startedMs: number
+  #timer: Timer
+
+  constructor(options: AlertsOptions) {
+    this.#options = options
+    this.#startedMs = options.clock.monotonic()
+    const count = registerMetrics(options.registry, () => this.firing)
+    this.#notifier = new Notifier({ ...options, count, settings: () => options.settings().webhook })
+    this.#timer = this.#schedule()
+    options.operations.register(alertList, ({ state, rule }) => ({
+      alerts: [...this.#tracker.open, ...this.#tracker.resolved].filter(
+        (alert) => (state === 'all' || alert.state === state) && (rule === undefined || alert.rule === rule),
+      ),
+    }))
+    options.operations.register(alertTest, (_, { signal }) => this.#sendTest(signal))
+  }
+
+  get firing(): Alert[] {
+    return this.#tracker.open.filter(({ state }) => state === 'firing')
+  }
+
+  get warnings(): string[] {
+    return this.#notifier.warnings
+  }
+
+  stop(): Promise<void> {
+    this.#timer.cancel()
+    return this.#notifier.stop()
+  }
+
+  #schedule(): Timer {
+    const { clock, settings, log } = this.#options
+    return clock.after(settings().intervalMs, () => {
+      this.#timer = this.#schedule()
+      try {
+        this.#evaluate()
+      } catch (error) {
+        log.error('alert-evaluation-failed', { error })
+      }
+    })
+  }
+
+  #evaluate(): void {
+    const { settings, observe, isSender, publish, clock, log } = this.#options
+    const { enabled, rules, resolveAfterMs } = settings()
+    const observed = enabled ? observe(this.#tracker.open) : []
+    const conditions = observed.filter(
+      // A newer node may report a rule that this one does not know.
+      ({ rule, subject }) => rule in rules && rules[rule].enabled && !rules[rule].ignore.includes(subject),
+    )
+    const monotonicMs = clock.monotonic()
+    const delays = { forMs: (rule: Alert['rule']) => rules[rule].forMs, resolveAfterMs }
+    for (const alert of this.#tracker.update(conditions, delays, { now: clock.now(), monotonicMs })) {
+      const { rule, subject, state, message } = alert
+      log[state === 'firing' ? 'warn' : 'info'](`alert-${state}`, { rule, subject, message })
+      publish(`alert-${state}`, alert)
+    }
+    const { open, resolved } = this.#tracker
+    this.#notifier.update({ open, resolved, isSender: isSender(), isWarm: monotonicMs - this.#startedMs >= warmUpMs })
+  }
+
+  async #sendTest(signal: AbortSignal): Promise<{ delivered: true }> {
+    const { settings, sender } = this.#options
+    const { webhook } = settings()
+    if (webhook.url === null)
+      throw new OperatingError('not-configured', `node ${sender.node} has no alert webhook; set alerts.webhook.url`)
+    const failure = await postWebhook(webhook, testNotification(sender), signal)
+    if (failure === null) return { delivered: true }
+    throw new OperatingError('server-failed', `the alert webhook failed (${failure.reason}); check alerts.webhook`)
+  }
+}
+
+export type AlertsOptions = Omit<NotifierOptions, 'settings' | 'count'> & {
+  readonly settings: () => AlertsConfig
+  readonly observe: (open: readonly Alert[]) => readonly Condition[]
+  readonly isSender: () => boolean
+  readonly publish: (kind: string, alert: Alert) => void
+  readonly operations: OperationRegistry
+  readonly registry: Registry
+}
+
+const warmUpMs = 30_000
+
+function registerMetrics(registry: Registry, firing: () => readonly Alert[]): NotifierOptions['count'] {
+  const registers = [registry]
+  const gauge = new Gauge({
+    name: 'quorate_alerts_firing',
+    help: 'Firing alerts in the cluster, as this node sees them.',
+    labelNames: ['rule'],
+    registers,
+    collect() {
+      for (const rule of alertSchema.shape.rule.options) gauge.set({ rule }, 0)
+      for (const { rule } of firing()) gauge.inc({ rule })
+    },
+  })
+  const notifications = new Counter({
+    name: 'quorate_alert_notifications_total',
+    help: 'Webhook notifications that were delivered, failed and will be retried, or were dropped.',
+    labelNames: ['result'],
+    registers,
+  })
+  for (const result of ['delivered', 'failed', 'dropped']) notifications.inc({ result }, 0)
+  return (result, amount) => notifications.inc({ result }, amount)
+}

@@ -1,0 +1,94 @@
+/** The alert rules, as functions from observations to the conditions that hold. */
+import type { AlertRules } from '../../../../config/sections/alerts.ts'
+import type { Amounts } from '../../../../model/routing-policy.ts'
+import { percentile, type Cell } from '../../history/core/frame.ts'
+import type { ServerView } from '../../../servers/registry/operations.ts'
+import type { Condition } from './tracker.ts'
+
+export function noQuorum(seen: QuorumObservation): Condition[] {
+  if (seen.hasLeader) return []
+  const { voters, reachableVoters, node, cluster } = seen
+  const detail = voters === 0 ? 'the cluster has not formed' : `it reaches ${reachableVoters} of ${voters} voters`
+  return [{ rule: 'no_quorum', subject: cluster, message: `node ${node} has no leader: ${detail}` }]
+}
+
+export type QuorumObservation = {
+  readonly cluster: string
+  readonly node: string
+  readonly hasLeader: boolean
+  readonly voters: number
+  readonly reachableVoters: number
+}
+
+/** A node that an operator has drained is expected to stop. */
+export function nodesDown(
+  self: string,
+  nodes: readonly { id: string; isReachable: boolean; isDrained: boolean }[],
+): Condition[] {
+  return nodes
+    .filter(({ isReachable, isDrained }) => !isReachable && !isDrained)
+    .map(({ id }) => ({ rule: 'node_down', subject: id, message: `node ${id} is unreachable from node ${self}` }))
+}
+
+export type ServerObservation = Pick<ServerView, 'name' | 'disabled' | 'pending'> & {
+  readonly replicas: readonly Pick<ServerView['replicas'][number], 'node' | 'status' | 'health' | 'reason'>[]
+}
+
+/** A slow first start is not an outage, but the restart of a server that `wasDown` does not end one. */
+export function serversDown(servers: readonly ServerObservation[], wasDown: (server: string) => boolean): Condition[] {
+  return servers.flatMap(({ name, disabled, pending, replicas }): Condition[] => {
+    if (disabled || replicas.some(({ health }) => health === 'healthy')) return []
+    if (replicas.length === 0 && pending === null) return []
+    if (replicas.length > 0 && replicas.every(({ status }) => status === 'starting') && !wasDown(name)) return []
+    const replica = replicas.find(({ reason }) => reason !== '') ?? replicas[0]
+    const state = replica?.status === 'ready' ? 'its circuit breaker is open' : replica?.status
+    const reason = replica === undefined ? pending?.reason : `on ${replica.node}: ${replica.reason || state}`
+    return [{ rule: 'server_down', subject: name, message: `server ${name} has no healthy replica (${reason})` }]
+  })
+}
+
+export function highLatency(
+  node: string,
+  calls: ReadonlyMap<string, Cell>,
+  rule: AlertRules['high_latency'],
+): Condition[] {
+  const thresholds = new Map(Object.entries(rule.servers))
+  return [...calls].flatMap(([server, cell]): Condition[] => {
+    const thresholdMs = thresholds.get(server) ?? rule.thresholdMs
+    const latencyMs = Math.round(percentile(cell, 0.95) ?? 0)
+    if ((cell['count'] ?? 0) < rule.callsMin || latencyMs <= thresholdMs) return []
+    const message = `p95 latency of server ${server} through node ${node} is ${latencyMs} ms (threshold ${thresholdMs} ms)`
+    return [{ rule: 'high_latency', subject: server, message }]
+  })
+}
+
+export type ResourceObservation = {
+  /** Measured use and its limit, by `cpu`, `memory` and `heap`. */
+  readonly measured: Readonly<Record<string, { readonly used: number; readonly limit: number }>>
+  readonly capacity: Amounts
+  readonly inUse: Amounts
+  readonly queued: number
+  readonly diskFreeBytes: number | null
+  readonly isDiskFull: boolean
+}
+
+export function resourcesExhausted(
+  node: string,
+  seen: ResourceObservation,
+  rule: AlertRules['resource_exhaustion'],
+): Condition[] {
+  const found: Condition[] = []
+  const report = (resource: string, text: string): void =>
+    void found.push({ rule: 'resource_exhaustion', subject: `${node}/${resource}`, message: `node ${node} ${text}` })
+  const isHigh = (used: number, limit: number): boolean => limit > 0 && used * 100 >= limit * rule.thresholdPercent
+  for (const [name, { used, limit }] of Object.entries(seen.measured))
+    if (isHigh(used, limit)) report(name, `uses ${Math.round((used * 100) / limit)}% of its ${name}`)
+  for (const [name, used] of Object.entries(seen.inUse)) {
+    const limit = seen.capacity[name] ?? 0
+    if (isHigh(used, limit)) report(name, `has ${used} of ${limit} ${name} held by calls; queued calls: ${seen.queued}`)
+  }
+  if (seen.isDiskFull) report('disk', 'has a full disk and cannot store writes')
+  else if (seen.diskFreeBytes !== null && seen.diskFreeBytes < rule.diskFreeBytesMin)
+    report('disk', `has ${Math.floor(seen.diskFreeBytes / 2 ** 20)} MiB of disk space left`)
+  return found
+}

@@ -1,0 +1,112 @@
+import { readFileSync } from 'node:fs'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { Clock } from '../../../std/clock.ts'
+import type { Gauge } from './recorder.ts'
+
+/** The CPU and resident memory of the node's process and, on Linux, of each stdio server with its descendants. */
+export class ProcessUsage {
+  readonly #children: () => ReadonlyMap<number, string>
+  readonly #clock: Pick<Clock, 'monotonic'>
+  #own: Usage = { cores: 0, bytes: 0 }
+  #ownCpu: CpuReading
+  #servers = new Map<string, Usage>()
+  #childCpu = new Map<number, CpuReading>()
+  #nextScanMs = 0
+
+  /** `children` gives the server of each child process, by pid. */
+  constructor(children: () => ReadonlyMap<number, string>, clock: Pick<Clock, 'monotonic'>) {
+    this.#children = children
+    this.#clock = clock
+    this.#ownCpu = { cpuMs: ownCpuMs(), atMs: clock.monotonic() }
+  }
+
+  /** As of the latest sample. */
+  get total(): Usage {
+    return [...this.#servers.values()].reduce(sum, this.#own)
+  }
+
+  /** Servers are scanned less often and in the background, so their values repeat between scans. */
+  sample(): Gauge[] {
+    const cpu = { cpuMs: ownCpuMs(), atMs: this.#clock.monotonic() }
+    this.#own = { cores: coresBetween(this.#ownCpu, cpu), bytes: ownBytes() ?? this.#own.bytes }
+    this.#ownCpu = cpu
+    if (cpu.atMs >= this.#nextScanMs) void this.#scan()
+    return [['', this.#own] as const, ...this.#servers].flatMap(([label, { cores, bytes }]): Gauge[] => [
+      ['cpu', label, cores],
+      ['memory', label, bytes],
+    ])
+  }
+
+  async #scan(): Promise<void> {
+    this.#nextScanMs = Infinity
+    const servers = new Map<string, Usage>()
+    const readings = new Map<number, CpuReading>()
+    for (const [pid, server] of Array.from(this.#children())) {
+      const { cpuMs, bytes } = readTree(pid)
+      if (bytes === 0) continue
+      const cpu = { cpuMs, atMs: this.#clock.monotonic() }
+      const cores = coresBetween(this.#childCpu.get(pid) ?? cpu, cpu)
+      servers.set(server, sum(servers.get(server) ?? { cores: 0, bytes: 0 }, { cores, bytes }))
+      readings.set(pid, cpu)
+      await nextTurn()
+    }
+    this.#servers = servers
+    this.#childCpu = readings
+    this.#nextScanMs = readings.size === 0 ? 0 : this.#clock.monotonic() + scanPauseMs
+  }
+}
+
+export type Usage = { readonly cores: number; readonly bytes: number }
+type CpuReading = { readonly cpuMs: number; readonly atMs: number }
+
+const scanPauseMs = 9000
+const treeSizeMax = 256
+/** Linux reports CPU time at 100 ticks a second, whatever the kernel's own rate. */
+const msPerTick = 10
+
+const sum = (left: Usage, right: Usage): Usage => ({ cores: left.cores + right.cores, bytes: left.bytes + right.bytes })
+
+const coresBetween = (before: CpuReading, after: CpuReading): number =>
+  Math.max(0, after.cpuMs - before.cpuMs) / Math.max(1, after.atMs - before.atMs)
+
+function ownCpuMs(): number {
+  const { user, system } = process.cpuUsage()
+  return (user + system) / 1000
+}
+
+/** Null while the process has no file descriptor left. */
+function ownBytes(): number | null {
+  try {
+    return process.memoryUsage.rss()
+  } catch {
+    return null
+  }
+}
+
+/** Launchers such as npx run the real server as a descendant. */
+function readTree(root: number): { cpuMs: number; bytes: number } {
+  const total = { cpuMs: 0, bytes: 0 }
+  const pids = [String(root)]
+  for (const pid of pids) {
+    const stat = readProc(`${pid}/stat`)
+    // utime, stime, cutime and cstime. The command name before them may contain spaces.
+    const ticks = stat
+      .slice(stat.lastIndexOf(')') + 2)
+      .split(' ')
+      .slice(11, 15)
+    for (const count of ticks) total.cpuMs += Number(count) * msPerTick
+    total.bytes += Number(/^VmRSS:\s*(\d+)/m.exec(readProc(`${pid}/status`))?.[1] ?? 0) * 1024
+    const children = readProc(`${pid}/task/${pid}/children`).match(/\d+/g) ?? []
+    pids.push(...children.slice(0, treeSizeMax - pids.length))
+  }
+  return total
+}
+
+/** Empty if the process has ended or the system has no /proc. */
+function readProc(file: string): string {
+  try {
+    return readFileSync(`/proc/${file}`, 'utf8')
+  } catch {
+    return ''
+  }
+}

@@ -1,0 +1,93 @@
+import type { CallEnd } from '../../../mcp/calls/dispatch.ts'
+import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
+import { isWork } from '../../../mcp/routing/demand.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import { addCall, addCell, cellKey, emptyFrame, type Cell } from './core/frame.ts'
+import type { Source } from './core/metrics.ts'
+import { floorTo, liveStepMs } from './core/tiers.ts'
+import type { HistoryStore } from './store.ts'
+
+/** Counts the calls that this node dispatches and samples its gauges, one frame for each live step. */
+export class Recorder {
+  readonly #options: RecorderOptions
+  /** Calls by server in each of the latest steps. */
+  readonly #recent: ReadonlyMap<string, Cell>[] = []
+  #calls = new Map<string, Cell>()
+  #step = { time: 0, startedMs: 0 }
+  #steps = 0
+  #timer: Timer | undefined
+
+  constructor(options: RecorderOptions) {
+    this.#options = options
+    this.#beginStep(options.clock.now())
+  }
+
+  callEnded({ call, outcome, durationMs }: Pick<CallEnd, 'call' | 'outcome' | 'durationMs'>): void {
+    if (!isWork(call.method)) return
+    let cell = this.#calls.get(call.server)
+    if (cell === undefined) this.#calls.set(call.server, (cell = {}))
+    addCall(cell, durationMs, errorTypeOf(outcome) !== null)
+  }
+
+  /** The calls of the last `windowMs`, up to five minutes, by server. */
+  recentCalls(windowMs: number): ReadonlyMap<string, Cell> {
+    const sums = new Map<string, Cell>()
+    for (const calls of this.#recent.slice(-Math.ceil(windowMs / liveStepMs))) {
+      for (const [server, cell] of calls) {
+        const sum = sums.get(server) ?? {}
+        addCell(sum, cell)
+        sums.set(server, sum)
+      }
+    }
+    return sums
+  }
+
+  async stop(): Promise<void> {
+    this.#timer?.cancel()
+    this.#endStep()
+    await this.#flush()
+  }
+
+  /** Steps follow the wall clock, so that those of all nodes line up. */
+  #beginStep(now: number): void {
+    const { clock } = this.#options
+    const time = floorTo(now + timerSlackMs, liveStepMs)
+    this.#step = { time, startedMs: clock.monotonic() }
+    this.#timer = clock.after(time + liveStepMs - now, () => {
+      this.#endStep()
+      this.#beginStep(clock.now())
+      if (++this.#steps % stepsPerFlush === 0) void this.#flush()
+    })
+  }
+
+  #endStep(): void {
+    const { clock, store, gauges } = this.#options
+    const frame = emptyFrame(this.#step.time)
+    frame.coveredMs = Math.max(1, Math.round(clock.monotonic() - this.#step.startedMs))
+    for (const [source, label, value] of gauges())
+      frame.cells[cellKey(source, label)] = { total: value * frame.coveredMs }
+    for (const [server, cell] of this.#calls) frame.cells[cellKey('calls', server)] = cell
+    store.add(frame)
+    if (this.#recent.push(this.#calls) > recentStepsMax) this.#recent.shift()
+    this.#calls = new Map()
+  }
+
+  async #flush(): Promise<void> {
+    if (!this.#options.isDiskFull()) await this.#options.store.flush()
+  }
+}
+
+export type Gauge = readonly [source: Source, label: string, value: number]
+
+export type RecorderOptions = {
+  readonly store: Pick<HistoryStore, 'add' | 'flush'>
+  readonly gauges: () => Iterable<Gauge>
+  /** The last free space belongs to the Raft log. */
+  readonly isDiskFull: () => boolean
+  readonly clock: Clock
+}
+
+const stepsPerFlush = 5
+const recentStepsMax = 300_000 / liveStepMs
+/** A timer may fire slightly before the wall clock reaches its target. */
+const timerSlackMs = 20

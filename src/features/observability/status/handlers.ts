@@ -1,0 +1,31 @@
+import type { Alerts } from '../alerts/alerts.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { EventStream } from '../../../operations/streams.ts'
+import type { ClusterEvents } from '../events/cluster-events.ts'
+import type { NodeStatus } from './node-status.ts'
+import { clusterEvents, clusterStatus, metricsScrape, nodeReady } from './operations.ts'
+
+/** Handles status, readiness, metrics and events. None of them waits for another node. */
+export function handleMonitoring(
+  operations: OperationRegistry,
+  { views, alerts, events, scrape }: MonitoringParts,
+): void {
+  operations.register(clusterStatus, () => ({ ...views.status(), members: views.members(), alerts: alerts.firing }))
+  operations.register(nodeReady, () => views.readiness())
+  operations.register(metricsScrape, scrape)
+  operations.register(clusterEvents, () => {
+    const subscription = events.open()
+    return new EventStream({
+      opening: { event: 'open', data: { node: views.status().node } },
+      take: async () => (await subscription.take()).map(({ kind, ...data }) => ({ event: kind, data })),
+      close: () => subscription.close(),
+    })
+  })
+}
+
+export type MonitoringParts = {
+  readonly views: Pick<NodeStatus, 'status' | 'members' | 'readiness'>
+  readonly alerts: Pick<Alerts, 'firing'>
+  readonly events: Pick<ClusterEvents, 'open'>
+  readonly scrape: () => Promise<string>
+}

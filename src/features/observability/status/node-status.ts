@@ -1,0 +1,144 @@
+import type { NodeId } from '../../../model/ids.ts'
+import { isMember } from '../../../cluster/raft/quorum.ts'
+import type { ConsensusStatus, QuarantineStatus } from '../../../cluster/consensus/consensus.ts'
+import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
+import type { AutopilotDriver } from '../../cluster/membership/autopilot.ts'
+import { autopilotView, voterWarnings } from '../../cluster/membership/autopilot-views.ts'
+import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { Draining } from '../../cluster/drain/draining.ts'
+import { memberViews } from '../../cluster/membership/member-views.ts'
+import type { StateChecks } from '../../../state/state-checks.ts'
+import type { MemberView, QuarantineView, RaftView } from '../../cluster/membership/schemas.ts'
+import type { Readiness, StatusView } from './operations.ts'
+
+/** What this node currently knows about itself and its cluster. */
+export class NodeStatus {
+  readonly #parts: StatusParts
+
+  constructor(parts: StatusParts) {
+    this.#parts = parts
+  }
+
+  status(): StatusView {
+    const { node, version, consensus, checks, autopilot } = this.#parts
+    const { leader, term, commitIndex, appliedIndex, quarantine } = this.raft()
+    const { isDiskFull: diskFull, raft } = consensus()
+    const { index, agreed, diverged } = checks.outcome
+    const stateCheck = { index, agreed, diverged }
+    return {
+      node,
+      leader,
+      term,
+      commitIndex,
+      appliedIndex,
+      version,
+      featureLevel: this.#parts.cluster.state.featureLevel,
+      waitingFor: this.#waitingFor(),
+      stateCheck,
+      quarantine,
+      diskFull,
+      autopilot: autopilotView(autopilot.verdict),
+      warnings: [...voterWarnings(raft), ...this.#parts.warnings()],
+    }
+  }
+
+  raft(): RaftView {
+    const { consensus, cluster, node } = this.#parts
+    const { raft, clusterId, quarantine } = consensus()
+    return {
+      id: node,
+      clusterId,
+      role: raft?.role ?? 'follower',
+      term: raft?.term ?? 0,
+      leader: raft?.leader ?? null,
+      commitIndex: raft?.commitIndex ?? 0,
+      appliedIndex: cluster.state.appliedIndex,
+      lastIndex: raft?.lastIndex ?? 0,
+      snapshotIndex: raft?.snapshotIndex ?? 0,
+      firstIndex: raft?.firstIndex ?? 0,
+      voters: raft?.configuration.voters ?? [],
+      learners: raft?.configuration.learners ?? [],
+      promotable: raft?.configuration.promotable ?? [],
+      votersOutgoing: raft?.configuration.votersOutgoing ?? [],
+      configurationCommitted: raft?.isConfigurationCommitted ?? false,
+      recovering: raft?.isRecovering ?? false,
+      quarantine: quarantine === null ? null : quarantineView(quarantine),
+      progress: (raft?.progress ?? []).map(({ node: id, match, state, isActive, isRecovering, isDiskFull }) => ({
+        id,
+        matchIndex: match,
+        state,
+        active: isActive,
+        recovering: isRecovering,
+        diskFull: isDiskFull,
+      })),
+    }
+  }
+
+  members(): readonly MemberView[] {
+    const { node, generation, cluster, gossip, consensus } = this.#parts
+    return memberViews({
+      self: node,
+      generation,
+      directory: cluster.state.members(),
+      drains: cluster.state.drains(),
+      raft: consensus().raft,
+      gossip,
+    })
+  }
+
+  /** A node is ready when it is a member, knows a leader, has caught up once, and is neither draining nor stopping. */
+  readiness(): Readiness {
+    const { node, consensus, caughtUp, isStopping, draining } = this.#parts
+    if (isStopping()) return notReady('this node is stopping')
+    const { raft, isDiskFull } = consensus()
+    const waitingFor = this.#waitingFor()
+    if (raft === null) return notReady(waitingFor ?? 'the cluster has not formed yet')
+    if (waitingFor !== null && !isMember(raft.configuration, node)) return notReady(waitingFor)
+    if (draining.reason !== null) return notReady(draining.reason)
+    if (raft.leader === null) return notReady(waitingFor ?? 'no leader is known')
+    if (!caughtUp()) {
+      const why = isDiskFull ? '; the disk of this node is full (consensus.reserveBytes): make room there' : ''
+      return notReady(`the log is not applied up to the leader's commit yet${why}`)
+    }
+    return { ready: true, reasons: [] }
+  }
+
+  /** A node that was removed while it was down may find no peer left that could tell it so. */
+  #waitingFor(): string | null {
+    const { node, consensus, reachable } = this.#parts
+    const { raft, waitingFor } = consensus()
+    if (raft === null || waitingFor !== null) return waitingFor
+    const { voters, votersOutgoing } = raft.configuration
+    if (!isMember(raft.configuration, node))
+      return `node ${node} is not in the cluster's configuration: it is not added yet, or was removed: then ${comeBack}`
+    const others = [...new Set([...voters, ...votersOutgoing])].filter((voter) => voter !== node)
+    if (raft.leader !== null || others.length === 0 || others.some((voter) => reachable(voter))) return null
+    return `no other voter that this node knows can be reached (${others.join(', ')}): start them, check the network, and see in the log of this node whether they refuse it; if the cluster goes on without them, this node was taken out: ${comeBack}`
+  }
+}
+
+export type StatusParts = {
+  readonly node: NodeId
+  readonly generation: number
+  readonly version: string
+  readonly cluster: Cluster
+  readonly checks: StateChecks
+  readonly autopilot: AutopilotDriver
+  readonly draining: Pick<Draining, 'phase' | 'takes' | 'reason'>
+  readonly warnings: () => readonly string[]
+  readonly consensus: () => ConsensusStatus
+  readonly reachable: (node: NodeId) => boolean
+  readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status' | 'counters'>
+  readonly caughtUp: () => boolean
+  readonly isStopping: () => boolean
+}
+
+const comeBack = 'start it with an empty node.dataDir and a join token ("quorate token create" on a member)'
+
+function quarantineView({ why, lostUpTo, verified, isOver }: QuarantineStatus): QuarantineView {
+  return { why, lostUpTo, verified, over: isOver }
+}
+
+function notReady(reason: string): Readiness {
+  return { ready: false, reasons: [reason] }
+}

@@ -1,0 +1,106 @@
+/** Operations that report the health of a node and its cluster. */
+import { z } from 'zod'
+import { autopilotSchema, memberSchema, quarantineSchema } from '../../cluster/membership/schemas.ts'
+import { defineOperation } from '../../../operations/operation.ts'
+import type { View } from '../../../operations/operation.ts'
+import { eventStream } from '../../../operations/streams.ts'
+import { nodeId } from '../../../operations/fields.ts'
+import { alertSchema } from '../alerts/operations.ts'
+
+const stateCheck = z.object({
+  index: z.int().describe('The index at which the voters last compared their state digests, or 0.'),
+  agreed: z.array(z.string()).describe('The majority that has the same digest.'),
+  diverged: z.array(z.string()).describe('The other voters that reported a digest.'),
+})
+
+const status = z.object({
+  node: z.string(),
+  leader: z.string().nullable(),
+  term: z.int(),
+  commitIndex: z.int(),
+  appliedIndex: z.int(),
+  version: z.string(),
+  featureLevel: z.int(),
+  waitingFor: z.string().nullable().describe('Why this node has no leader, if it can tell.'),
+  stateCheck,
+  quarantine: quarantineSchema.nullable(),
+  diskFull: z.boolean(),
+  autopilot: autopilotSchema.nullable().describe('Null except on the leader.'),
+  warnings: z.array(z.string()),
+})
+export type StatusView = View<typeof status>
+
+const readiness = z.object({ ready: z.boolean(), reasons: z.array(z.string()) })
+export type Readiness = View<typeof readiness>
+
+export const clusterStatus = defineOperation({
+  name: 'cluster.status',
+  summary: 'Show the leader, members and warnings of the cluster',
+  method: 'GET',
+  path: '/v1/status',
+  input: z.strictObject({}),
+  output: status.extend({
+    members: z.array(memberSchema),
+    alerts: z.array(alertSchema).describe('The firing alerts.'),
+  }),
+  permission: 'read',
+  mutates: false,
+  tool: { name: 'cluster_status', tier: 'read' },
+})
+
+export const clusterEvents = defineOperation({
+  name: 'cluster.events',
+  summary: 'Stream cluster events as this node sees them',
+  method: 'GET',
+  path: '/v1/events',
+  input: z.strictObject({}),
+  output: eventStream,
+  permission: 'read',
+  mutates: false,
+  description: 'Sends `open` first. Past events are not replayed, so read the current state after `open`.',
+})
+
+export const nodeReady = defineOperation({
+  name: 'node.ready',
+  summary: 'Check whether this node is ready to serve',
+  method: 'GET',
+  path: '/readyz',
+  input: z.strictObject({}),
+  output: readiness,
+  permission: 'public',
+  mutates: false,
+  description: 'Returns 503, with the same body, while the node is not ready.',
+  statusOf: ({ ready }) => (ready ? 200 : 503),
+  ignoresQuery: true,
+})
+
+export const metricsScrape = defineOperation({
+  name: 'metrics.scrape',
+  summary: "Read this node's metrics in Prometheus format",
+  method: 'GET',
+  path: '/metrics',
+  input: z.strictObject({}),
+  output: z.string(),
+  permission: 'read',
+  mutates: false,
+  contentType: 'text/plain; version=0.0.4; charset=utf-8',
+  ignoresQuery: true,
+})
+
+export const nodeMetrics = defineOperation({
+  name: 'node.metrics',
+  summary: 'Read the current metrics of a node, such as CPU, memory, calls and Raft',
+  method: 'GET',
+  path: '/v1/metrics',
+  input: z.strictObject({
+    node: nodeId.optional().describe('Default: the node that receives the request.'),
+    match: z.string().max(200).optional().describe('Return only series that contain this text, for example "memory".'),
+  }),
+  output: z.object({
+    node: z.string(),
+    metrics: z.record(z.string(), z.number()).describe('By Prometheus series, without histogram buckets.'),
+  }),
+  permission: 'read',
+  mutates: false,
+  tool: { name: 'node_metrics', tier: 'read' },
+})

@@ -1,0 +1,122 @@
+import type { Call, Outcome, Upstreams } from '../../../mcp/calls/call.ts'
+import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
+import { withMetaTraceparent } from '../../../mcp/protocol/trace-meta.ts'
+import { isWork } from '../../../mcp/routing/demand.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { traceIdOf } from '../../../model/trace.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Interceptor } from '../../../operations/registry.ts'
+import type { Tracer } from './tracer.ts'
+
+/** Traces a call on the node that received it. An untraced call passes straight through. */
+export function traceDispatch(ports: TracePorts): (call: Call, run: Run) => Promise<Outcome> {
+  const { tracer } = ports
+  return (call, run) => {
+    const parent =
+      call.context?.traceparent ?? (tracer.isEnabled && isWork(call.method) ? tracer.newTrace() : undefined)
+    return parent === undefined ? run(call) : inSpan(ports, { kind: 'server', call, parent }, run)
+  }
+}
+
+/** Traces each attempt on the node that runs the server, and passes the trace on to the server. */
+export function traceUpstreams(upstreams: Upstreams, ports: TracePorts): Upstreams {
+  return {
+    call(call, listener, cancelled) {
+      const parent = call.context?.traceparent
+      if (parent === undefined) return upstreams.call(call, listener, cancelled)
+      // An MCP client's params reach the server byte for byte, unless the operator has turned tracing on.
+      const keepsParams = !ports.tracer.isEnabled && (call.origin !== null || 'client' in call)
+      return inSpan(ports, { kind: 'client', call, parent }, (traced, traceparent) => {
+        const sent = keepsParams ? traced : { ...traced, params: withMetaTraceparent(call.params, traceparent) }
+        return upstreams.call(sent, listener, cancelled)
+      })
+    },
+  }
+}
+
+/** Gives a span to operations that change something or call servers. Reads, such as the dashboard's polling, get none. */
+export function traceOperations({ tracer, clock }: TracePorts): Interceptor {
+  return async ({ operation, context }, next) => {
+    if (!operation.mutates && operation.permission !== 'use') return next()
+    const parent = context.request.traceparent ?? tracer.newTrace()
+    const traceparent = tracer.childOf(parent)
+    const { request, via, signal, timeoutMs, idempotencyKey, progress } = context
+    const startedAt = clock.now()
+    const startedMs = clock.monotonic()
+    let errorType: string | null = null
+    try {
+      // The context may have getters, which a spread alone would lose.
+      return await next({
+        ...context,
+        via,
+        signal,
+        timeoutMs,
+        idempotencyKey,
+        progress,
+        request: { ...request, traceparent },
+      })
+    } catch (error) {
+      errorType = error instanceof OperatingError ? error.code : 'internal'
+      throw error
+    } finally {
+      const durationMs = clock.monotonic() - startedMs
+      const attributes = { 'quorate.via': via }
+      tracer.export({
+        name: operation.name,
+        kind: 'server',
+        traceparent,
+        parent,
+        startedAt,
+        durationMs,
+        errorType,
+        attributes,
+      })
+    }
+  }
+}
+
+export type TracePorts = { readonly tracer: Tracer; readonly clock: Clock; readonly log: Log }
+
+type Run = (call: Call) => Promise<Outcome>
+
+const nameLengthMax = 128
+
+async function inSpan(
+  { tracer, clock, log }: TracePorts,
+  { kind, call, parent }: { kind: 'server' | 'client'; call: Call; parent: string },
+  run: (call: Call, traceparent: string) => Promise<Outcome>,
+): Promise<Outcome> {
+  const { id, server, method, params, context } = call
+  const traceparent = tracer.childOf(parent)
+  const traced =
+    traceparent === context?.traceparent ? call : { ...call, context: { principal: null, ...context, traceparent } }
+  const startedAt = clock.now()
+  const startedMs = clock.monotonic()
+  const outcome = await run(traced, traceparent)
+  const durationMs = clock.monotonic() - startedMs
+  const errorType = errorTypeOf(outcome)
+  log[outcome.kind === 'unknown' ? 'info' : 'debug'](kind === 'server' ? 'call-finished' : 'call-served', {
+    traceId: traceIdOf(traced.context),
+    call: id,
+    server,
+    method,
+    outcome: outcome.kind,
+    errorType,
+    durationMs: Math.round(durationMs),
+  })
+  if (!tracer.exports(traceparent)) return outcome
+  const given = jsonScalarAt(params, 'name')
+  const target = typeof given === 'string' ? given.slice(0, nameLengthMax) : undefined
+  const attributes = {
+    'mcp.method.name': method,
+    [method === 'prompts/get' ? 'gen_ai.prompt.name' : 'gen_ai.tool.name']: target,
+    'quorate.server': server,
+    'quorate.call.id': id,
+    'quorate.call.outcome': outcome.kind,
+  }
+  const name = target === undefined ? method : `${method} ${target}`
+  tracer.export({ name, kind, traceparent, parent, startedAt, durationMs, errorType, attributes })
+  return outcome
+}

@@ -1,0 +1,81 @@
+/** Exports spans through the OpenTelemetry SDK. It registers nothing globally, so an embedding program keeps its own setup. */
+import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api'
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http'
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto'
+import { resourceFromAttributes } from '@opentelemetry/resources'
+import { BatchSpanProcessor, TracerProvider, type SpanExporter } from '@opentelemetry/sdk-trace'
+import { Counter, type Registry } from 'prom-client'
+import type { TracingConfig } from '../../../config/sections/tracing.ts'
+import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Span } from './tracer.ts'
+
+export function startOtlp(options: OtlpOptions): { exportSpan: (span: Span) => void; stop: () => Promise<void> } {
+  const { config, cluster, node, version } = options
+  // A span's ids have already gone to servers and peers, so the SDK is handed them instead of generating its own.
+  const ids = { traceId: '', spanId: '' }
+  const provider = new TracerProvider({
+    resource: resourceFromAttributes({
+      'service.name': config.serviceName,
+      'service.version': version,
+      'service.instance.id': node,
+      'quorate.cluster': cluster,
+    }),
+    idGenerator: { generateTraceId: () => ids.traceId, generateSpanId: () => ids.spanId },
+    spanProcessors: [
+      new BatchSpanProcessor({ exporter: makeExporter(options), maxQueueSize: 16_384, scheduledDelayMillis: 1000 }),
+    ],
+  })
+  const tracer = provider.getTracer('quorate', version)
+  return {
+    exportSpan({ name, kind, traceparent, parent, startedAt, durationMs, errorType, attributes }) {
+      ids.traceId = traceIdOf({ traceparent }) ?? ''
+      ids.spanId = spanIdOf(traceparent)
+      const parentSpan = { traceId: ids.traceId, spanId: spanIdOf(parent), traceFlags: TraceFlags.SAMPLED }
+      const context = parentSpan.spanId === noSpanId ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, parentSpan)
+      const span = tracer.startSpan(name, { kind: kinds[kind], startTime: startedAt, attributes }, context)
+      if (errorType !== null) span.setAttribute('error.type', errorType).setStatus({ code: SpanStatusCode.ERROR })
+      span.end(startedAt + Math.max(0, durationMs))
+    },
+    // The exporter logs its failures.
+    stop: () => provider.shutdown().catch(() => undefined),
+  }
+}
+
+export type OtlpOptions = {
+  readonly config: TracingConfig
+  readonly cluster: string
+  readonly node: string
+  readonly version: string
+  readonly registry: Registry
+  readonly log: Log
+}
+
+const kinds = { server: SpanKind.SERVER, client: SpanKind.CLIENT, internal: SpanKind.INTERNAL }
+/** It also bounds how long an unreachable collector delays a shutdown. */
+const timeoutMillis = 3000
+
+function makeExporter({ config: { otlp }, registry, log }: OtlpOptions): SpanExporter {
+  const url = new URL(otlp.url ?? '')
+  if (url.pathname === '/') url.pathname = '/v1/traces'
+  const Exporter = otlp.protocol === 'http/json' ? JsonExporter : ProtobufExporter
+  const exporter = new Exporter({ url: url.href, headers: otlp.headers, timeoutMillis })
+  const counter = new Counter({
+    name: 'quorate_trace_spans_total',
+    help: 'Spans that the OTLP collector accepted, or whose export failed.',
+    labelNames: ['result'],
+    registers: [registry],
+  })
+  let isFailing = false
+  return {
+    export: (spans, done) =>
+      exporter.export(spans, (result) => {
+        const { error } = result
+        if (error !== undefined && !isFailing) log.warn('trace-export-failed', { collector: url.origin, error })
+        isFailing = error !== undefined
+        counter.inc({ result: isFailing ? 'failed' : 'exported' }, spans.length)
+        done(result)
+      }),
+    shutdown: () => exporter.shutdown(),
+  }
+}

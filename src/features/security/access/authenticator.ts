@@ -1,0 +1,88 @@
+import type { IncomingMessage } from 'node:http'
+import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Principal } from '../../../model/principal.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import { askHook, type Authenticate } from './hook.ts'
+import { JwtVerifier } from './jwt.ts'
+import type { PolicyStore } from './policy-store.ts'
+
+/** Finds the principal of an HTTP request. It tries API keys, then the token issuer, then the embedding program's hook. */
+export class Authenticator {
+  readonly #options: AuthenticatorOptions
+  #verifier: JwtVerifier | null = null
+
+  constructor(options: AuthenticatorOptions) {
+    this.#options = options
+    this.#followIssuer()
+    options.policies.onChanged(() => this.#followIssuer())
+  }
+
+  /** Synchronous for known keys and recently verified tokens. A refusal is always a rejected promise. */
+  identify(request: IncomingMessage): Identity | Promise<Identity> {
+    if (!this.#options.policies.current.isEnabled) return nobody
+    const credential = credentialOf(request)
+    const hash = credential === '' ? '' : sha256Hex(credential)
+    return this.#key(hash) ?? this.#verifier?.cached(hash) ?? this.#verify(request, credential, hash)
+  }
+
+  /** Only hashes are compared, so the time of a lookup says nothing about a key. */
+  #key(keyHash: string): Identity | undefined {
+    const principal = keyHash === '' ? undefined : this.#options.policies.current.principalOfKey(keyHash)
+    return principal && { principal, keyHash }
+  }
+
+  async #verify(request: IncomingMessage, credential: string, hash: string): Promise<Identity> {
+    const { policies, hook, clock } = this.#options
+    if (credential.startsWith(createdKeyPrefix)) {
+      // Another node may have created the key a moment ago.
+      await evenIfRefused(policies.state.barrier(newKeyWaitMs))
+      const identity = this.#key(hash)
+      if (identity !== undefined) return identity
+    } else if (this.#verifier !== null && credential.split('.').length === 3) {
+      try {
+        return await this.#verifier.verify(credential, hash)
+      } catch (error) {
+        if (hook === undefined) throw error
+      }
+    }
+    if (hook !== undefined) return { principal: await askHook(hook, request, clock) }
+    throw new OperatingError(
+      'unauthenticated',
+      credential === '' ? missing : 'the API key is unknown, expired or revoked',
+    )
+  }
+
+  #followIssuer(): void {
+    const { jwt } = this.#options.policies.current
+    if (!sameValue(jwt, this.#verifier?.config ?? null)) this.#verifier = jwt && new JwtVerifier(jwt, this.#options)
+  }
+}
+
+export type AuthenticatorOptions = {
+  readonly policies: PolicyStore
+  readonly hook: Authenticate | undefined
+  readonly clock: Clock
+  readonly log: Log
+}
+
+/** A principal, and what is needed to notice later that its credential is no longer valid. */
+export type Identity = {
+  readonly principal: Principal | null
+  readonly keyHash?: string
+  readonly issuer?: string
+}
+
+export const createdKeyPrefix = 'qk1.'
+const nobody: Identity = { principal: null }
+const newKeyWaitMs = 1000
+const missing =
+  'authentication is required: send a key or token in the Authorization or X-API-Key header; the CLI reads QUORATE_API_KEY'
+
+/** X-API-Key comes first, because a proxy may use Authorization for its own purposes. Empty if there is no credential. */
+export function credentialOf({ headers }: IncomingMessage): string {
+  return headers['x-api-key']?.toString() || (/^bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
+}

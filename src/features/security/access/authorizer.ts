@@ -1,0 +1,139 @@
+import { randomUUID } from 'node:crypto'
+import type { Call, Mail } from '../../../mcp/calls/call.ts'
+import type { GatewayAccess } from '../../../mcp/gateway/access-port.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { ListKind } from '../../../mcp/routing/listing.ts'
+import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import type { Principal, RequestContext } from '../../../model/principal.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import type { Operation, Permission } from '../../../operations/operation.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { CatalogView } from './core/catalog-view.ts'
+import { allGrants, type Grants } from './core/grants.ts'
+import { matchesPattern } from './core/patterns.ts'
+import { authWhoami } from './operations.ts'
+import type { PolicyStore } from './policy-store.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
+
+/** Decides what a caller may see and do. With authentication off everything is allowed. */
+export class Authorizer implements GatewayAccess {
+  readonly policies: PolicyStore
+  readonly #catalog: () => Catalog
+  readonly #operations: Pick<OperationRegistry, 'list'>
+  readonly #views = new WeakMap<Grants, CatalogView>()
+  readonly #listeners: DenialListener[] = []
+
+  constructor(policies: PolicyStore, catalog: () => Catalog, operations: Pick<OperationRegistry, 'list'>) {
+    this.policies = policies
+    this.#catalog = catalog
+    this.#operations = operations
+  }
+
+  get isEnabled(): boolean {
+    return this.policies.current.isEnabled
+  }
+
+  grantsOf(context: RequestContext | undefined): Grants {
+    return this.policies.current.grantsOf(context?.principal)
+  }
+
+  allows(context: RequestContext, permission: Permission): boolean {
+    return this.grantsOf(context).has(permission)
+  }
+
+  mayInvoke(context: RequestContext, operation: Pick<Operation, 'name' | 'permission'>): boolean {
+    if (operation.name === authWhoami.name && context.principal !== null) return true
+    return this.grantsOf(context).allowsOperation(operation)
+  }
+
+  mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
+    const grants = this.grantsOf(call.context)
+    return grants === allGrants || this.#view(grants).allowsCall(call)
+  }
+
+  mayReceive(context: RequestContext, { server, message }: Mail): boolean {
+    const grants = this.grantsOf(context)
+    if (grants.isUnrestricted) return true
+    const method = jsonScalarAt(message, 'method')
+    if (method === 'notifications/message') return grants.mentions(server) || this.catalog(context).servers.has(server)
+    if (method !== 'notifications/resources/updated') return true
+    const uri = jsonScalarAt(message, 'params', 'uri')
+    return typeof uri === 'string' && grants.allowsUri(uri)
+  }
+
+  rolesRevision(): number {
+    return Math.max(0, ...this.policies.state.tables.declarations.values().map(({ index }) => index))
+  }
+
+  /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */
+  isForbiddenName(context: RequestContext, list: 'tools' | 'prompts', name: string): boolean {
+    if (this.grantsOf(context).role[list].some((pattern) => matchesPattern(pattern, name))) return false
+    return this.catalog(context).all[list].find(name) === undefined
+  }
+
+  /** What the caller may use. It is the same object until the catalog or the policy changes. */
+  catalog(context: RequestContext): Catalog {
+    const grants = this.grantsOf(context)
+    return grants === allGrants ? this.#catalog() : this.#view(grants).visible
+  }
+
+  /** What the HTTP API lists: the `read` permission inspects the whole cluster, including tools that it may not call. */
+  inventory(context: RequestContext): Catalog {
+    return this.allows(context, 'read') ? this.#catalog() : this.catalog(context)
+  }
+
+  seesWholeList(context: RequestContext, server: string, list: ListKind): boolean {
+    const grants = this.grantsOf(context)
+    return grants === allGrants || (server !== builtinServerName && grants.allowsWholeList(server, list))
+  }
+
+  reportUnknown(context: RequestContext, { list, name }: UnknownName): void {
+    const builtin = this.#catalog()
+      .servers.get(builtinServerName)
+      ?.[list].find(name.replace(`${builtinServerName}__`, ''))
+    if (builtin !== undefined || this.isForbiddenName(context, list, name))
+      this.#report(context, list === 'tools' ? 'tools/call' : 'prompts/get', name)
+  }
+
+  newSessionId({ principal }: RequestContext): SessionId {
+    return (principal === null ? randomUUID() : boundTo(principal, randomUUID())) as SessionId
+  }
+
+  ownsSession(context: RequestContext, id: string): boolean {
+    if (context.principal === null ? !this.isEnabled : boundTo(context.principal, id) === id) return true
+    this.#report(context, 'session.use', id.slice(0, 8))
+    return false
+  }
+
+  /** Reports the denials that reach neither an operation nor dispatch. */
+  onDenied(listener: DenialListener): void {
+    this.#listeners.push(listener)
+  }
+
+  #report(...denial: Parameters<DenialListener>): void {
+    if (this.isEnabled) for (const listener of this.#listeners) listener(...denial)
+  }
+
+  #view(grants: Grants): CatalogView {
+    const whole = this.#catalog()
+    const cached = this.#views.get(grants)
+    if (cached?.whole === whole) return cached
+    const view = new CatalogView(whole, grants, (name) => {
+      const operation = this.#operations.list().find(({ tool }) => tool?.name === name)
+      return operation === undefined ? !grants.isEmpty : grants.allowsOperation(operation)
+    })
+    this.#views.set(grants, view)
+    return view
+  }
+}
+
+type DenialListener = (context: RequestContext, action: string, target: string) => void
+
+/** A session id ends in a 60-bit hash of its random part and its owner, so any node can check ownership without state. */
+function boundTo({ id }: Principal, uuid: string): string {
+  const random = uuid.slice(0, 20)
+  const tag = sha256Hex(`${random} ${id}`)
+  return `${random}${tag.slice(0, 3)}-${tag.slice(3, 15)}`
+}

@@ -1,0 +1,114 @@
+import type { ListKind } from '../../../../mcp/routing/listing.ts'
+import { publicName } from '../../../../mcp/routing/public-name.ts'
+import type { ServerName } from '../../../../model/ids.ts'
+import type { RateLimit } from '../../../../model/rate-limit.ts'
+import { rolePermissions, type Operation, type Permission } from '../../../../operations/operation.ts'
+import { matchesPattern, matchesUri, namesServer } from './patterns.ts'
+import { builtinServerName } from '../../../../model/builtin-server.ts'
+
+/** Patterns for what a role may use. `operations` also takes permission names. */
+export type Role = Readonly<Record<'tools' | 'resources' | 'prompts' | 'operations', readonly string[]>> & {
+  readonly rateLimit: RateLimit | null
+}
+
+const everything = { tools: ['*'], resources: ['*'], prompts: ['*'], rateLimit: null }
+
+const builtinRoles: Readonly<Record<string, Role>> = {
+  admin: { ...everything, operations: rolePermissions.admin },
+  operator: { ...everything, operations: rolePermissions.operator },
+  client: { ...everything, operations: rolePermissions.client },
+  viewer: {
+    tools: [`${builtinServerName}__*`],
+    resources: [],
+    prompts: [],
+    operations: rolePermissions.viewer,
+    rateLimit: null,
+  },
+}
+
+/** The HTTP counterparts of MCP requests. Every custom role has them, limited by its other patterns. */
+const catalogOperations = [
+  'tool.list',
+  'tool.search',
+  'tool.show',
+  'tool.call',
+  'prompt.list',
+  'prompt.get',
+  'resource.list',
+  'resource.read',
+]
+
+/** The built-in roles and the declared ones. A later declaration replaces an earlier one of the same name. */
+export function resolveRoles(declared: Iterable<readonly [string, Role]>): ReadonlyMap<string, Role> {
+  const roles = new Map(Object.entries(builtinRoles))
+  for (const [name, role] of declared) {
+    const builtin = Object.hasOwn(builtinRoles, name) ? builtinRoles[name] : undefined
+    const rights = builtin ?? { ...role, operations: [...role.operations, ...catalogOperations] }
+    roles.set(name, { ...rights, rateLimit: role.rateLimit })
+  }
+  return roles
+}
+
+/** The union of a principal's roles. */
+export class Grants {
+  readonly role: Role
+  /** Equal for equal rights. */
+  readonly signature: string
+  /** Whether every tool, prompt and resource is allowed. Built-in tools still need their operation. */
+  readonly isUnrestricted: boolean
+
+  constructor(roles: readonly Role[]) {
+    const union = (list: Exclude<keyof Role, 'rateLimit'>): string[] => [
+      ...new Set(roles.flatMap((role) => role[list])),
+    ]
+    const lists = { tools: union('tools'), resources: union('resources'), prompts: union('prompts') }
+    const operations = union('operations')
+    const [rateLimit = null] = roles
+      .flatMap((role) => role.rateLimit ?? [])
+      .sort((a, b) => b.requests / b.perMs - a.requests / a.perMs)
+    this.role = { ...lists, operations, rateLimit }
+    this.signature = JSON.stringify([lists, operations])
+    this.isUnrestricted = Object.values(lists).every((patterns) => patterns.includes('*'))
+  }
+
+  get isEmpty(): boolean {
+    return this.role.operations.length === 0
+  }
+
+  has(permission: Permission): boolean {
+    const { operations } = this.role
+    return permission === 'public' || operations.includes(permission) || operations.includes('*')
+  }
+
+  allowsOperation({ name, permission }: Pick<Operation, 'name' | 'permission'>): boolean {
+    // A new key would escape its creator's rate limit, expiry and revocation, and could take over a former key's runs.
+    if (name === 'key.create') return this.has(permission)
+    return this.has(permission) || this.role.operations.some((pattern) => matchesPattern(pattern, name))
+  }
+
+  /** `isUnprefixed`: `/mcp` lists the entry under its own name, so a pattern without a server may match that name. */
+  allowsName(list: 'tools' | 'prompts', server: ServerName, own: string, isUnprefixed: boolean): boolean {
+    return this.role[list].some((pattern) => {
+      const hasServer = pattern.includes('__')
+      if (hasServer && !namesServer(pattern, server)) return false
+      if (!hasServer && isUnprefixed && matchesPattern(pattern, own)) return true
+      return matchesPattern(pattern, `${server}__${own}`) || pattern === publicName(server, own)
+    })
+  }
+
+  allowsUri(uri: string): boolean {
+    return this.role.resources.some((pattern) => matchesUri(pattern, uri))
+  }
+
+  allowsWholeList(server: string, list: ListKind): boolean {
+    if (list === 'resources' || list === 'resourceTemplates') return this.role.resources.includes('*')
+    return this.role[list].includes('*') || this.role[list].includes(`${server}__*`)
+  }
+
+  mentions(server: string): boolean {
+    return [...this.role.tools, ...this.role.prompts].some((pattern) => pattern === '*' || namesServer(pattern, server))
+  }
+}
+
+export const noGrants = new Grants([])
+export const allGrants = new Grants([{ ...everything, operations: ['*'] }])

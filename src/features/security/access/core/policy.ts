@@ -1,0 +1,92 @@
+import type { JwtConfig } from '../../../../config/sections/auth.ts'
+import { systemContext, type Principal } from '../../../../model/principal.ts'
+import type { ReadonlyTables } from '../../../../state/machine/module.ts'
+import { sameValue } from '../../../../std/same-value.ts'
+import type { accessState, CreatedKey, Declaration, FileKey } from '../state.ts'
+import { allGrants, Grants, noGrants, resolveRoles, type Role } from './grants.ts'
+
+/**
+ * The access rules in force on one node at one moment. The keys of all nodes' files add up. For a role or the issuer, the
+ * file that changed last wins. This node's own file applies even before it is replicated.
+ */
+export class Policy {
+  readonly isEnabled: boolean
+  readonly jwt: JwtConfig | null
+  readonly roles: ReadonlyMap<string, Role>
+  readonly keys: readonly KnownKey[]
+  /** 0 means no limit. */
+  readonly staleMaxMs: number
+  /** When the next key expires. */
+  readonly validUntil: number = Infinity
+  readonly #principalByHash = new Map<string, Principal>()
+  /** The roles of active keys, by principal id. */
+  readonly #keyRoles = new Map<string, readonly string[]>()
+  readonly #grantsByRoles = new Map<string, Grants>()
+  readonly #grantsByPrincipal = new WeakMap<Principal, Grants>()
+
+  constructor(tables: Tables, own: OwnDeclaration, now: number) {
+    const declarations = oldestFirst(tables, own)
+    this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
+    this.jwt = declarations.findLast(({ jwt }) => jwt !== null)?.jwt ?? null
+    this.staleMaxMs = declarations.findLast(({ staleMaxMs }) => staleMaxMs !== undefined)?.staleMaxMs ?? 0
+    this.roles = resolveRoles(declarations.flatMap(({ roles }) => Object.entries(roles)))
+    const keys = new Map<string, KnownKey>()
+    for (const key of declarations.flatMap((declaration) => declaration.keys))
+      keys.set(key.hash, { ...key, source: 'file', status: tables.revoked.has(key.hash) ? 'revoked' : 'active' })
+    for (const key of tables.keys.values())
+      keys.set(key.hash, { ...key, source: 'api', status: (key.expiresAt ?? Infinity) > now ? 'active' : 'expired' })
+    this.keys = [...keys.values()]
+    for (const { name, hash, roles, expiresAt } of this.keys.filter(({ status }) => status === 'active')) {
+      const id = `key:${name}`
+      this.#principalByHash.set(hash, { id, roles })
+      this.#keyRoles.set(id, [...(this.#keyRoles.get(id) ?? []), ...roles])
+      this.validUntil = Math.min(this.validUntil, expiresAt ?? Infinity)
+    }
+  }
+
+  principalOfKey(hash: string): Principal | undefined {
+    return this.#principalByHash.get(hash)
+  }
+
+  /** With authentication on, a missing principal has no rights. */
+  grantsOf(principal: Principal | null | undefined): Grants {
+    if (!this.isEnabled || principal?.id === systemContext.principal?.id) return allGrants
+    if (principal === null || principal === undefined) return noGrants
+    let grants = this.#grantsByPrincipal.get(principal)
+    if (grants === undefined) this.#grantsByPrincipal.set(principal, (grants = this.#resolve(principal)))
+    return grants
+  }
+
+  #resolve({ id, roles }: Principal): Grants {
+    // A principal that is stored with a run or a schedule must not outlive its key.
+    const held = id.startsWith('key:') ? roles.filter((role) => this.#keyRoles.get(id)?.includes(role)) : roles
+    const names = held.filter((role) => this.roles.has(role)).sort()
+    const grants =
+      this.#grantsByRoles.get(names.join()) ?? new Grants(names.flatMap((name) => this.roles.get(name) ?? []))
+    if (this.#grantsByRoles.size < cachedRoleSetsMax) this.#grantsByRoles.set(names.join(), grants)
+    return grants
+  }
+}
+
+export type KnownKey = FileKey &
+  Partial<CreatedKey> & { readonly source: 'file' | 'api'; readonly status: 'active' | 'expired' | 'revoked' }
+
+/** A null declaration leaves in place whatever the node declared before. */
+export type OwnDeclaration = { readonly node: string; readonly declaration: Declaration | null }
+
+type Tables = ReadonlyTables<typeof accessState.tables>
+const cachedRoleSetsMax = 1000
+
+export function isReplicated(tables: Tables, { node, declaration }: OwnDeclaration): boolean {
+  return declaration === null || sameValue(tables.declarations.get(node)?.declaration, declaration)
+}
+
+function oldestFirst(tables: Tables, own: OwnDeclaration): Declaration[] {
+  const pending = isReplicated(tables, own) ? null : own.declaration
+  const replicated = tables.declarations
+    .entries()
+    .filter(([node]) => pending === null || node !== own.node)
+    .sort(([, a], [, b]) => a.index - b.index)
+    .map(([, { declaration }]) => declaration)
+  return pending === null ? replicated : [...replicated, pending]
+}

@@ -1,0 +1,115 @@
+/** Applies roles and rate limits at the two points that all work passes: operations and dispatch. */
+import type { CallGuard } from '../../../mcp/calls/dispatch.ts'
+import { describeRequest } from '../../../mcp/upstream/call-params.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { RateLimit } from '../../../model/rate-limit.ts'
+import type { PolicyLookup } from '../../../model/server-policy.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { operationContext, type Interceptor } from '../../../operations/registry.ts'
+import { quoted } from '../../../operations/validation.ts'
+import { toolCall } from '../../clients/tools/operations.ts'
+import type { Authorizer } from './authorizer.ts'
+import type { RateLimiter } from './rate-limiter.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
+
+type Limiter = Pick<RateLimiter, 'take' | 'refund'>
+type Quota = { readonly subject: string; readonly limit: RateLimit }
+
+/** Every other method counts against rate limits, because a non-standard one can do any amount of work. */
+export const freeMethods: ReadonlySet<string> = new Set([
+  'tools/list',
+  'prompts/list',
+  'resources/list',
+  'resources/templates/list',
+  'resources/subscribe',
+  'resources/unsubscribe',
+  'completion/complete',
+  'logging/setLevel',
+  'ping',
+  'tasks/get',
+  'tasks/result',
+  'tasks/update',
+  'tasks/cancel',
+  'tasks/list',
+])
+
+export function authorizeOperations(access: Authorizer, limiter: Limiter): Interceptor {
+  const authorize: Interceptor = async ({ operation, input, context }, next) => {
+    const { request, idempotencyKey } = context
+    if (!access.mayInvoke(request, operation))
+      throw await chargedDenial(
+        access,
+        limiter,
+        request,
+        `invoke ${operation.name}, which needs the "${operation.permission}" permission`,
+      )
+    if (operation.name === toolCall.name) {
+      const name = input?.['name']
+      if (typeof name === 'string' && access.isForbiddenName(request, 'tools', name))
+        throw await chargedDenial(access, limiter, request, `call the tool ${quoted(name)}`)
+      // Dispatch charges the call and scopes its idempotency key.
+      return next()
+    }
+    const refusal = await charge(limiter, quotasOf(access, request))
+    if (refusal !== null) throw refusal
+    if (idempotencyKey === null) return next()
+    const { via, signal, timeoutMs, progress } = context
+    const scoped = sha256Hex(JSON.stringify([request.principal?.id, idempotencyKey]))
+    return next(operationContext({ ...context, via, signal, timeoutMs, progress, idempotencyKey: scoped }))
+  }
+  return (invocation, next) => (access.isEnabled ? authorize(invocation, next) : next())
+}
+
+export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {
+  return (call) => {
+    const { server, method, params, context } = call
+    if (call.isMediated && method === 'resources/list' && access.grantsOf(context).role.resources.length > 0)
+      return null
+    if (!access.mayCall(call)) {
+      // A resource's server is not named, because it would reveal that the resource exists.
+      const place = method.startsWith('resources/') ? '' : ` on server ${server}`
+      const action = `use ${describeRequest(method, params)}${place}`
+      return call.isMediated ? denial(context, action) : chargedDenial(access, limiter, context, action)
+    }
+    // A built-in tool is charged as its operation.
+    if (freeMethods.has(method) || server === builtinServerName) return null
+    const quotas = call.isMediated ? [] : quotasOf(access, context)
+    const limit = policyOf(server)?.rateLimit
+    if (limit) quotas.push({ subject: `server ${server}`, limit })
+    return quotas.length === 0 ? null : charge(limiter, quotas)
+  }
+}
+
+export function denial(context: RequestContext | undefined, action: string): OperatingError {
+  const principal = context?.principal
+  if (!principal) return new OperatingError('unauthenticated', `authentication is required to ${action}`)
+  return new OperatingError('denied', `${principal.id} may not ${action}; "quorate whoami" shows its rights`)
+}
+
+/** A denial counts against the caller's rate limit. Over the limit, the result is the rate-limit refusal instead. */
+export async function chargedDenial(
+  access: Authorizer,
+  limiter: Limiter,
+  context: RequestContext | undefined,
+  action: string,
+): Promise<OperatingError> {
+  return (await charge(limiter, quotasOf(access, context))) ?? denial(context, action)
+}
+
+function quotasOf(access: Authorizer, context: RequestContext | undefined): Quota[] {
+  const limit = access.grantsOf(context).role.rateLimit
+  return limit !== null && context?.principal ? [{ subject: context.principal.id, limit }] : []
+}
+
+/** Takes a permit from every quota, or from none. */
+async function charge(limiter: Limiter, quotas: readonly Quota[]): Promise<OperatingError | null> {
+  for (const [index, { subject, limit }] of quotas.entries()) {
+    const retryAfterMs = await limiter.take(subject, limit)
+    if (retryAfterMs === 0) continue
+    for (const taken of quotas.slice(0, index)) limiter.refund(taken.subject, taken.limit)
+    const message = `rate limit exceeded: ${subject} is limited to ${limit.requests} requests per ${limit.perMs} ms`
+    return new OperatingError('rate-limited', message, { retry: 'after', retryAfterMs })
+  }
+  return null
+}

@@ -1,0 +1,52 @@
+import type { IncomingMessage } from 'node:http'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Principal } from '../../../model/principal.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { deferred } from '../../../std/deferred.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { isObject } from '../../../std/is-object.ts'
+
+/**
+ * An embedding program's own authentication. It returns a JSON object to admit the request; anything else, or an exception,
+ * refuses it. `id` names the principal and `roles` defaults to `['client']`. The whole object becomes `Principal.data`, which
+ * is stored with workflow runs, so it should hold no credential.
+ */
+export type Authenticate = (request: IncomingMessage) => unknown
+
+const hookTimeoutMs = 10_000
+const dataLengthMax = 65_536
+
+export async function askHook(hook: Authenticate, request: IncomingMessage, clock: Clock): Promise<Principal> {
+  const late = deferred<never>()
+  const timer = clock.after(hookTimeoutMs, () =>
+    late.reject(new OperatingError('server-unavailable', `authentication took longer than ${hookTimeoutMs} ms`)),
+  )
+  // The exception is dropped because it may quote the credential.
+  const asked = Promise.resolve(request)
+    .then(hook)
+    .catch((thrown: unknown) => (thrown instanceof Response ? thrown : null))
+  const result = await Promise.race([asked, late.promise]).finally(() => timer.cancel())
+  if (result instanceof Response && result.status === 403) throw new OperatingError('denied', 'access denied')
+  if (!isObject(result) || result instanceof Response || result instanceof Error || result['authenticated'] === false)
+    throw new OperatingError('unauthenticated', 'the credential is missing or invalid')
+  return principalOf(JSON.stringify(result), request)
+}
+
+function principalOf(json: string, request: IncomingMessage): Principal {
+  if (json.length > dataLengthMax)
+    throw new Error(`authenticate returned more than ${dataLengthMax} characters of JSON`)
+  const data = JSON.parse(json) as Record<string, unknown>
+  const { id, roles = ['client'] } = data
+  if (!Array.isArray(roles) || !roles.every((role) => typeof role === 'string'))
+    throw new Error('authenticate returned roles that are not a list of strings')
+  const hasId = typeof id === 'string' || typeof id === 'number'
+  const name = hasId ? id : callerFingerprint(request, data)
+  return { id: `custom:${name}`, roles, data }
+}
+
+/** Identifies a caller without an `id`: by its credential, or else by the JSON that the hook returned. */
+export function callerFingerprint({ headers }: IncomingMessage, data: object): string {
+  // Both headers count, because a proxy may send the same value in one of them for all its users.
+  const credentials = [headers.authorization, headers['x-api-key']].filter(Boolean).join('\n')
+  return sha256Hex(credentials || JSON.stringify(data)).slice(0, 24)
+}

@@ -1,0 +1,103 @@
+import { hasAuthentication, type AuthConfig } from '../../../config/sections/auth.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
+import type { accessState, Declaration } from './state.ts'
+
+/** Keeps the current policy, and replicates this node's `auth` section. */
+export class PolicyStore {
+  readonly state: ModuleHandle<typeof accessState>
+  readonly #options: PolicyStoreOptions
+  readonly #listeners = new Set<() => void>()
+  #own: OwnDeclaration
+  #policy: Policy | null = null
+
+  constructor(options: PolicyStoreOptions) {
+    const { node, auth, hasHook, state } = options
+    this.#options = options
+    this.state = state
+    const declaration = declarationOf(auth, hasHook)
+    // A start without the section, as after a restore, must not lock everybody out.
+    const isEmpty =
+      !declaration.enablesAuthentication && Object.keys(auth.roles).length === 0 && auth.staleMaxMs === null
+    this.#own = { node, declaration: isEmpty ? null : declaration }
+    state.watch(() => this.#changed())
+  }
+
+  get current(): Policy {
+    const { clock } = this.#options
+    const policy = this.#policy
+    if (policy !== null && (policy.validUntil === Infinity || clock.now() < policy.validUntil)) return policy
+    return (this.#policy = new Policy(this.state.tables, this.#own, clock.now()))
+  }
+
+  /** Returns a function that unsubscribes. */
+  onChanged(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  reload(auth: AuthConfig): void {
+    const declaration = { ...declarationOf(auth, this.#options.hasHook) }
+    // Below feature level 2 nothing else remembers that authentication is on.
+    declaration.enablesAuthentication ||= this.current.isEnabled && !this.state.tables.flags.has('enabled')
+    this.#own = { ...this.#own, declaration }
+    this.#changed()
+  }
+
+  async publish(): Promise<void> {
+    const { state } = this
+    const { node, declaration } = this.#own
+    if (declaration === null || !state.isEnabled || isReplicated(state.tables, this.#own)) return
+    await state.propose('declare', { node, declaration })
+  }
+
+  /** Drops the declarations of former members, provided that this node's file has credentials to take their place. */
+  async forgetDeparted(members: readonly string[]): Promise<void> {
+    const { node, declaration } = this.#own
+    if (declaration === null || (declaration.keys.length === 0 && declaration.jwt === null)) return
+    const departed = this.state.tables.declarations.keys().filter((each) => !members.includes(each))
+    if (members.includes(node) && departed.length > 0) await this.state.propose('forget', departed)
+  }
+
+  warnings(): string[] {
+    if (this.current.isEnabled && !this.state.isEnabled)
+      return [
+        'authentication binds only nodes whose file has an auth section until the cluster reaches feature level 2',
+      ]
+    const stored = this.state.tables.declarations.get(this.#own.node)?.declaration
+    if (this.#own.declaration !== null || stored?.enablesAuthentication !== true) return []
+    return ['this node has no auth section, but its earlier keys, issuer and roles still apply; see "quorate key list"']
+  }
+
+  #changed(): void {
+    this.#policy = null
+    for (const listener of this.#listeners) listener()
+  }
+}
+
+export type PolicyStoreOptions = {
+  readonly node: string
+  readonly auth: AuthConfig
+  /** Whether the embedding program supplies `authenticate`. */
+  readonly hasHook: boolean
+  readonly state: ModuleHandle<typeof accessState>
+  readonly clock: Pick<Clock, 'now'>
+}
+
+function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
+  const keys = auth.apiKeys.map(({ name, key, sha256, roles }) => ({
+    name,
+    hash: key === null ? (sha256 ?? '').toLowerCase() : sha256Hex(key.trim()),
+    roles,
+  }))
+  const { jwt, roles, staleMaxMs } = auth
+  return {
+    enablesAuthentication: hasHook || hasAuthentication(auth),
+    keys,
+    jwt,
+    roles,
+    ...(staleMaxMs !== null && { staleMaxMs }),
+  }
+}

@@ -1,0 +1,92 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { PolicyStore } from './policy-store.ts'
+
+/**
+ * Enforces `auth.staleMaxMs`. A linearizable read proves that this node has applied every revocation that was committed
+ * before the read began. Knowing a leader does not prove that. Without a limit, no timer runs.
+ */
+export class StalenessGate {
+  readonly #policies: PolicyStore
+  readonly #ports: Ports
+  readonly #unwatch: () => void
+  #limitMs = 0
+  #confirmedAt = -Infinity
+  #isFailing = false
+  #wasClosed = false
+  #isStopped = false
+  #confirming: Promise<void> | null = null
+  #timer: Timer | null = null
+
+  constructor(policies: PolicyStore, ports: Ports) {
+    this.#policies = policies
+    this.#ports = ports
+    this.#unwatch = policies.onChanged(() => this.#followLimit())
+    this.#followLimit()
+  }
+
+  /** Whether the rules are too old and the last attempt to confirm them failed. */
+  get isClosed(): boolean {
+    return this.#isFailing && this.#isStale
+  }
+
+  /** Null if a request can be authenticated right away. Otherwise the request waits for one confirmation. */
+  wait(): Promise<void> | null {
+    if (!this.#isStale) return null
+    return this.#confirm().then(() => {
+      if (!this.#isStale) return
+      const message = `this node has not confirmed its access rules with a quorum within auth.staleMaxMs (${this.#limitMs} ms); use another node`
+      throw new OperatingError('no-leader', message, { retry: 'elsewhere' })
+    })
+  }
+
+  stop(): void {
+    this.#unwatch()
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  get #isStale(): boolean {
+    return this.#limitMs > 0 && this.#ports.clock.monotonic() - this.#confirmedAt >= this.#limitMs
+  }
+
+  #followLimit(): void {
+    const { staleMaxMs } = this.#policies.current
+    if (staleMaxMs === this.#limitMs) return
+    this.#limitMs = staleMaxMs
+    this.#isFailing = false
+    this.#schedule(0)
+  }
+
+  #schedule(delayMs: number): void {
+    this.#timer?.cancel()
+    if (this.#limitMs > 0 && !this.#isStopped)
+      this.#timer = this.#ports.clock.after(delayMs, () => void this.#confirm())
+  }
+
+  #confirm(): Promise<void> {
+    return (this.#confirming ??= this.#read().finally(() => (this.#confirming = null)))
+  }
+
+  async #read(): Promise<void> {
+    const { clock, log } = this.#ports
+    const startedAt = clock.monotonic()
+    this.#isFailing = await this.#policies.state.barrier(readMs).then(
+      () => false,
+      () => true,
+    )
+    if (!this.#isFailing) this.#confirmedAt = startedAt
+    const { isClosed } = this
+    if (isClosed && !this.#wasClosed) log.warn('access-rules-stale', { staleMaxMs: this.#limitMs })
+    if (!this.#isFailing && this.#wasClosed) log.info('access-rules-confirmed', {})
+    this.#wasClosed = isClosed
+    this.#schedule(this.#isFailing ? retryMs : this.#limitMs / confirmationsPerLimit)
+  }
+}
+
+type Ports = { readonly clock: Clock; readonly log: Log }
+
+const confirmationsPerLimit = 4
+const readMs = 2000
+const retryMs = 1000

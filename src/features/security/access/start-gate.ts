@@ -1,0 +1,115 @@
+import type { PeerHello } from '../../../model/handshake.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import type { Interceptor } from '../../../operations/registry.ts'
+import { ByteStream, EventStream } from '../../../operations/streams.ts'
+import { configReload } from '../../cluster/reload/operations.ts'
+import { toolCall } from '../../clients/tools/operations.ts'
+import type { Authorizer } from './authorizer.ts'
+import { denial } from './enforcement.ts'
+
+/**
+ * Holds requests after a start, because authentication may have been turned on or a key revoked while this node was away.
+ * A node that finds no leader falls back on its stored rules, like any partitioned node. If those are open, it waits only
+ * until it has asked the peers that it can reach, and stays closed if one of them has authentication on.
+ */
+export class StartGate {
+  readonly #options: StartGateOptions
+  readonly #startedAt: number
+  #waiting: Promise<void> | null = null
+  #isOnElsewhere = false
+
+  constructor(options: StartGateOptions) {
+    this.#options = options
+    this.#startedAt = options.clock.monotonic()
+    options.rpc.handle(readSetting, () => (options.isEnabled() ? 'on' : options.isCaughtUp() ? 'off' : 'unknown'))
+  }
+
+  /** Null if a request can be authenticated right away. */
+  wait(): Promise<void> | null {
+    if (this.#options.isCaughtUp()) return null
+    return (this.#waiting ??= this.#poll().finally(() => (this.#waiting = null)))
+  }
+
+  async #poll(): Promise<void> {
+    const { clock, isCaughtUp } = this.#options
+    const deadline = clock.monotonic() + waitMs
+    while (!isCaughtUp() && !(await this.#mayUseStoredRules())) {
+      if (clock.monotonic() >= deadline)
+        throw new OperatingError('no-leader', 'this node has not caught up with the cluster yet', {
+          retry: 'elsewhere',
+        })
+      await pause(pollMs, { clock })
+    }
+  }
+
+  async #mayUseStoredRules(): Promise<boolean> {
+    const { clock, start, isEnabled, isDialing, peers } = this.#options
+    // Read first: a dial that succeeds meanwhile adds a peer that was not asked.
+    const wasDialing = isDialing()
+    const answers = new Map(await Promise.all(peers().map(async (peer) => [peer.node, await this.#ask(peer)] as const)))
+    const settings = [...answers.values()]
+    this.#isOnElsewhere ||= settings.includes('on')
+    if (this.#isOnElsewhere && !isEnabled()) return false
+    const leader = this.#options.leader()
+    // Catching up can take long, and an open cluster need not wait for it.
+    if (leader !== null) return answers.get(leader) === 'off'
+    if (start === 'bootstrap') return true
+    const isSearchOver = clock.monotonic() - this.#startedAt >= leaderSearchMs
+    if (isEnabled()) return isSearchOver
+    if (settings.includes(null)) return isSearchOver && start === 'restart'
+    return isSearchOver || !wasDialing
+  }
+
+  /** Null if the peer does not answer. A level 1 node has no authentication. */
+  async #ask({ node, featureLevel = 1 }: Peer): Promise<Setting | null> {
+    if (featureLevel === 1) return 'off'
+    return this.#options.rpc.request(node, readSetting, null, { timeoutMs: 500 }).catch(() => null)
+  }
+}
+
+/** An operation that was admitted without a leader may wait for one. It must not then succeed under the outdated rules. */
+export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolean): Interceptor {
+  const recheck: Interceptor = async ({ operation, input, context, precheck }, next) => {
+    if (operation.mutates) {
+      // Dispatch checks a tool call again, and a reload needs no leader.
+      if (operation.name === toolCall.name || operation.name === configReload.name) return next()
+      // The barrier must fail before the request's deadline does, which would report an unknown outcome.
+      await access.policies.state.barrier(Math.ceil(context.timeoutMs * 0.8)).catch((error: unknown) => {
+        // A refusal changes nothing, so the stored rules are enough, as for a read.
+        if (access.mayInvoke(context.request, operation)) precheck?.(input)
+        throw error
+      })
+      return next()
+    }
+    const output = await next()
+    if (access.mayInvoke(context.request, operation)) return output
+    if (output instanceof EventStream) output.feed.close()
+    if (output instanceof ByteStream) output.source.close()
+    throw denial(context.request, `invoke ${operation.name}`)
+  }
+  return (invocation, next) => (isCaughtUp() || invocation.input === null ? next() : recheck(invocation, next))
+}
+
+export type StartGateOptions = {
+  readonly start: 'bootstrap' | 'join' | 'restart'
+  readonly isCaughtUp: () => boolean
+  readonly isEnabled: () => boolean
+  /** Whether the node is still making its first attempt to reach some peer. */
+  readonly isDialing: () => boolean
+  readonly peers: () => readonly Peer[]
+  readonly leader: () => NodeId | null
+  readonly rpc: Rpc
+  readonly clock: Clock
+}
+
+type Peer = Pick<PeerHello, 'node' | 'featureLevel'>
+type Setting = 'on' | 'off' | 'unknown'
+
+const readSetting: RpcMethod<null, Setting> = { name: 'access.setting' }
+const leaderSearchMs = 3000
+const waitMs = 4000
+const pollMs = 25

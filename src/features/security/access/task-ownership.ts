@@ -1,0 +1,38 @@
+import type { Outcome, Upstreams } from '../../../mcp/calls/call.ts'
+import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
+import { withTasks } from '../../../mcp/upstream/task-list.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { isUnambiguous, jsonScalarAt } from '../../../std/json-text.ts'
+
+/**
+ * Shows the tasks of MCP sessions only to the principal that started them through this node's replica. A server cannot tell
+ * principals apart, and it keeps a task after the session or the connection has ended.
+ */
+export function withTaskOwnership(upstreams: Upstreams): Upstreams {
+  const owned = new Set<string>()
+  return {
+    call(call, listener, cancelled) {
+      const { server, method, params, origin, context } = call
+      const owner = context?.principal?.id
+      const isAboutTask = method.startsWith('tasks/')
+      if (owner === undefined || origin === null || !(isAboutTask || params.includes('"task"')))
+        return upstreams.call(call, listener, cancelled)
+      const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([owner, server, taskId]))
+      const isOwned = (taskId: unknown): boolean => owned.has(keyOf(taskId))
+      const isList = method === 'tasks/list'
+      if (isAboutTask && !isList && !(isUnambiguous(params, ['taskId']) && isOwned(jsonScalarAt(params, 'taskId'))))
+        return Promise.resolve(notFound)
+      return upstreams.call(call, listener, cancelled).then((outcome) => {
+        if (outcome.kind !== 'result') return outcome
+        if (isList) return { kind: 'result', result: withTasks(outcome.result, isOwned) }
+        const created = jsonScalarAt(outcome.result, 'task', 'taskId')
+        if (typeof created === 'string') owned.add(keyOf(created))
+        if (owned.size > tasksMax) owned.delete(owned.values().next().value ?? '')
+        return outcome
+      })
+    },
+  }
+}
+
+const tasksMax = 100_000
+const notFound: Outcome = { kind: 'error', error: rpcError(rpcCodes.invalidParams, 'Task not found') }

@@ -1,0 +1,195 @@
+import type { AuditConfig } from '../../../config/sections/audit.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import { ChainVerifier, chained, genesis, readLink, type Link } from './core/chain.ts'
+import type { AuditFiles } from './files.ts'
+import type { AuditEvent, Verdict } from './operations.ts'
+import type { auditState } from './state.ts'
+
+/** One node's audit log. Events are queued, then chained and written in batches, so a call never waits for the disk. */
+export class AuditLog {
+  readonly counters = { written: 0, dropped: 0 }
+  readonly #options: AuditLogOptions
+  readonly #writes: ReconcileLoop
+  readonly #checkpoints: ReconcileLoop
+  readonly #queue: AuditEvent[] = []
+  #droppedUnreported = 0
+  #writing = Promise.resolve()
+  #isFailing = false
+  #verifications = 0
+  /** The last record that was rotated out, and the last one on disk. */
+  #start = genesis
+  #head = genesis
+  /** Null until the log has been opened. */
+  #current: { readonly file: Link; bytes: number } | null = null
+
+  constructor(options: AuditLogOptions) {
+    this.#options = options
+    this.#writes = new ReconcileLoop(() => this.flush(), options)
+    this.#checkpoints = new ReconcileLoop(() => this.checkpoint(), options)
+  }
+
+  get isFailing(): boolean {
+    return this.#isFailing || this.#queue.length >= queuedMax
+  }
+
+  /** The last record that was rotated out. The log may have been opened before the latest rotation was replayed. */
+  get start(): Link {
+    const committed = this.#options.state.tables.chains.get(this.#options.node)?.start ?? genesis
+    return committed.seq > this.#start.seq ? committed : this.#start
+  }
+
+  record(event: AuditEvent): void {
+    if (this.#queue.length >= queuedMax) {
+      this.counters.dropped += 1
+      this.#droppedUnreported += 1
+    } else if (this.#queue.push(event) === 1) this.#writes.trigger(writeDelayMs)
+  }
+
+  /** Resolves when all earlier events are on disk or the write has failed. Failed writes are retried. */
+  flush(): Promise<void> {
+    const { log } = this.#options
+    return (this.#writing = this.#writing.then(async () => {
+      try {
+        await this.#write()
+        if (this.#isFailing) log.info('audit-write-recovered', {})
+        this.#isFailing = false
+      } catch (error) {
+        if (!this.#isFailing) log.error('audit-write-failed', { error })
+        this.#isFailing = true
+      }
+      if (this.#queue.length > 0) this.#writes.trigger(this.#isFailing ? retryMs : writeDelayMs)
+    }))
+  }
+
+  /** Commits the head and the retention boundary. Only then are old files deleted, so that rotation differs from tampering. */
+  async checkpoint(timeoutMs?: number): Promise<void> {
+    const { node, files, state, config } = this.#options
+    const all = await files.list()
+    const { filesMax } = config()
+    const start = (all.length > filesMax && this.#verifications === 0 ? all.at(-filesMax) : null) ?? this.start
+    const rotateOut = async (): Promise<void> => {
+      if (start.seq > this.#start.seq) this.#start = start
+      for (const file of all) if (file.seq < start.seq && this.#verifications === 0) await files.remove(file)
+    }
+    // A long loss of quorum must not fill the disk.
+    if (all.length > 2 * filesMax) await rotateOut()
+    if (state.isEnabled) await state.propose('checkpoint', { node, start, head: this.#head }, { timeoutMs })
+    await rotateOut()
+  }
+
+  async verify(): Promise<Verdict> {
+    this.#verifications += 1
+    try {
+      await this.flush()
+      if (this.#current === null) throw new OperatingError('storage-failed', 'cannot open the audit log')
+      return await this.#verify(this.start, this.#head)
+    } finally {
+      this.#verifications -= 1
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#writes.stop()
+    this.#checkpoints.stop()
+    if (this.#queue.length > 0) await this.flush()
+    // The cluster may already be gone. The next start checkpoints these records.
+    if (this.#head.seq > (this.#committed().at(-1)?.seq ?? 0)) await this.checkpoint(stopMs).catch(() => undefined)
+  }
+
+  #committed(): readonly Link[] {
+    return this.#options.state.tables.chains.get(this.#options.node)?.checkpoints ?? []
+  }
+
+  async #verify(start: Link, head: Link): Promise<Verdict> {
+    const { files } = this.#options
+    const verifier = new ChainVerifier(start, [head, ...this.#committed()])
+    const retained = (await files.list()).filter(({ seq }) => seq >= start.seq)
+    for await (const lines of files.lines(retained, 'oldest-first'))
+      for (const line of lines) {
+        if (verifier.seq === head.seq) {
+          // Either the log has grown meanwhile, or somebody else has appended to it.
+          await this.flush()
+          const verdict = verifier.finish()
+          const foreign = this.#head.seq > head.seq ? retained.find((file) => file.seq > this.#head.seq) : head
+          if (foreign === undefined) return verdict
+          const seq = foreign.seq + 1
+          return { ...verdict, status: 'altered', seq, message: `record ${seq} was not written by this node` }
+        }
+        const fault = verifier.check(line)
+        if (fault !== null) return fault
+      }
+    return verifier.finish()
+  }
+
+  async #write(): Promise<void> {
+    const { node, files, config, clock } = this.#options
+    const { fileBytesMax, checkpointIntervalMs } = config()
+    this.#current ??= await this.#open()
+    for (let left = this.#queue.length; left > 0;) {
+      if (this.#current.bytes >= fileBytesMax) this.#current = { file: this.#head, bytes: 0 }
+      let head = this.#head
+      let text = ''
+      for (const event of this.#queue.slice(0, batchMax)) {
+        const { seq, hash, line } = chained(head, node, event)
+        head = { seq, hash }
+        text += line
+        if (this.#current.bytes + text.length >= fileBytesMax) break
+      }
+      const isNewFile = this.#current.bytes === 0
+      this.#current.bytes = await files.append(this.#current.file, text)
+      const { length } = this.#queue.splice(0, head.seq - this.#head.seq)
+      this.#head = head
+      this.counters.written += length
+      left -= length
+      this.#checkpoints.trigger(isNewFile ? 0 : checkpointIntervalMs)
+    }
+    const count = this.#droppedUnreported
+    this.#droppedUnreported = 0
+    if (count > 0)
+      this.record({ time: clock.now(), kind: 'gap', principal: null, action: 'audit.drop', outcome: 'unknown', count })
+  }
+
+  /** If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible. */
+  async #open(): Promise<{ file: Link; bytes: number }> {
+    const { node, files, state, config } = this.#options
+    const all = await files.list()
+    const newest = all.at(-1)
+    const bytes = newest === undefined ? 0 : await files.trimPartialLine(newest)
+    const last = await this.#lastLink(all, Infinity)
+    const checkpoint = this.#committed().at(-1)
+    const isRotatedOut = checkpoint === undefined || checkpoint.seq <= (all[0]?.seq ?? 0)
+    const isIntact = isRotatedOut || (await this.#lastLink(all, checkpoint.seq)).hash === checkpoint.hash
+    // A rotation without a quorum commits no boundary. It passes the last checkpoint and leaves a full set of files.
+    const hasUncommittedRotation = isRotatedOut && all.length >= config().filesMax
+    const committedStart = hasUncommittedRotation ? undefined : state.tables.chains.get(node)?.start
+    this.#start = committedStart ?? all[0] ?? genesis
+    this.#head = isIntact ? last : { seq: Math.max(last.seq, checkpoint.seq), hash: checkpoint.hash }
+    if (this.#head.seq > (checkpoint?.seq ?? 0)) this.#checkpoints.trigger()
+    return { file: newest ?? this.#head, bytes }
+  }
+
+  async #lastLink(all: readonly Link[], seqMax: number): Promise<Link> {
+    const candidates = all.filter(({ seq }) => seq < seqMax)
+    for await (const lines of this.#options.files.lines(candidates, 'newest-first'))
+      for (const line of lines) {
+        const link = readLink(line)
+        if (link !== null && link.seq <= seqMax) return { seq: link.seq, hash: link.hash }
+      }
+    return all[0] ?? genesis
+  }
+}
+
+export type AuditLogOptions = LoopPorts & {
+  readonly node: string
+  readonly files: AuditFiles
+  readonly state: ModuleHandle<typeof auditState>
+  readonly config: () => Pick<AuditConfig, 'fileBytesMax' | 'filesMax' | 'checkpointIntervalMs'>
+}
+
+const writeDelayMs = 100
+const retryMs = 1000
+const stopMs = 300
+const batchMax = 5000
+const queuedMax = 50_000

@@ -1,0 +1,63 @@
+/** The hash chain. A line is a JSON object that starts with `seq` and ends with the SHA-256 of the previous hash and its own text. */
+import { sha256Hex } from '../../../../std/hash.ts'
+import type { AuditEvent, Verdict } from '../operations.ts'
+
+export type Link = { readonly seq: number; readonly hash: string }
+
+export const genesis: Link = { seq: 0, hash: '0'.repeat(64) }
+
+export function chained(previous: Link, node: string, event: AuditEvent): Link & { readonly line: string } {
+  const seq = previous.seq + 1
+  const body = `{"seq":${seq},"node":"${node}",${JSON.stringify(event).slice(1, -1)}`
+  const hash = sha256Hex(previous.hash + body)
+  return { seq, hash, line: `${body},"hash":"${hash}"}\n` }
+}
+
+export function readLink(line: string): (Link & { readonly body: string }) | null {
+  const [, body, seq, hash] = /^(\{"seq":(\d{1,15}),.*),"hash":"([0-9a-f]{64})"\}$/s.exec(line) ?? []
+  return body === undefined || hash === undefined ? null : { seq: Number(seq), hash, body }
+}
+
+/** Checks the lines after `start`, in order. Checkpoints expose a chain that was recomputed after an edit. */
+export class ChainVerifier {
+  readonly #start: Link
+  readonly #checkpoints: ReadonlyMap<number, string>
+  #last: Link
+  #confirmedSeq: number
+
+  constructor(start: Link, checkpoints: readonly Link[]) {
+    this.#start = this.#last = start
+    this.#confirmedSeq = start.seq
+    this.#checkpoints = new Map(checkpoints.map(({ seq, hash }) => [seq, hash]))
+  }
+
+  get seq(): number {
+    return this.#last.seq
+  }
+
+  /** Null if the line is sound. */
+  check(line: string): Verdict | null {
+    const seq = this.seq + 1
+    const link = readLink(line)
+    if (link !== null && link.seq > seq) return this.#fault('missing', seq)
+    if (link?.seq !== seq || link.hash !== sha256Hex(this.#last.hash + link.body)) return this.#fault('altered', seq)
+    const expected = this.#checkpoints.get(seq)
+    if (expected === link.hash) this.#confirmedSeq = seq
+    else if (expected !== undefined) {
+      const first = this.#confirmedSeq + 1
+      return { ...this.#fault('altered', first), message: `records ${first} to ${seq} do not match their checkpoint` }
+    }
+    this.#last = link
+    return null
+  }
+
+  finish(): Verdict {
+    return this.seq < Math.max(...this.#checkpoints.keys())
+      ? this.#fault('missing', this.seq + 1)
+      : { status: 'ok', records: this.seq - this.#start.seq }
+  }
+
+  #fault(status: 'altered' | 'missing', seq: number): Verdict {
+    return { status, seq, records: seq - 1 - this.#start.seq, message: `record ${seq} is ${status}` }
+  }
+}

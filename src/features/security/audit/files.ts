@@ -1,0 +1,75 @@
+import { mkdir, open, readdir, readFile, rm, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
+import type { Link } from './core/chain.ts'
+
+/** The files of one audit log. A file is identified by the link that precedes its first record. */
+export class AuditFiles {
+  readonly #folder: string
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  /** Oldest first. */
+  async list(): Promise<Link[]> {
+    const names = (await readdir(this.#folder).catch(ignoreMissing)) ?? []
+    return names.sort().flatMap((name) => {
+      const [, first, hash] = /^(\d{15})-([0-9a-f]{64})\.jsonl$/.exec(name) ?? []
+      return hash === undefined ? [] : [{ seq: Number(first) - 1, hash }]
+    })
+  }
+
+  /** Appends durably, or not at all. Returns the new size. The file is opened each time in case it was replaced. */
+  async append(file: Link, text: string): Promise<number> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    const handle = await open(this.#path(file), 'a', 0o600)
+    try {
+      const { size } = await handle.stat()
+      const bytes = Buffer.from(text)
+      try {
+        await handle.appendFile(bytes)
+        await handle.datasync()
+        if (size === 0) await syncFolder(this.#folder)
+      } catch (error) {
+        await handle.truncate(size)
+        throw error
+      }
+      return size + bytes.length
+    } finally {
+      await handle.close()
+    }
+  }
+
+  /** Yields complete lines in batches, and lets other work run in between. */
+  async *lines(files: readonly Link[], order: 'oldest-first' | 'newest-first'): AsyncGenerator<string[]> {
+    for (const file of order === 'oldest-first' ? files : files.toReversed()) {
+      const lines = ((await readFile(this.#path(file), 'utf8').catch(ignoreMissing)) ?? '').split('\n').slice(0, -1)
+      if (order === 'newest-first') lines.reverse()
+      for (let at = 0; at < lines.length; at += batchLines) yield await setImmediate(lines.slice(at, at + batchLines))
+    }
+  }
+
+  /** Removes the partial line that a crash may have left. Returns the size. */
+  async trimPartialLine(file: Link): Promise<number> {
+    const bytes = await readFile(this.#path(file))
+    const size = bytes.lastIndexOf('\n') + 1
+    if (size < bytes.length) await truncate(this.#path(file), size)
+    return size
+  }
+
+  remove(file: Link): Promise<void> {
+    return rm(this.#path(file), { force: true })
+  }
+
+  #path({ seq, hash }: Link): string {
+    return join(this.#folder, `${String(seq + 1).padStart(15, '0')}-${hash}.jsonl`)
+  }
+}
+
+const batchLines = 1000
+
+function ignoreMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== 'ENOENT') throw error
+}

@@ -1,0 +1,222 @@
+import type { AuditConfig } from '../../../config/sections/audit.ts'
+import type { Outcome } from '../../../mcp/calls/call.ts'
+import type { CallEnd, CallGuard } from '../../../mcp/calls/dispatch.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { redactText } from '../../../model/secrets.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { jsonMember, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { redact } from '../../../std/log/redactor.ts'
+import { freeMethods } from '../access/enforcement.ts'
+import { keyCreate, keyRevoke } from '../access/operations.ts'
+import type { Interceptor, Invocation } from '../../../operations/registry.ts'
+import { configReload } from '../../cluster/reload/operations.ts'
+import { serverAdd } from '../../servers/registry/operations.ts'
+import { toolCall } from '../../clients/tools/operations.ts'
+import type { AuditLog } from './audit-log.ts'
+import type { AuditEvent } from './operations.ts'
+
+/** Turns calls, operations and denials into audit events. Results and error messages are never recorded. */
+export class AuditRecorder {
+  readonly #options: AuditRecorderOptions
+  /** Dispatch has recorded these, and the operation that made the call need not repeat them. */
+  readonly #recordedErrors = new WeakSet<OperatingError>()
+  /** Denials of the current minute that cost the client nothing, by error code. */
+  readonly #cheapDenials = new Map<string, number>()
+  #minute: Timer | null = null
+
+  constructor(options: AuditRecorderOptions) {
+    this.#options = options
+  }
+
+  readonly guard: CallGuard = () => this.#blockage()
+
+  readonly interceptor: Interceptor = (invocation, next) =>
+    this.#options.isWatching() ? this.#invoke(invocation, next) : next()
+
+  callEnded({ call, tool, outcome, durationMs, node }: CallEnd): void {
+    const { server, method, params, context } = call
+    const error = outcome.kind !== 'error' && 'error' in outcome ? outcome.error : undefined
+    const isDenial = outcome.kind === 'rejected' && denialCodes.has(outcome.error.code)
+    if (isDenial) this.#recordedErrors.add(outcome.error)
+    else if (!this.#options.isEnabled() || !isAudited(method)) return
+    this.record(context, {
+      kind: isDenial ? 'denial' : context?.workflow === undefined ? 'call' : 'step',
+      action: method.slice(0, textMax),
+      target: tool === null ? callTarget(server, method, params) : `${server}__${tool.slice(0, textMax)}`,
+      server,
+      replica: node ?? undefined,
+      outcome: callOutcome(outcome),
+      code: error?.code,
+      durationMs: Math.round(durationMs),
+      traceId: call.id,
+      arguments:
+        this.#options.config().arguments && !mayHoldDefinition(server, tool) ? maskedArguments(params) : undefined,
+    })
+  }
+
+  denied(context: RequestContext, action: string, target: string, code = 'denied', traceId?: string): void {
+    this.record(context, { kind: 'denial', action, target: masked(target), outcome: 'denied', code, traceId })
+  }
+
+  record(context: RequestContext | undefined, fields: Omit<AuditEvent, 'time' | 'principal'>): void {
+    const { auditLog, isEnabled, onDenial, clock } = this.#options
+    const { kind, code = '' } = fields
+    if (kind === 'denial') onDenial(code)
+    const isCheap = kind === 'denial' && (code !== 'denied' || fields.action === 'authenticate')
+    if (!isEnabled() || (isCheap && this.#isFlood(code))) return
+    auditLog.record({
+      time: clock.now(),
+      kind,
+      principal: context?.principal?.id ?? null,
+      address: context?.address,
+      action: fields.action,
+      target: fields.target,
+      server: fields.server,
+      replica: fields.replica,
+      run: fields.run ?? context?.workflow?.run,
+      step: context?.workflow?.step,
+      outcome: fields.outcome,
+      code: fields.code,
+      durationMs: fields.durationMs,
+      traceId: context?.traceparent?.slice(3, 35) ?? fields.traceId,
+      roles: fields.roles,
+      arguments: fields.arguments,
+      count: fields.count,
+    })
+  }
+
+  /** Records how many denials were left out, and starts a new count. */
+  summarize(): void {
+    this.#minute?.cancel()
+    this.#minute = null
+    for (const [code, seen] of this.#cheapDenials) {
+      const count = seen - cheapDenialsPerMinute
+      if (count > 0)
+        this.record(undefined, { kind: 'gap', action: 'audit.suppress', outcome: outcomeOf(code), code, count })
+    }
+    this.#cheapDenials.clear()
+  }
+
+  /** A client without a credential must not be able to rotate the evidence out of the log. */
+  #isFlood(code: string): boolean {
+    this.#minute ??= this.#options.clock.after(60_000, () => this.summarize())
+    const seen = (this.#cheapDenials.get(code) ?? 0) + 1
+    this.#cheapDenials.set(code, seen)
+    return seen > cheapDenialsPerMinute
+  }
+
+  async #invoke({ operation, input, context }: Invocation, next: () => Promise<unknown>): Promise<unknown> {
+    const { name: action, mutates, permission } = operation
+    const { auditLog, isEnabled, clock } = this.#options
+    // Dispatch records tool calls. A snapshot changes nothing, but it exports everything.
+    const isChange = (mutates && action !== toolCall.name) || action === 'snapshot.save'
+    const startedAt = clock.monotonic()
+    const record = (kind: 'change' | 'denial', code: string | undefined, output?: unknown): void =>
+      this.record(context.request, {
+        kind,
+        action,
+        // A revocation that failed may have been given the secret instead of the name.
+        target: action === keyRevoke.name && code !== undefined ? undefined : (operationTarget(input) ?? idOf(output)),
+        run: action === 'workflow.run' ? idOf(output) : action.startsWith('run.') ? idOf(input) : undefined,
+        roles: action === keyCreate.name ? (input?.['roles'] as string[] | undefined) : undefined,
+        outcome: outcomeOf(code),
+        code,
+        durationMs: Math.round(clock.monotonic() - startedAt),
+      })
+    try {
+      const blockage = isChange && action !== configReload.name ? this.#blockage() : null
+      if (blockage !== null) throw blockage
+      const output = await next()
+      if (isChange) record('change', undefined, output)
+      if (isChange && permission === 'admin' && isEnabled()) await auditLog.flush()
+      return output
+    } catch (error) {
+      if (error instanceof OperatingError && this.#recordedErrors.has(error)) throw error
+      const code = error instanceof OperatingError ? error.code : 'internal'
+      if (denialCodes.has(code)) record('denial', code)
+      else if (isChange) record('change', code)
+      throw error
+    }
+  }
+
+  #blockage(): OperatingError | null {
+    const { auditLog, config, isEnabled } = this.#options
+    if (!auditLog.isFailing || config().onFailure !== 'block' || !isEnabled()) return null
+    const message = 'this node cannot write its audit log, and audit.onFailure is "block"'
+    return new OperatingError('overloaded', message, { retry: 'elsewhere' })
+  }
+}
+
+export type AuditRecorderOptions = {
+  readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'isFailing'>
+  readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'>
+  readonly isEnabled: () => boolean
+  /** Whether operations can be recorded or denied. */
+  readonly isWatching: () => boolean
+  /** Called for every denial, recorded or not. */
+  readonly onDenial: (code: string) => void
+  readonly clock: Clock
+}
+
+const denialCodes = new Set(['unauthenticated', 'denied', 'rate-limited'])
+const cheapDenialsPerMinute = 300
+const textMax = 512
+const argumentsMax = 4096
+const argumentsParsedMax = 65_536
+
+function isAudited(method: string): boolean {
+  return (
+    !freeMethods.has(method) || !/\/list$|^(?:ping|tasks\/get|completion\/complete|logging\/setLevel)$/.test(method)
+  )
+}
+
+function outcomeOf(code: string | undefined): AuditEvent['outcome'] {
+  if (code === undefined) return 'ok'
+  if (code === 'rate-limited' || code === 'cancelled') return code
+  if (code === 'outcome-unknown') return 'unknown'
+  return denialCodes.has(code) ? 'denied' : 'error'
+}
+
+function callOutcome(outcome: Outcome): AuditEvent['outcome'] {
+  if (outcome.kind === 'result')
+    return outcome.result.includes('"isError"') && jsonScalarAt(outcome.result, 'isError') === true ? 'error' : 'ok'
+  if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcomeOf(outcome.error.code)
+  return outcome.kind === 'left' ? 'unknown' : outcome.kind
+}
+
+function callTarget(server: string, method: string, params: JsonText): string | undefined {
+  const [uri, name] = [jsonScalarAt(params, 'uri'), jsonScalarAt(params, 'name')]
+  if (method !== 'prompts/get' && typeof uri === 'string') return masked(uri)
+  return typeof name === 'string' ? masked(`${server}__${name}`) : undefined
+}
+
+function operationTarget(input: Invocation['input']): string | undefined {
+  const named = ['name', 'key', 'id', 'node', 'to']
+    .map((field) => input?.[field])
+    .find((value) => typeof value === 'string')
+  return named === undefined ? undefined : masked(named)
+}
+
+function idOf(value: unknown): string | undefined {
+  return isObject(value) && typeof value['id'] === 'string' ? masked(value['id']) : undefined
+}
+
+function masked(text: string): string {
+  return redactText(text.slice(0, 4 * textMax)).slice(0, textMax)
+}
+
+/** A server definition has secrets under arbitrary names. The call that `call_tool` makes has its own record. */
+function mayHoldDefinition(server: string, tool: string | null): boolean {
+  return server === builtinServerName && (tool === serverAdd.tool?.name || tool === toolCall.tool?.name)
+}
+
+function maskedArguments(params: JsonText): string | undefined {
+  const range = jsonMember(params, 'arguments')
+  if (range === undefined) return undefined
+  const text = sliceJson(params, range)
+  if (text.length > argumentsParsedMax) return `[${text.length} characters]`
+  return JSON.stringify(redact(JSON.parse(text))).slice(0, argumentsMax)
+}

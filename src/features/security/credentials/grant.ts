@@ -1,0 +1,62 @@
+/** A server's tokens, and how they are bound to its definition. */
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { OAuthSettings } from '../../../model/oauth-settings.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import type { IssuerMetadata } from './discovery.ts'
+
+export type Target = {
+  readonly name: string
+  /** Changes with the server's URLs and OAuth client, so tokens never follow a definition to another address. */
+  readonly key: string
+  readonly urls: readonly string[]
+  readonly oauth: Partial<OAuthSettings>
+  /** The server was registered through the API, so the registry guards apply. */
+  readonly isRegistered: boolean
+}
+
+/** Everything that a token request needs. It is stored, so a server cannot later redirect a refresh to another issuer. */
+export type OAuthClient = {
+  readonly metadata: IssuerMetadata
+  readonly resource: string | undefined
+  readonly scope: string
+  readonly id: string
+  /** Only from dynamic registration. A configured secret is read from the definition. */
+  readonly secret?: string | undefined
+  readonly authMethod?: string | undefined
+}
+
+export type Grant = {
+  readonly client: OAuthClient
+  readonly accessToken: string
+  readonly refreshToken: string | undefined
+  readonly issuedAt: number
+  readonly expiresAt: number | null
+}
+
+export function targetOf({ name, link, endpoints }: ConfiguredServer, isRegistered: boolean): Target | undefined {
+  if (link.kind !== 'http') return undefined
+  const urls = [...new Set([link.url, ...endpoints.map(({ url }) => url)])]
+  const oauth: Target['oauth'] = link.oauth ?? {}
+  const { grant = 'authorization_code', clientId, issuer, tokenUrl, audience, scopes = [] } = oauth
+  const host = Object.entries(link.headers).filter(([header]) => header.toLowerCase() === 'host')
+  const binding = sha256Hex(
+    JSON.stringify([urls.toSorted(), host, grant, clientId, issuer, tokenUrl, audience, scopes]),
+  )
+  return { name, key: `${name}/${isRegistered ? 'api' : 'file'}/${binding}`, urls, oauth, isRegistered }
+}
+
+export function sealGrant(sealer: Sealer, key: string, grant: Grant): Promise<string> {
+  return sealer.seal(JSON.stringify(grant), `oauth/${key}`)
+}
+
+/** Undefined also if the grant cannot be decrypted, as after a restore with `--discard-secrets`. */
+export function openGrant(sealer: Sealer, key: string, sealed: string | undefined): Grant | undefined {
+  try {
+    return sealed === undefined ? undefined : (JSON.parse(sealer.open(sealed, `oauth/${key}`)) as Grant)
+  } catch (error) {
+    if (error instanceof OperatingError) return undefined
+    throw error
+  }
+}

@@ -1,0 +1,123 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { View } from '../../../operations/operation.ts'
+import type { Registry } from '../../servers/registry/registry.ts'
+import { openGrant, sealGrant, targetOf, type Target } from './grant.ts'
+import type { PendingLogin } from './issuer.ts'
+import type { OAuthHttp } from './oauth-http.ts'
+import type { serverCredentials, serverLogin, serverLogout } from './operations.ts'
+import type { TokenPorts } from './server-tokens.ts'
+
+/** Logs in to the servers that this node defines. A login in progress is stored only in its sealed ticket. */
+export class Logins {
+  readonly #ports: LoginPorts
+
+  constructor(ports: LoginPorts) {
+    this.#ports = ports
+  }
+
+  status(name: string): View<typeof serverCredentials.output> {
+    const { state, sealer, clock } = this.#ports
+    const { key, oauth } = this.#target(name)
+    const stored = state.tables.grants.get(key)
+    const { client, refreshToken, expiresAt = null } = openGrant(sealer, key, stored?.sealed) ?? {}
+    const { grant = 'authorization_code' } = oauth
+    const refreshable = grant === 'client_credentials' || (refreshToken !== undefined && !stored?.isRevoked)
+    const isActive = refreshable || (!stored?.isRevoked && clock.now() < (expiresAt ?? Infinity))
+    const status = client === undefined ? 'none' : isActive ? 'active' : 'login-required'
+    return {
+      name,
+      status,
+      grant,
+      issuer: client?.metadata.issuer ?? null,
+      scope: client?.scope ?? null,
+      expiresAt,
+      refreshable,
+    }
+  }
+
+  async begin(name: string, redirectUri: string): Promise<View<typeof serverLogin.output>> {
+    const { sealer, clock, httpOf } = this.#ports
+    const target = this.#target(name)
+    if (target.oauth.grant === 'client_credentials')
+      throw new OperatingError('conflict', `server "${name}" uses client credentials and needs no login`)
+    const { beginLogin } = await import('./issuer.ts')
+    const { url, login } = await beginLogin(httpOf(target), redirectUri)
+    const expiresAt = Math.floor(clock.now()) + ticketLifeMs
+    const ticket = await sealer.seal(JSON.stringify({ ...login, expiresAt }), `login/${target.key}`)
+    return { authorizationUrl: url, ticket, expiresAt }
+  }
+
+  async finish(name: string, ticket: string, callbackUrl: string): Promise<View<typeof serverCredentials.output>> {
+    const { state, sealer, clock, registry, httpOf } = this.#ports
+    const target = this.#target(name)
+    const { finishLogin } = await import('./issuer.ts')
+    const grant = await finishLogin(httpOf(target), this.#openTicket(target, ticket), new URL(callbackUrl), clock.now())
+    await state.propose('login', { key: target.key, sealed: await sealGrant(sealer, target.key, grant) })
+    await registry.state.propose('restart', { name })
+    return this.status(name)
+  }
+
+  /** Also deletes the tokens of earlier definitions, and of a server that no longer exists. */
+  async logout(name: string): Promise<View<typeof serverLogout.output>> {
+    const { state, registry } = this.#ports
+    const stored = new Map(state.tables.grants.entries({ prefix: `${name}/` }))
+    if (stored.size === 0) return { name: this.#target(name).name, removed: false, revoked: false }
+    await state.propose('remove', [...stored.keys()])
+    const revoked = await this.#revoke(name, stored).catch(() => false)
+    await registry.state.propose('restart', { name })
+    return { name, removed: true, revoked }
+  }
+
+  /** Deletes the tokens of registered servers that were removed. A file may only be absent for a while, so its tokens stay. */
+  async removeOrphans(): Promise<void> {
+    const { state, registry } = this.#ports
+    const orphans = (): string[] =>
+      state.tables.grants.keys().filter((key) => {
+        const [name = '', source] = key.split('/')
+        return source === 'api' && !registry.state.tables.registered.has(name)
+      })
+    if (orphans().length > 0) await state.barrier()
+    if (orphans().length > 0) await state.propose('remove', orphans())
+  }
+
+  async #revoke(name: string, stored: ReadonlyMap<string, { readonly sealed: string }>): Promise<boolean> {
+    const target = this.#target(name)
+    const grant = openGrant(this.#ports.sealer, target.key, stored.get(target.key)?.sealed)
+    const { revoke } = await import('./issuer.ts')
+    return grant !== undefined && revoke(this.#ports.httpOf(target), grant)
+  }
+
+  #openTicket({ key }: Target, ticket: string): PendingLogin {
+    const { sealer, clock } = this.#ports
+    try {
+      const login = JSON.parse(sealer.open(ticket, `login/${key}`)) as PendingLogin & { expiresAt: number }
+      if (clock.now() < login.expiresAt) return login
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error
+    }
+    throw new OperatingError(
+      'bad-request',
+      'the login ticket is invalid or expired, or the server has changed; log in again',
+    )
+  }
+
+  #target(name: string): Target {
+    const entry = this.#ports.registry.entries.get(name)
+    if (entry === undefined) throw new OperatingError('not-found', `server "${name}" not found; see "server list"`)
+    const resolved = entry.resolve()
+    if (resolved instanceof OperatingError) throw resolved
+    const target = targetOf(resolved.server, entry.source === 'api')
+    if (target !== undefined) return target
+    throw new OperatingError(
+      'conflict',
+      `server "${name}" has no URL and cannot use OAuth; pass its credentials in env`,
+    )
+  }
+}
+
+type LoginPorts = Pick<TokenPorts, 'state' | 'sealer' | 'clock'> & {
+  readonly registry: Registry
+  readonly httpOf: (target: Target) => OAuthHttp
+}
+
+const ticketLifeMs = 600_000

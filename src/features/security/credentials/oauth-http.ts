@@ -1,0 +1,97 @@
+import { openPool } from '../../../mcp/upstream/http-pool.ts'
+import { redirectsMax } from '../../../mcp/upstream/http-redirect.ts'
+import { isLoopbackHost } from '../../../model/addresses.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { guardViolation, hostOf, type Guards } from '../../servers/registry/core/guards.ts'
+import { guardedLookup } from '../../servers/registry/guarded-lookup.ts'
+import type { Target } from './grant.ts'
+
+/** Sends the OAuth requests of one server. The server chooses most of their URLs, so each one is checked. */
+export class OAuthHttp {
+  readonly target: Target
+  readonly #guards: () => Guards
+  readonly #stopped: AbortSignal
+
+  constructor(target: Target, guards: () => Guards, stopped: AbortSignal) {
+    this.target = target
+    this.#guards = guards
+    this.#stopped = stopped
+  }
+
+  /** Throws `denied` unless the URL may be used. */
+  check(url: URL): void {
+    const { name, urls, oauth, isRegistered } = this.target
+    const configured = [...urls, oauth.issuer, oauth.tokenUrl, oauth.authorizationUrl].flatMap((each) =>
+      each ? [new URL(each)] : [],
+    )
+    const mayBePlain = configured.some((each) => each.origin === url.origin || (isLoopback(each) && isLoopback(url)))
+    const guards = { ...this.#guards(), ...(!isRegistered && { allowHosts: [] }) }
+    const violation =
+      url.protocol === 'https:' || (url.protocol === 'http:' && mayBePlain)
+        ? guardViolation({ command: false, variables: [], hosts: [hostOf('oauth', url.href)] }, guards)
+        : `${url.protocol}//${url.host} must use HTTPS, or be named in oauth.issuer`
+    if (violation !== null) throw new OperatingError('denied', `refused an OAuth URL of server "${name}": ${violation}`)
+  }
+
+  /** Follows redirects only for GET, which carries no credential. */
+  async fetch(address: string, request: OAuthRequest = {}): Promise<Response> {
+    let url = new URL(address)
+    for (let redirects = 0; ; redirects += 1) {
+      this.check(url)
+      const response = await this.#send(url, request)
+      const location = response.status >= 300 && response.status < 400 ? response.headers.get('location') : null
+      if (
+        location === null ||
+        request.body !== undefined ||
+        redirects === redirectsMax ||
+        !URL.canParse(location, url.href)
+      )
+        return response
+      url = new URL(location, url)
+    }
+  }
+
+  async #send({ origin, pathname, search }: URL, { body, headers, skipsBody }: OAuthRequest): Promise<Response> {
+    const connect = { lookup: guardedLookup(sharedLookup) }
+    const pool = openPool(origin, { connect, maxResponseSize: responseBytesMax }, process.env, connect.lookup)
+    const abort = (): void => void pool.destroy()
+    const timeout = AbortSignal.timeout(requestTimeoutMs)
+    for (const signal of [timeout, this.#stopped]) signal.addEventListener('abort', abort)
+    try {
+      this.#stopped.throwIfAborted()
+      const response = await pool.request({
+        origin,
+        path: pathname + search,
+        method: body === undefined ? 'GET' : 'POST',
+        headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
+        body: body?.toString() ?? null,
+      })
+      response.body.on('error', () => {})
+      return new Response(skipsBody ? null : (await response.body.text()) || null, {
+        status: response.statusCode,
+        headers: Object.entries(response.headers).map(([name, value]): [string, string] => [name, String(value)]),
+      })
+    } catch (error) {
+      const cause = timeout.aborted ? 'timeout' : ((error as NodeJS.ErrnoException).code ?? 'invalid response')
+      throw new OperatingError('connection-failed', `the OAuth request to ${origin} failed (${cause})`)
+    } finally {
+      for (const signal of [timeout, this.#stopped]) signal.removeEventListener('abort', abort)
+      await pool.destroy()
+    }
+  }
+}
+
+export type OAuthRequest = {
+  readonly body?: string | URLSearchParams
+  readonly headers?: Readonly<Record<string, string>>
+  readonly skipsBody?: boolean
+}
+
+/** Well below the refresh lease. */
+const requestTimeoutMs = 10_000
+const responseBytesMax = 256 * 1024
+
+function isLoopback({ hostname }: URL): boolean {
+  return isLoopbackHost(hostname.replaceAll(/^\[|\]$/g, ''))
+}

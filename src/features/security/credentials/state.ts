@@ -1,0 +1,53 @@
+/** Sealed OAuth tokens, and the leases that let one node at a time refresh them. Keys are `server/binding`. */
+import { defineModule, table } from '../../../state/machine/module.ts'
+
+export type StoredGrant = {
+  readonly sealed: string
+  /** The log index of the last write. */
+  readonly version: number
+  /** The issuer has refused the refresh token. */
+  readonly isRevoked?: boolean
+}
+
+/** `version` is that of the grant being refreshed, or 0 if there is none. */
+export type Claim = { readonly key: string; readonly version: number; readonly holder: string }
+
+export const refreshLeaseMs = 30_000
+
+export const credentialsState = defineModule({
+  name: 'credentials',
+  level: 2,
+  tables: {
+    grants: table<StoredGrant>(),
+    leases: table<{ holder: string; until: number }>({ expiresAt: ({ until }) => until }),
+  },
+  commands: {
+    login({ tables, index }, { key, sealed }: { readonly key: string; readonly sealed: string }) {
+      tables.leases.delete(key)
+      tables.grants.set(key, { sealed, version: index })
+      return null
+    },
+    remove({ tables }, keys: readonly string[]) {
+      for (const key of keys) tables.grants.delete(key)
+      return null
+    },
+    claim({ tables, time }, { key, version, holder }: Claim) {
+      const grant = tables.grants.get(key)
+      if ((grant?.version ?? 0) !== version || grant?.isRevoked) return 'stale'
+      if ((tables.leases.get(key)?.holder ?? holder) !== holder) return 'busy'
+      tables.leases.set(key, { holder, until: time + refreshLeaseMs })
+      return 'granted'
+    },
+    /** Accepts new tokens even after the lease has expired: a rotated refresh token exists nowhere else. */
+    settle({ tables, index }, input: Claim & { readonly sealed?: string; readonly isRevoked?: boolean }) {
+      const { key, version, holder, sealed, isRevoked } = input
+      const grant = tables.grants.get(key)
+      if (tables.leases.get(key)?.holder === holder) tables.leases.delete(key)
+      if ((grant?.version ?? 0) !== version) return false
+      if (sealed !== undefined) tables.grants.set(key, { sealed, version: index })
+      else if (isRevoked && grant !== undefined) tables.grants.set(key, { ...grant, isRevoked })
+      return true
+    },
+  },
+  onRestore: ({ tables }) => tables.leases.clear(),
+})

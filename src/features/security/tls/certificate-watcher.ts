@@ -1,0 +1,78 @@
+import { readServerCertificate, type ServerCertificate } from '../../../config/certificates.ts'
+import type { Config } from '../../../config/schema.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import { watchFile } from '../../cluster/reload/watch-file.ts'
+
+/** Follows the certificate files. While they are invalid or half replaced, the previous certificate stays in use. */
+export class CertificateWatcher {
+  readonly #options: CertificateWatcherOptions
+  #current: ServerCertificate
+  #watching = new LightSignal()
+
+  constructor(files: Config['tls'], current: ServerCertificate, options: CertificateWatcherOptions) {
+    this.#options = options
+    this.#current = current
+    this.#warnIfExpired()
+    this.#watch(files)
+  }
+
+  get expiresAt(): number {
+    return Date.parse(this.#current.leaf.validTo)
+  }
+
+  /** Validates other files, and returns the step that switches to them. */
+  prepare(files: Config['tls']): () => void {
+    const next = readServerCertificate(files)
+    if (next === null) throw new OperatingError('conflict', 'nothing was reloaded: turning TLS off needs a restart')
+    return () => {
+      this.#use(next)
+      this.#watch(files)
+    }
+  }
+
+  stop(): void {
+    this.#watching.abort()
+  }
+
+  #watch(files: Config['tls']): void {
+    this.stop()
+    this.#watching = new LightSignal()
+    const options = { clock: this.#options.clock, signal: this.#watching }
+    for (const file of new Set([files.certFile, files.keyFile]))
+      if (file !== null) void watchFile(file, () => this.#reload(files), options)
+  }
+
+  #reload(files: Config['tls']): void {
+    try {
+      this.#use(readServerCertificate(files) ?? this.#current)
+    } catch (error) {
+      this.#options.log.error('certificate-reload-failed', { error })
+    }
+  }
+
+  #use(next: ServerCertificate): void {
+    if (next.cert === this.#current.cert) return
+    const { apply, publish, log } = this.#options
+    apply(next)
+    this.#current = next
+    const facts = { fingerprint: next.leaf.fingerprint256, expiresAt: this.expiresAt }
+    log.info('certificate-reloaded', facts)
+    publish('certificate-reloaded', facts)
+    this.#warnIfExpired()
+  }
+
+  #warnIfExpired(): void {
+    const { clock, log } = this.#options
+    if (this.expiresAt < clock.now()) log.warn('certificate-expired', { expiresAt: this.expiresAt })
+  }
+}
+
+export type CertificateWatcherOptions = {
+  readonly apply: (certificate: ServerCertificate) => void
+  readonly publish: (event: string, data: Readonly<Record<string, unknown>>) => void
+  readonly clock: Clock
+  readonly log: Log
+}

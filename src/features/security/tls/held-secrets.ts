@@ -1,0 +1,91 @@
+import { open, readFile, rename, rm } from 'node:fs/promises'
+import path from 'node:path'
+import { z } from 'zod'
+import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
+import type { Secrets } from '../../../model/handshake.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { ClusterSecret, secretList } from '../../../net/identity/secret.ts'
+
+export const secretsFileName = 'secrets.json'
+
+/** The cluster secrets of this node. A rotation stores them in the data directory, so that an outdated configuration still starts. */
+export class HeldSecrets {
+  readonly #file: string
+  readonly #listeners: (() => void)[] = []
+  #stored: Stored
+
+  private constructor(file: string, stored: Stored) {
+    this.#file = file
+    this.#stored = stored
+  }
+
+  /** A configured secret that this node has never held wins: that is how a node that missed a rotation gets the new one. */
+  static async load(dataDir: string, configured: string): Promise<HeldSecrets> {
+    const file = path.join(dataDir, secretsFileName)
+    const stored = await readStored(file)
+    const isKnown = stored?.knownIds.includes(idOf(configured)) === true
+    return new HeldSecrets(file, isKnown ? stored : { secret: configured, knownIds: stored?.knownIds ?? [] })
+  }
+
+  get texts(): Secrets<string> {
+    return { secret: this.#stored.secret, nextSecret: this.#stored.nextSecret }
+  }
+
+  get ids(): string[] {
+    return secretList(this.texts).map(idOf)
+  }
+
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener)
+  }
+
+  /** Takes effect once it is durable. Calls must not overlap. */
+  async replace(secrets: Secrets<string>): Promise<void> {
+    if (secrets.secret === this.#stored.secret && secrets.nextSecret === this.#stored.nextSecret) return
+    const knownIds = [...new Set([...this.#stored.knownIds, ...this.ids, ...secretList(secrets).map(idOf)])]
+    const stored = { ...secrets, knownIds }
+    await writeStored(this.#file, stored)
+    this.#stored = stored
+    for (const listener of this.#listeners) listener()
+  }
+
+  /** Deletes the stored copy if the configuration has caught up, so that the data directory alone decrypts nothing. */
+  async discardCopyOf(configured: string): Promise<void> {
+    const stored = await readStored(this.#file)
+    if (stored?.secret === configured && stored.nextSecret === undefined) await rm(this.#file)
+  }
+}
+
+export function idOf(secret: string): string {
+  return ClusterSecret.from(secret).id
+}
+
+/** `knownIds` lists every secret that the node has held. */
+const storedSchema = z.object({ secret: z.string(), nextSecret: z.string().optional(), knownIds: z.array(z.string()) })
+type Stored = z.output<typeof storedSchema>
+
+async function readStored(file: string): Promise<Stored | null> {
+  try {
+    return storedSchema.parse(JSON.parse(await readFile(file, 'utf8')))
+  } catch (error) {
+    const { code = 'corrupted' } = error as NodeJS.ErrnoException
+    if (code === 'ENOENT') return null
+    // No cause: a JSON error quotes the file.
+    throw new OperatingError(
+      'storage-failed',
+      `cannot read ${file} (${code}); delete it and start the node with the current cluster secret`,
+    )
+  }
+}
+
+async function writeStored(file: string, stored: Stored): Promise<void> {
+  const handle = await open(`${file}.new`, 'w', 0o600)
+  try {
+    await handle.writeFile(`${JSON.stringify(stored)}\n`)
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+  await rename(`${file}.new`, file)
+  await syncFolder(path.dirname(file))
+}

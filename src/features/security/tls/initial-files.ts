@@ -1,0 +1,71 @@
+/** The files of a new cluster with authentication and TLS. Imports the X.509 library, so load this module on demand. */
+import { randomBytes } from 'node:crypto'
+import path from 'node:path'
+import { stringify } from 'yaml'
+import { formatAddress, isLoopbackHost } from '../../../model/addresses.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { createAuthority } from './authority.ts'
+
+export type ClusterLayout = {
+  readonly name: string
+  /** One per node. Nodes that share a host get ports 10 apart. */
+  readonly hosts: readonly string[]
+  readonly port: number
+  /** Further names of every node, such as a load balancer's. */
+  readonly aliases: readonly string[]
+  /** The absolute output directory, or null for paths relative to each node's directory. */
+  readonly root: string | null
+}
+
+export type InitialFiles = {
+  readonly nodes: readonly { readonly id: string; readonly host: string; readonly url: string }[]
+  /** Contents by relative path. */
+  readonly files: ReadonlyMap<string, string>
+}
+
+export async function initialFiles(
+  { name, hosts, port, aliases, root }: ClusterLayout,
+  now: number,
+): Promise<InitialFiles> {
+  const authority = await createAuthority(`Quorate CA ${randomBytes(4).toString('hex')}`, now)
+  const secret = randomBytes(32).toString('hex')
+  const adminKey = randomBytes(32).toString('hex')
+  const files = new Map([
+    ['ca.pem', authority.cert],
+    ['ca-key.pem', authority.key],
+    ['admin.key', `${adminKey}\n`],
+  ])
+  const nodes = hosts.map((host, index) => {
+    const first = port + 10 * hosts.slice(0, index).filter((other) => other === host).length
+    const bound = isLoopbackHost(host) ? host : host.includes(':') ? '::' : '0.0.0.0'
+    return { id: `n${index + 1}`, host, listen: addresses(bound, first), advertise: addresses(host, first) }
+  })
+  const join = nodes.map(({ advertise }) => advertise.peer)
+  for (const { id, host, listen, advertise } of nodes) {
+    const at = (file: string): string => (root === null ? file : path.join(root, id, file))
+    const config = {
+      cluster: { name, join, bootstrapExpect: nodes.length, secretFile: at('secret') },
+      node: { id, dataDir: at('data') },
+      listen,
+      ...(!isLoopbackHost(host) && { advertise }),
+      ...(aliases.length > 0 && {
+        http: { allowedHosts: aliases.map((each) => (each.includes(':') ? `[${each}]` : each)) },
+      }),
+      tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
+      auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }] },
+      mcpServers: {},
+    }
+    const { cert, key } = await authority.issue(id, [...new Set([host, ...aliases, 'localhost', '127.0.0.1'])])
+    files.set(
+      `${id}/cluster.yaml`,
+      `# cluster.example.yaml describes every key.\n${stringify(config, { lineWidth: 0 })}`,
+    )
+    files.set(`${id}/secret`, `${secret}\n`).set(`${id}/cert.pem`, cert).set(`${id}/key.pem`, key)
+  }
+  return { files, nodes: nodes.map(({ id, host, advertise }) => ({ id, host, url: `https://${advertise.http}` })) }
+}
+
+function addresses(host: string, port: number): Record<'http' | 'peer' | 'raft', string> {
+  const at = (offset: number): string => formatAddress({ host, port: port + offset })
+  return { http: at(0), peer: at(1), raft: at(2) }
+}

@@ -1,0 +1,52 @@
+/** Operations on the cluster secret. */
+import { z } from 'zod'
+import { secretBytesMin } from '../../../model/handshake.ts'
+import { defineOperation } from '../../../operations/operation.ts'
+
+const secretBytesMax = 4096
+
+export const secretView = z.object({
+  secretId: z.string().describe('A fingerprint of the secret in use'),
+  nextSecretId: z.string().nullable().describe('Set while a rotation is in progress'),
+  rotatedAt: z.int().nullable(),
+  nodes: z.array(
+    z.object({
+      id: z.string(),
+      state: z.enum(['pending', 'installed', 'current']).describe('An installed node holds both secrets'),
+      reachable: z.boolean(),
+    }),
+  ),
+})
+
+export const secretStatus = defineOperation({
+  name: 'secret.status',
+  summary: 'Show which nodes hold the newest cluster secret',
+  method: 'GET',
+  path: '/v1/secret',
+  input: z.strictObject({}),
+  output: secretView,
+  permission: 'read',
+  mutates: false,
+})
+
+export const secretRotate = defineOperation({
+  name: 'secret.rotate',
+  summary: 'Start replacing the cluster secret on all nodes',
+  method: 'POST',
+  path: '/v1/secret/rotate',
+  input: z.strictObject({
+    secret: z
+      .string()
+      .trim()
+      .refine(
+        (text) => Buffer.byteLength(text) >= secretBytesMin && Buffer.byteLength(text) <= secretBytesMax,
+        `expected ${secretBytesMin} to ${secretBytesMax} bytes`,
+      ),
+    force: z.boolean().default(false).describe('Finish without unreachable nodes, which locks them out'),
+  }),
+  output: secretView,
+  status: 202,
+  permission: 'admin',
+  mutates: true,
+  deadline: true,
+})

@@ -1,0 +1,216 @@
+import { sameValue } from '../../../../std/same-value.ts'
+import { emptyPlacement, isCounted } from './model.ts'
+import type { Assignment, Placement, PlanInput, PlanNode, PlanServer } from './model.ts'
+import { compareRanks, NodePool, type Search } from './node-pool.ts'
+
+/**
+ * Takes one step from the current placements towards the desired ones, and returns those that change. Repairs come first;
+ * replicas move for balance only in a pass that has nothing to repair.
+ */
+export function plan(input: PlanInput): Map<string, Placement> {
+  const pool = new NodePool(input)
+  const changes = new Map<string, Placement>()
+  const revise = (server: PlanServer, step: (draft: Draft) => Placement): void => {
+    const { assignments, failures, pending } = input.placements.get(server.name) ?? emptyPlacement
+    const before = { assignments, failures, pending }
+    // While a server is planned, the pool holds the replicas of all other servers.
+    pool.account(server, before.assignments, -1)
+    const after = step(new Draft(server, before, { input, pool }))
+    pool.account(server, after.assignments, 1)
+    if (!sameValue(before, after)) changes.set(server.name, after)
+  }
+  for (const server of input.servers) revise(server, (draft) => draft.repair())
+  if (changes.size > 0) return changes
+  const moving = [...input.placements.values()].filter(({ assignments }) =>
+    assignments.some(({ state }) => state === 'leaving'),
+  ).length
+  for (const server of input.servers)
+    if (moving + changes.size < concurrentMovesMax) revise(server, (draft) => draft.rebalance())
+  return changes
+}
+
+const concurrentMovesMax = 8
+/** How long a node is avoided after the server failed to start there. */
+export const failureMemoryMs = 300_000
+
+/** One server's placement while it is being revised. */
+class Draft {
+  readonly #server: PlanServer
+  readonly #before: Placement
+  readonly #input: PlanInput
+  readonly #pool: NodePool
+  readonly #assignments: Map<string, Assignment>
+  readonly #failures: Placement['failures']
+  /** Why replicas were given up in this pass; each explains one replacement. */
+  readonly #causes: string[] = []
+
+  constructor(server: PlanServer, before: Placement, { input, pool }: { input: PlanInput; pool: NodePool }) {
+    this.#server = server
+    this.#before = before
+    this.#input = input
+    this.#pool = pool
+    this.#assignments = new Map(before.assignments.map((assignment) => [assignment.node, assignment]))
+    this.#failures = before.failures.filter(
+      ({ node, at }) => server.replicas > 0 && (this.#assignments.has(node) || input.now - at < failureMemoryMs),
+    )
+  }
+
+  repair(): Placement {
+    for (const assignment of this.#all()) this.#review(assignment)
+    while (this.#counted().length > this.#server.replicas) this.#revoke(this.#worst(), 'no longer needed')
+    const pending = this.#fill()
+    for (const assignment of this.#counted()) this.#evacuate(assignment)
+    this.#finishMoves()
+    return { assignments: this.#all(), failures: this.#failures, pending }
+  }
+
+  /** Moves at most one replica of a healthy server. Moving an exclusive one would interrupt it, so it stays. */
+  rebalance(): Placement {
+    const all = this.#all()
+    const isSettled = all.length > 0 && all.every((each) => each.state === 'active' && this.#isReady(each))
+    if (!isSettled || this.#server.leaseMs > 0) return this.#before
+    const worst = this.#worst()
+    const { siblings, skip } = this.#search(worst)
+    const from = this.#pool.node(worst.node)
+    const to = this.#pool.best(this.#server, { siblings, skip: (node) => (node.isStable ? skip(node) : 'new') })
+    if (from === undefined || to === undefined) return this.#before
+    const rank = this.#pool.ranking(this.#server, siblings)
+    // Load follows the replica, so moving for load alone would never settle.
+    if (compareRanks({ ...rank(to), load: 0 }, { ...rank(from), load: 0 }) >= 0) return this.#before
+    this.#put({ ...worst, state: 'leaving', reason: `moving to ${to.id} for balance` })
+    this.#assign(to, `moved from ${from.id} for balance`)
+    return { ...this.#before, assignments: this.#all() }
+  }
+
+  /** Gives up a replica that cannot stay where it is. */
+  #review(current: Assignment): void {
+    const server = this.#server
+    if (current.state === 'stopping') {
+      if (!this.#input.hasLeaseEnded(server.name, current)) return
+      this.#assignments.delete(current.node)
+      this.#causes.push(`replaces ${current.node} (${current.reason})`)
+      return
+    }
+    if (server.replicas === 0) return this.#revoke(current, 'no longer needed')
+    // A lease never shrinks: the node may still hold one of the earlier length.
+    const assignment = { ...current, leaseMs: server.leaseMs === 0 ? 0 : Math.max(current.leaseMs, server.leaseMs) }
+    const node = this.#pool.node(assignment.node)
+    if (node === undefined) return this.#revoke(assignment, 'left the cluster')
+    const cause = node.status === 'down' ? 'down' : (server.exclusion(node) ?? this.#pool.shortage(server, node))
+    if (cause !== null) return this.#revoke(assignment, cause)
+    if (assignment.state === 'leaving' && server.leaseMs > 0) return this.#revoke(assignment, 'now exclusive')
+    this.#put(assignment)
+  }
+
+  #fill(): Placement['pending'] {
+    const stopping = this.#all().filter(({ state }) => state === 'stopping')
+    for (let count = this.#server.replicas - this.#counted().length; count > 0; count -= 1) {
+      if (count <= stopping.length) {
+        const nodes = stopping.map(({ node }) => node).join(', ')
+        return { count, reason: `waiting for the exclusive replica on ${nodes} to stop or for its lease to end` }
+      }
+      if (this.#cancelMove()) continue
+      // A node where the server failed earlier is better than none.
+      const anywhere = this.#search(null, { avoidsFailures: false })
+      const node = this.#pool.best(this.#server, this.#search(null)) ?? this.#pool.best(this.#server, anywhere)
+      if (node === undefined) return { count, reason: this.#pool.explain(this.#server, anywhere) }
+      this.#assign(node, this.#causes.shift())
+    }
+    return null
+  }
+
+  /** Moves a replica off a draining node, or off one where it does not start, if another node can take it. */
+  #evacuate(assignment: Assignment): void {
+    const cause = this.#trouble(assignment)
+    if (cause === null) {
+      if (assignment.state === 'stranded') this.#put({ ...assignment, state: 'active', reason: 'kept in place' })
+      return
+    }
+    const target = this.#pool.best(this.#server, this.#search(assignment))
+    if (target === undefined) {
+      if (!this.#isReady(assignment) && this.#cancelMove()) return this.#revoke(assignment, cause)
+      return this.#put({ ...assignment, state: 'stranded', reason: `${cause}, but no other node can take it` })
+    }
+    if (assignment.leaseMs > 0) return this.#revoke(assignment, cause)
+    this.#put({ ...assignment, state: 'leaving', reason: `${cause}; serves until ${target.id} is ready` })
+    this.#assign(target, `replaces ${assignment.node} (${cause})`)
+  }
+
+  /** Keeps as many leaving replicas as there are replacements that are not ready yet. */
+  #finishMoves(): void {
+    let missing = this.#server.replicas - this.#counted().filter((each) => this.#isReady(each)).length
+    for (const assignment of this.#all().filter(({ state }) => state === 'leaving')) {
+      if (missing > 0 && this.#isReady(assignment)) missing -= 1
+      else this.#assignments.delete(assignment.node)
+    }
+  }
+
+  #cancelMove(): boolean {
+    const leaving = this.#all().find(({ state }) => state === 'leaving')
+    if (leaving !== undefined) this.#put({ ...leaving, state: 'active', reason: 'kept: its replacement did not start' })
+    return leaving !== undefined
+  }
+
+  #assign(node: PlanNode, cause: string | undefined): void {
+    const { spread, leaseMs } = this.#server
+    const facts = [
+      cause ?? 'best eligible node',
+      ...(spread === null ? [] : [`spread to ${spread}=${node.labels[spread] ?? '(none)'}`]),
+      `other replicas on the node: ${this.#pool.replicasOn(node.id)}`,
+    ]
+    this.#put({ node: node.id, state: 'active', epoch: 0, leaseMs, reason: facts.join('; ') })
+  }
+
+  #revoke(assignment: Assignment, cause: string): void {
+    if (assignment.leaseMs > 0) return this.#put({ ...assignment, state: 'stopping', reason: cause })
+    this.#assignments.delete(assignment.node)
+    this.#causes.push(`replaces ${assignment.node} (${cause})`)
+  }
+
+  #trouble(assignment: Assignment): string | null {
+    if (this.#pool.node(assignment.node)?.status === 'draining') return 'draining'
+    return this.#hasFailed(assignment.node) && !this.#isReady(assignment) ? 'repeated start failures' : null
+  }
+
+  /** The counted replica that is missed least. There must be one. */
+  #worst(): Assignment {
+    const counted = this.#counted()
+    const rank = this.#pool.ranking(this.#server, this.#search(null).siblings)
+    const harm = (each: Assignment): number => Number(this.#trouble(each) !== null) + 2 * Number(!this.#isReady(each))
+    return counted.reduce((worst, each) => {
+      const [a, b] = [this.#pool.node(each.node), this.#pool.node(worst.node)]
+      const order = harm(each) - harm(worst) || (a && b ? compareRanks(rank(a), rank(b)) : 0)
+      return order >= 0 ? each : worst
+    })
+  }
+
+  #search(replaced: Assignment | null, { avoidsFailures } = { avoidsFailures: true }): Search {
+    return {
+      siblings: this.#counted().flatMap(({ node }) => (node === replaced?.node ? [] : [node])),
+      skip: ({ id }) => {
+        if (this.#assignments.has(id)) return 'already has a replica'
+        return avoidsFailures && this.#hasFailed(id) ? 'repeated start failures' : null
+      },
+    }
+  }
+
+  #hasFailed(id: string): boolean {
+    return this.#failures.some(({ node }) => node === id)
+  }
+
+  #isReady({ node, epoch }: Assignment): boolean {
+    return epoch > 0 && this.#input.isReady(this.#server.name, node)
+  }
+
+  #put(assignment: Assignment): void {
+    this.#assignments.set(assignment.node, assignment)
+  }
+
+  #all(): Assignment[] {
+    return [...this.#assignments.values()]
+  }
+
+  #counted(): Assignment[] {
+    return this.#all().filter(isCounted)
+  }
+}

@@ -1,0 +1,151 @@
+import type { RaftStatus } from '../../../cluster/raft/effects.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import type { Replica } from '../../../model/replica.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { StateReader } from '../../cluster-state/reader.ts'
+import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { ReplicaIndex } from '../registry/replica-index.ts'
+import { Liveness, type Contact } from './core/liveness.ts'
+import type { PlanNode } from './core/model.ts'
+import { failureMemoryMs, plan } from './core/planner.ts'
+import { leaseWaitMs } from './leases.ts'
+import { planNode, planServers, withFixedReplicas } from './plan-input.ts'
+import type { placementState } from './state.ts'
+
+/** Runs the planner on the leader whenever its input changes, commits the result, and cleans up after lost nodes. */
+export class Scheduler {
+  readonly #options: SchedulerOptions
+  readonly #loop: ReconcileLoop
+  #liveness = new Liveness()
+  #contacts: readonly Contact[] = []
+  /** The term in which this node last caught up as leader. */
+  #term = 0
+  /** When this node first saw each revocation, on its monotonic clock. */
+  #revokedAt = new Map<string, number>()
+
+  constructor(options: SchedulerOptions) {
+    this.#options = options
+    this.#loop = new ReconcileLoop(() => this.#pass(), options)
+  }
+
+  /** The replicated state has changed. */
+  trigger(): void {
+    if (this.#options.raft()?.role === 'leader') this.#loop.trigger(debounceMs)
+  }
+
+  /** Raft's status, a link or a drain may have changed. Plans only if it did. */
+  observe(): void {
+    const raft = this.#options.raft()
+    if (raft?.role !== 'leader' || !this.#options.placement.isEnabled) return
+    if (raft.term !== this.#term || !sameValue(this.#contacts, this.#contactsOf(raft))) this.trigger()
+  }
+
+  stop(): void {
+    this.#loop.stop()
+  }
+
+  async #pass(): Promise<void> {
+    const { placement, registry, state, load, clock } = this.#options
+    const raft = this.#options.raft()
+    if (raft?.role !== 'leader' || !placement.isEnabled) return
+    if (raft.term !== this.#term) {
+      await placement.barrier()
+      this.#term = raft.term
+      this.#liveness = new Liveness()
+      return this.#loop.trigger()
+    }
+    this.#contacts = this.#contactsOf(raft)
+    const { verdicts, recheckInMs } = this.#liveness.judge(this.#contacts, clock.monotonic())
+    this.#loop.trigger(recheckInMs)
+    const nodes = state
+      .members()
+      .map((member, at) => ({ ...planNode(member, registry), ...verdicts[at], load: load(member.node) }))
+    await this.#place(nodes, { defersNewServers: verdicts.some(({ isAwaited }) => isAwaited) })
+    await this.#cleanUp(nodes)
+  }
+
+  async #place(nodes: readonly PlanNode[], { defersNewServers }: { defersNewServers: boolean }): Promise<void> {
+    const { placement, registry, replicas, clock } = this.#options
+    const placements = new Map(placement.tables.placements.entries())
+    const servers = planServers(registry, placements.keys())
+    if (servers.length === 0) return
+    const revokedBefore = this.#revokedAt
+    this.#revokedAt = new Map()
+    const planned = plan({
+      nodes: withFixedReplicas(registry, nodes),
+      servers: defersNewServers ? servers.filter(({ name }) => placements.has(name)) : servers,
+      placements,
+      now: Math.max(placement.logTime, clock.now()),
+      isReady: (server, node) => replicas().get(server)?.get(node)?.status === 'ready',
+      hasLeaseEnded: (server, { node, epoch, leaseMs }) => {
+        const key = `${server}/${node}/${epoch}`
+        const revokedAt = revokedBefore.get(key) ?? clock.monotonic()
+        this.#revokedAt.set(key, revokedAt)
+        const leftMs = revokedAt + leaseWaitMs(leaseMs) - clock.monotonic()
+        if (leftMs > 0) this.#loop.trigger(leftMs)
+        return leftMs <= 0
+      },
+    })
+    if ([...placements.values()].some(({ failures }) => failures.length > 0)) this.#loop.trigger(failureMemoryMs / 10)
+    const changes = [...planned].map(([server, next]) => ({
+      server,
+      revision: placements.get(server)?.revision ?? 0,
+      placement: next,
+    }))
+    if (changes.length > 0) await placement.propose('commit', firstBatch(changes))
+  }
+
+  /** A node that is down cannot withdraw its own records, and they would keep a removed server's tools listed. */
+  async #cleanUp(nodes: readonly PlanNode[]): Promise<void> {
+    const { registry, state, deleteReplica } = this.#options
+    const { profiles } = registry.state.tables
+    const members = new Set<string>(state.members().map(({ node }) => node))
+    const departed = profiles.keys().filter((node) => !members.has(node))
+    const down = new Set(nodes.filter(({ id, status }) => status === 'down' && profiles.has(id)).map(({ id }) => id))
+    const obsolete = state.replicas().filter((replica) => down.has(replica.node) && this.#isObsolete(replica, down))
+    await Promise.all([
+      ...departed.slice(0, cleanUpsMax).map((node) => registry.state.propose('forgetNode', { node })),
+      ...obsolete.slice(0, cleanUpsMax).map(deleteReplica),
+    ])
+  }
+
+  #isObsolete({ server, node }: Replica, down: ReadonlySet<string>): boolean {
+    const { registry, placement, replicas } = this.#options
+    const entry = registry.entries.get(server)
+    if (entry === undefined || entry.disabled) return true
+    const assignments = placement.tables.placements.get(server)?.assignments
+    if (assignments === undefined || assignments.some((each) => each.node === node)) return false
+    return [...(replicas().get(server)?.values() ?? [])].some((each) => each.status === 'ready' && !down.has(each.node))
+  }
+
+  /** The members in order, followed by nodes that Raft hears and the directory does not list yet. */
+  #contactsOf(raft: RaftStatus): Contact[] {
+    const { state, registry, isLinked, isDraining } = this.#options
+    const heard = new Set([raft.id, ...raft.progress.filter(({ isActive }) => isActive).map(({ node }) => node)])
+    const generations = new Map(state.members().map(({ node, generation }) => [node, generation]))
+    return [...new Set([...generations.keys(), ...heard])].map((node) => ({
+      id: node,
+      isHeard: heard.has(node),
+      isLinked: node === raft.id || isLinked(node),
+      isDraining: isDraining(node),
+      hasProfile: registry.state.tables.profiles.get(node)?.generation === (generations.get(node) ?? -1),
+    }))
+  }
+}
+
+export type SchedulerOptions = LoopPorts & {
+  readonly raft: () => RaftStatus | null
+  readonly state: Pick<StateReader, 'members' | 'replicas'>
+  readonly registry: Registry
+  readonly placement: ModuleHandle<typeof placementState>
+  readonly replicas: ReplicaIndex
+  readonly isLinked: (node: NodeId) => boolean
+  readonly isDraining: (node: NodeId) => boolean
+  readonly load: (node: NodeId) => number
+  readonly deleteReplica: (replica: Replica) => Promise<unknown>
+}
+
+const debounceMs = 20
+const cleanUpsMax = 128

@@ -1,0 +1,47 @@
+import { isObject } from '../../../../std/is-object.ts'
+
+/**
+ * The stored credentials that a merge patch would send to a new recipient without supplying or removing them. Whoever may
+ * update a server cannot read its credentials, and must not obtain them this way. Both entries are normalized.
+ */
+export function redirectedCredentials(stored: Entry, updated: Entry, patch: Entry): string[] {
+  const hasNew = (recipients: (entry: Entry) => string[]): boolean =>
+    recipients(updated).some((recipient) => !recipients(stored).includes(recipient))
+  const kept = (key: string): string[] =>
+    Object.entries(section(stored, key))
+      .filter(([name, value]) => value !== null && patch[key] !== null && section(patch, key)[name] === undefined)
+      .map(([name]) => `${key}.${name}`)
+  const clientSecret = kept('oauth').filter((field) => field === 'oauth.clientSecret')
+  // A server receives the tokens that the client secret yields.
+  if (hasNew(serverOrigins)) return [...kept('headers'), ...clientSecret]
+  return hasNew(issuerUrls) ? clientSecret : []
+}
+
+type Entry = Readonly<Record<string, unknown>>
+
+/** A Host header can select another server behind the same address. */
+function serverOrigins(entry: Entry): string[] {
+  const hosts = Object.entries(section(entry, 'headers')).filter(([name]) => name.toLowerCase() === 'host')
+  return [entry['url'], entry['endpoints']]
+    .flat()
+    .map((endpoint) => (isObject(endpoint) ? endpoint['url'] : endpoint))
+    .filter((url) => typeof url === 'string')
+    .map((url) => JSON.stringify([originOf(url), hosts]))
+}
+
+/** Whole URLs count, because the tenants of an issuer often differ only by path. */
+function issuerUrls(entry: Entry): string[] {
+  const { issuer, tokenUrl } = section(entry, 'oauth')
+  return [issuer, tokenUrl].filter((url) => typeof url === 'string')
+}
+
+/** Each node expands variables differently, so a URL with one before its path equals only itself. */
+function originOf(url: string): string {
+  const [authority = ''] = /^https?:\/\/[^/?#]+/i.exec(url) ?? []
+  return !authority.includes('$') && URL.canParse(authority) ? new URL(authority).origin : url
+}
+
+function section(entry: Entry, key: string): Entry {
+  const value = entry[key]
+  return isObject(value) ? value : {}
+}

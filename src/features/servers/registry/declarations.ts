@@ -1,0 +1,23 @@
+import { firstBatch } from '../../../state/reconcile-loop.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import { declaredAmounts } from '../../cluster/membership/capacity.ts'
+import type { Registry } from './registry.ts'
+import { declarationOf, type NodeProfile } from './state/registry.ts'
+
+/** Tells the cluster which servers this node defines, and which it can run. Each call publishes one batch of changes. */
+export async function publishDeclarations(
+  registry: Registry,
+  { node, generation }: { readonly node: string; readonly generation: number },
+): Promise<void> {
+  const { state, config } = registry
+  if (!state.isEnabled) return
+  const { declared, profiles } = state.tables
+  const changed = [...new Set([...registry.entries.keys(), ...declared.keys()])].flatMap((name) => {
+    const own = registry.own(name)?.declaration
+    return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
+  })
+  const profile: NodeProfile = { generation, guards: config.registry, capacity: declaredAmounts(config.node.capacity) }
+  if (changed.length === 0 && sameValue(profile, profiles.get(node))) return
+  const servers = firstBatch(changed)
+  await state.propose('declare', { node, servers, profile: servers.length === changed.length ? profile : null })
+}

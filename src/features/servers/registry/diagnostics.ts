@@ -1,0 +1,123 @@
+import type { StderrLine } from '../../../mcp/upstream/stderr-tail.ts'
+import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { Reloader } from '../../cluster/reload/reloader.ts'
+import { maskDefinition } from './masking.ts'
+import type { LogLine } from './operations.ts'
+import { openEntry } from './registration.ts'
+import type { Registry } from './registry.ts'
+
+/** Fetches what is not replicated from the nodes that have it: stderr, list problems and file definitions. All travel masked. */
+export class Diagnostics {
+  readonly #options: DiagnosticsOptions
+
+  constructor(options: DiagnosticsOptions) {
+    this.#options = options
+    const { rpc, upstreams, generation } = options
+    rpc.handle(readStderr, ({ server, limit, cursor }) => {
+      const lines = upstreams.stderr(server, cursor?.generation === generation ? cursor.sequence : 0)
+      return {
+        generation,
+        lines: lines.slice(Math.max(0, lines.length - limit)),
+        sequence: lines.at(-1)?.sequence ?? null,
+      }
+    })
+    rpc.handle(isReady, ({ server }) => upstreams.statuses().get(server)?.status === 'ready')
+    rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
+    rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
+  }
+
+  /** The last `limit` lines over all nodes, oldest first. A later read with the same `cursors` returns only new lines. */
+  async stderr(server: ServerName, query: StderrQuery): Promise<{ lines: LogLine[]; unreachable: NodeId[] }> {
+    const { nodes, limit, cursors, timeoutMs = requestTimeoutMs } = query
+    const unreachable: NodeId[] = []
+    const read = async (node: NodeId): Promise<LogLine[]> => {
+      const input = { server, limit, cursor: cursors?.get(node) ?? null }
+      const answer = await this.#options.rpc.request(node, readStderr, input, { timeoutMs }).catch(asNull)
+      if (answer === null) unreachable.push(node)
+      else if (answer.sequence !== null)
+        cursors?.set(node, { generation: answer.generation, sequence: answer.sequence })
+      return answer?.lines.map(({ at, text }) => ({ node, time: at, text })) ?? []
+    }
+    const lines = (await Promise.all(nodes.map(read))).flat().sort((a, b) => a.time - b.time)
+    return { lines: lines.slice(Math.max(0, lines.length - limit)), unreachable }
+  }
+
+  /** A replica stays published as ready during a restart, so only its node knows whether the restart is over. */
+  async isUpdating(server: ServerName, nodes: readonly NodeId[]): Promise<boolean> {
+    const asked = nodes.map((node) => this.#options.rpc.request(node, isReady, { server }, { timeoutMs: 1000 }))
+    return (await Promise.all(asked.map((answer) => answer.catch(asNull)))).includes(false)
+  }
+
+  /** Skips nodes that do not answer. */
+  async listProblems(server: ServerName, nodes: readonly NodeId[]): Promise<{ node: NodeId; message: string }[]> {
+    const { rpc } = this.#options
+    const asked = nodes.map(async (node) => {
+      const messages = await rpc.request(node, readListProblems, { server }, { timeoutMs: 1000 }).catch(asNull)
+      return messages?.map((message) => ({ node, message })) ?? []
+    })
+    return (await Promise.all(asked)).flat()
+  }
+
+  /** Null for a mounted server, and when no node that has the file answers. */
+  async definition(server: string): Promise<Definition> {
+    const { registry, rpc, reachable } = this.#options
+    const { registered, declared } = registry.state.tables
+    const registration = registered.get(server)
+    if (registration !== undefined && registry.entries.get(server)?.source === 'api') {
+      try {
+        return maskDefinition(server, openEntry(server, registration, registry))
+      } catch (error) {
+        // After a restore with another cluster secret. The replicas report that as their reason.
+        return asNull(error)
+      }
+    }
+    if (registry.own(server) !== undefined) return this.#fileDefinition(server)
+    const holder = declared
+      .get(server)
+      ?.flatMap(({ nodes }) => nodes as NodeId[])
+      .findLast(reachable)
+    if (holder === undefined) return null
+    return rpc.request(holder, readDefinition, { server }, { timeoutMs: requestTimeoutMs }).catch(asNull)
+  }
+
+  #fileDefinition(server: string): Definition {
+    const { registry, reloader } = this.#options
+    const entry = registry.own(server)?.declaration.source === 'file' ? registry.config.mcpServers[server] : undefined
+    return entry === undefined ? null : maskDefinition(server, entry, reloader.variables)
+  }
+}
+
+export type DiagnosticsOptions = {
+  readonly generation: number
+  readonly rpc: Rpc
+  readonly reachable: (node: NodeId) => boolean
+  readonly registry: Registry
+  readonly upstreams: Pick<RunningUpstreams, 'stderr' | 'statuses' | 'listProblems'>
+  readonly reloader: Pick<Reloader, 'variables'>
+}
+
+export type StderrCursor = { readonly generation: number; readonly sequence: number }
+type StderrQuery = {
+  readonly nodes: readonly NodeId[]
+  readonly limit: number
+  readonly cursors?: Map<NodeId, StderrCursor>
+  readonly timeoutMs?: number
+}
+type Definition = Readonly<Record<string, unknown>> | null
+
+const readStderr: RpcMethod<
+  { server: ServerName; limit: number; cursor: StderrCursor | null },
+  { generation: number; sequence: number | null; lines: readonly StderrLine[] }
+> = { name: 'servers.stderr' }
+const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }
+const readListProblems: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'servers.list-problems' }
+const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }
+const requestTimeoutMs = 2000
+
+function asNull(error: unknown): null {
+  if (error instanceof OperatingError) return null
+  throw error
+}

@@ -1,0 +1,61 @@
+import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import type { OperationContext, View } from '../../../operations/operation.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { EventStream } from '../../../operations/streams.ts'
+import { notFound, type RegistryChanges } from './changes.ts'
+import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
+import { serverFollow, serverList, serverLogs, serverMatrix, serverShow } from './operations.ts'
+import type { ServerQueries } from './queries.ts'
+
+/** Handles the operations that inspect servers. */
+export function handleServers(operations: OperationRegistry, queries: ServerQueries): void {
+  operations.register(serverList, async (filter) => ({ servers: await queries.list(filter) }))
+  operations.register(serverShow, ({ name }) => show(queries, name))
+  operations.register(serverMatrix, () => queries.matrix())
+  operations.register(serverLogs, (query) => queries.logs(query))
+  operations.register(serverFollow, async (query) => EventStream.from(await queries.follow(query)))
+}
+
+/** Handles the operations that change the registry. */
+export function handleServerChanges(operations: OperationRegistry, { changes, queries, clock }: ChangeParts): void {
+  const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
+    const deadline = clock.monotonic() + limitMs
+    while (!isDone() && !signal.aborted && clock.monotonic() < deadline) await pause(20, { clock, signal })
+  }
+  const withdrawn = (name: string, context: OperationContext): Promise<void> =>
+    until(() => (queries.view(name)?.replicas.length ?? 0) === 0, withdrawWaitMs, context)
+  const hasSettled = (view: ServerView | undefined): boolean => view === undefined || isSettled(view)
+
+  operations.register(serverAdd, async ({ name, ...entry }, context) => {
+    const warnings = await changes.add(name, entry, context)
+    // An agent's next step is to call the new tools.
+    if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
+    return { ...(await show(queries, name)), warnings }
+  })
+  operations.register(serverUpdate, async ({ name, ...patch }, context) => {
+    const warnings = await changes.update(name, patch, context)
+    if (patch.disabled === true) await withdrawn(name, context)
+    return { ...(await show(queries, name)), warnings }
+  })
+  operations.register(serverRemove, async ({ name }, context) => {
+    await changes.remove(name, context)
+    await withdrawn(name, context)
+    return { name, removed: true }
+  })
+  operations.register(serverRestart, async ({ name }, context) => {
+    await changes.restart(name, context)
+    return { name, restarting: true }
+  })
+}
+
+type ChangeParts = { readonly changes: RegistryChanges; readonly queries: ServerQueries; readonly clock: Clock }
+
+const withdrawWaitMs = 2000
+const startWaitMs = 20_000
+
+async function show(queries: ServerQueries, name: string): Promise<View<typeof serverShow.output>> {
+  const server = await queries.show(name)
+  if (server === undefined) throw notFound(name)
+  return server
+}

@@ -1,0 +1,192 @@
+import type { Clock } from '../../../std/clock.ts'
+import type { Random } from '../../../std/random.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { PolicyLookup, ServerPolicy } from '../../../model/server-policy.ts'
+import type { LinkSource } from '../../../mcp/upstream/link.ts'
+import { routingPolicies } from '../../../model/routing-policy.ts'
+import { declaredAmounts } from '../../cluster/membership/capacity.ts'
+import { Admission } from '../../../mcp/calls/admission.ts'
+import { KeptCalls } from '../../../mcp/calls/resumable-calls.ts'
+import { Mailboxes } from '../../../mcp/calls/notification-queues.ts'
+import { withBatchedOutcomes } from '../../../mcp/calls/batched-outcomes.ts'
+import { MeasuredUpstreams, type ServedCalls } from '../../../mcp/calls/measured-upstreams.ts'
+import { Serve } from '../../../mcp/calls/serve.ts'
+import type { Config } from '../../../config/schema.ts'
+import type { UpstreamStatus } from '../../../mcp/upstream/upstream.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { Runner } from '../placement/runner.ts'
+import { placementState } from '../placement/state.ts'
+import { guardedLookup } from './guarded-lookup.ts'
+import type { Publisher } from './publisher.ts'
+import { Registry } from './registry.ts'
+import { replicaIndex, type ReplicaIndex } from './replica-index.ts'
+import { registryState } from './state/registry.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { ServeCalls } from '../../../mcp/forwarding/inbound-calls.ts'
+import type { Replica } from '../../../model/replica.ts'
+import { makeUpstreams, type RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
+import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
+import type { Cluster } from '../../cluster-state/cluster.ts'
+import type { Traffic } from '../../cluster/drain/traffic.ts'
+import { withTaskOwnership } from '../../security/access/task-ownership.ts'
+import { traceUpstreams } from '../../observability/tracing/call-spans.ts'
+import type { Tracer } from '../../observability/tracing/tracer.ts'
+import { SuspendedCalls } from '../../../mcp/upstream/modern/suspended-calls.ts'
+
+/**
+ * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued notifications.
+ * The runner decides which servers run.
+ */
+export type LocalServers = {
+  readonly upstreams: RunningUpstreams
+  readonly registry: Registry
+  readonly placement: ModuleHandle<typeof placementState>
+  readonly runner: Runner
+  readonly replicas: ReplicaIndex
+  readonly policyOf: PolicyLookup
+  /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
+  mount(server: ConfiguredServer, links?: LinkSource): void
+  unmount(server: ServerName): Promise<void>
+  readonly admission: Admission
+  readonly suspended: SuspendedCalls
+  readonly kept: KeptCalls
+  readonly boxes: Mailboxes
+  /** Calls from other nodes. */
+  readonly serve: ServeCalls
+  /** Calls from other nodes that are in work here. */
+  readonly servedActive: () => number
+  /** By server, the calls that ended since this was asked last. */
+  takeServed(): ReadonlyMap<ServerName, ServedCalls>
+  /** Forgets what is kept. */
+  stop(): void
+}
+
+export type LocalServersOptions = {
+  readonly config: Config
+  readonly generation: number
+  readonly version: string
+  readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
+  readonly sealer: Sealer
+  readonly sessions: ClientSessions
+  readonly tracer: Tracer
+  readonly traffic: Traffic
+  /** Whether this node still performs calls of others. */
+  readonly takesCalls: () => boolean
+  /** Called only after the node has started. */
+  readonly publisher: () => Pick<Publisher, 'setReplica' | 'trigger'>
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Log
+}
+
+export function makeLocalServers(node: Replica['node'], options: LocalServersOptions): LocalServers {
+  const { config, generation, version, cluster, sessions, traffic, takesCalls, publisher, clock, random, log } = options
+  const registry = new Registry({
+    node,
+    config,
+    state: cluster.module(registryState),
+    env: process.env,
+    sealer: options.sealer,
+  })
+  const placement = cluster.module(placementState)
+  const replicas = replicaIndex(cluster.state)
+  const publish = (policy: ServerPolicy, status: UpstreamStatus): void => {
+    const { name: server, priority, whenUnavailable, groups } = policy
+    const transport = policy.transport === 'http' ? 'http' : 'stdio'
+    publisher().setReplica({ node, generation, server, transport, priority, whenUnavailable, groups, ...status })
+  }
+  const boxes = new Mailboxes({ epoch: generation, clock })
+  const upstreams: RunningUpstreams = makeUpstreams({
+    node,
+    generation,
+    servers: [],
+    sessions,
+    mail: (session, mail) => boxes.put(session, mail),
+    dataDir: config.node.dataDir,
+    log,
+    clock,
+    random,
+    version,
+    onStatus(name, status) {
+      const entry = registry.entries.get(name)
+      if (entry !== undefined) publish(entry.policy, status)
+      if (status.status === 'ready') runner.recordStart(name, 'ready')
+    },
+    onStartFailed(name) {
+      // One of several endpoints may fail while the server is ready.
+      if (upstreams.statuses().get(name)?.status !== 'ready') runner.recordStart(name, 'failed')
+    },
+  })
+  const runner = new Runner({
+    node,
+    labels: { ...config.node.labels, node },
+    registry,
+    placement,
+    upstreams,
+    replicas,
+    guardedLookup: guardedLookup(sharedLookup),
+    isMember: () => cluster.state.members().some((member) => member.node === node),
+    publishFailure: (policy, reason) => publish(policy, { status: 'failed', reason, offer: null, isolation: 'shared' }),
+    withdrawn: () => publisher().trigger(),
+    clock,
+    random,
+    log,
+  })
+  const measured = new MeasuredUpstreams(traceUpstreams(withTaskOwnership(upstreams), options), clock)
+  const admission = new Admission({
+    node,
+    upstreams: withBatchedOutcomes(measured),
+    policyOf: routingPolicies((name) => upstreams.definition(name), config.orchestration),
+    capacity: declaredAmounts(config.node.capacity),
+    clock,
+  })
+  // The runner subscribed first, so it has already replaced the definitions.
+  registry.onChange(() => admission.policiesChanged())
+  const suspended = new SuspendedCalls({
+    node,
+    upstreams: admission,
+    respond: upstreams.respond,
+    clock,
+    unattended: traffic,
+  })
+  const kept = new KeptCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
+  sessions.onEnded((ids) => {
+    kept.sessionsEnded(ids)
+    boxes.sessionsEnded(ids)
+    upstreams.sessionsEnded(ids)
+  })
+  cluster.watch(({ sessionsPinned }) => sessionsPinned.forEach((pin) => upstreams.pinned(pin)))
+  const serve = new Serve({ here: kept, runs: (server) => upstreams.has(server), takes: takesCalls })
+  return {
+    upstreams,
+    registry,
+    placement,
+    runner,
+    replicas,
+    policyOf: (name) => registry.entries.get(name)?.policy,
+    mount: (server, links) => registry.mount(server, links),
+    unmount(name) {
+      registry.unmount(name)
+      return runner.stopped(name)
+    },
+    admission,
+    suspended,
+    kept,
+    boxes,
+    serve: {
+      call: (call, caller) => traffic.during(() => serve.call(call, caller)),
+      resume: (ref, caller) => traffic.during(() => serve.resume(ref, caller)),
+    },
+    servedActive: () => serve.counters.active,
+    takeServed: () => measured.take(),
+    stop() {
+      runner.stop()
+      suspended.stop()
+      kept.stop()
+      boxes.stop()
+    },
+  }
+}

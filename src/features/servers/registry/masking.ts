@@ -1,0 +1,32 @@
+import { masked } from '../../../config/secret-keys.ts'
+import { redacted } from '../../../model/secrets.ts'
+import { isObject } from '../../../std/is-object.ts'
+
+/**
+ * An `mcpServers` entry as the API shows it. Its readers may have no access to the file, so this hides more than
+ * `config show`: also every query value of a URL, and words in URLs and arguments that look like generated tokens.
+ */
+export function maskDefinition(name: string, entry: Entry, variables: Variables = new Map()): Entry {
+  const shown = masked(entry, ['mcpServers', name], variables) as Entry
+  return mapValues(shown, (value, key) => {
+    // An entry from the API is shown as written, where a secret may be a number.
+    if ((key === 'env' || key === 'headers') && isObject(value)) return mapValues(value, () => redacted)
+    return ['command', 'args', 'url', 'endpoints'].includes(key) ? hideTokens(value) : value
+  })
+}
+
+function mapValues(entry: Entry, change: (value: unknown, key: string) => unknown): Entry {
+  return Object.fromEntries(Object.entries(entry).map(([key, value]) => [key, change(value, key)]))
+}
+
+type Entry = Readonly<Record<string, unknown>>
+type Variables = ReadonlyMap<string, readonly string[]>
+
+function hideTokens(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(hideTokens)
+  if (isObject(value)) return mapValues(value, hideTokens)
+  if (typeof value !== 'string') return value
+  return value
+    .replaceAll(/([?&][\w.-]+=)[^&#\s]+/g, `$1${redacted}`)
+    .replaceAll(/[\w+-]{20,}/g, (word) => (/\d/.test(word) && /[a-z]/i.test(word) ? redacted : word))
+}

@@ -1,0 +1,212 @@
+/** Operations on the MCP servers behind the cluster. */
+import { z } from 'zod'
+import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
+import { eventStream } from '../../../operations/streams.ts'
+import { defineOperation } from '../../../operations/operation.ts'
+import type { View } from '../../../operations/operation.ts'
+
+export const upstreamStates = ['starting', 'ready', 'failed'] as const
+export type UpstreamState = (typeof upstreamStates)[number]
+
+const health = z.enum(['healthy', 'unhealthy', 'unknown', 'disconnected'])
+const jsonMap = z.record(z.string(), z.unknown())
+
+const replica = z.object({
+  node: z.string(),
+  transport: z.enum(['stdio', 'http']),
+  status: z.enum(upstreamStates).describe('A replica on an unreachable node counts as failed.'),
+  reason: z.string().describe('Why the replica is not ready.'),
+  priority: z.number(),
+  health,
+  breaker: z.enum(['closed', 'open', 'half-open']).describe("The answering node's circuit breaker for the replica."),
+  placement: z.string().describe('Why the replica is on this node.'),
+  stderr: z.array(z.string()).optional().describe('The last distinct stderr lines of a failed replica.'),
+})
+
+const hiddenEntry = z.object({
+  path: z.string(),
+  list: z.string(),
+  name: z.string(),
+  own: z.string().describe("The server's own name for the entry."),
+  shown: z.string().describe('The server whose entry is shown instead.'),
+})
+
+const server = z.object({
+  name: z.string(),
+  status: z.enum([...upstreamStates, 'pending', 'disabled']).describe('The best status of any replica, if it has one.'),
+  replicas: z.array(replica),
+  tools: z.int(),
+  resources: z.int(),
+  resourceTemplates: z.int(),
+  prompts: z.int(),
+  hidden: z.array(hiddenEntry).describe('Up to 100 entries that are hidden by a name collision.'),
+  source: z.enum(['file', 'api', 'mounted']),
+  disabled: z.boolean(),
+  health: health.describe('The best health of any replica.'),
+  desiredReplicas: z.int().nullable().describe('Null if every eligible node runs the server.'),
+  pending: z
+    .object({ count: z.int(), reason: z.string(), blocked: z.boolean().describe('No node can take them now.') })
+    .nullable()
+    .describe('Replicas that are wanted and not started.'),
+  domains: z.array(z.string()),
+  capabilities: z.union([z.array(z.string()), jsonMap]),
+  metadata: jsonMap,
+})
+export type ServerView = View<typeof server>
+
+export const serverList = defineOperation({
+  name: 'server.list',
+  summary: 'List the MCP servers and their replicas',
+  method: 'GET',
+  path: '/v1/servers',
+  input: z.strictObject({
+    tool: z.string().optional().describe('A tool name, with or without the server prefix.'),
+    domain: z.string().optional(),
+    capability: z.string().optional().describe('A configured capability: NAME or NAME=VALUE.'),
+    health: health.optional(),
+    all: z.boolean().optional().describe('Also list servers that are disabled in their files.'),
+  }),
+  output: z.object({ servers: z.array(server) }),
+  permission: 'read',
+  mutates: false,
+  tool: { name: 'list_servers', tier: 'read' },
+})
+
+export const serverShow = defineOperation({
+  name: 'server.show',
+  summary: 'Show one MCP server',
+  method: 'GET',
+  path: '/v1/servers/{name}',
+  input: z.strictObject({ name: z.string() }),
+  output: server.extend({
+    definition: jsonMap.nullable().describe('The entry with its secrets masked.'),
+    problems: z
+      .array(z.object({ node: z.string(), message: z.string() }))
+      .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
+    updating: z.boolean().describe('A replica that is shown as ready is being replaced and queues its calls.'),
+  }),
+  permission: 'read',
+  mutates: false,
+})
+
+/** The most used keys of an `mcpServers` entry, for readers of the schema. The configuration's own rules validate them. */
+const entryKey = (type: string, description: string): z.ZodOptional =>
+  z.unknown().meta({ type, description }).optional()
+
+const disabled = z.boolean().optional()
+const changedServer = serverShow.output.extend({ warnings: z.array(z.string()) })
+const named = z.strictObject({ name: z.string() })
+
+export const serverAdd = defineOperation({
+  name: 'server.add',
+  summary: 'Register an MCP server in the whole cluster',
+  description: 'Takes a name and the keys of an `mcpServers` entry, with either `url`, `endpoints` or `command`.',
+  method: 'POST',
+  path: '/v1/servers',
+  input: z.looseObject({
+    name: z.string().min(1).max(200),
+    url: entryKey('string', 'The URL of an HTTP server.'),
+    headers: entryKey('object', 'Headers to send to the URL.'),
+    command: entryKey('string', 'The program of a stdio server. Needs registry.allowCommands.'),
+    args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
+    env: entryKey('object', 'Environment variables of the command.'),
+    placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
+    disabled,
+  }),
+  output: changedServer,
+  status: 201,
+  permission: 'operate',
+  mutates: true,
+  idempotencyKey: true,
+  tool: { name: 'register_server', tier: 'all' },
+})
+
+export const serverUpdate = defineOperation({
+  name: 'server.update',
+  summary: 'Change, enable or disable a server',
+  description: 'The body is a JSON merge patch of the entry. A server from a file accepts only `disabled`.',
+  method: 'PATCH',
+  path: '/v1/servers/{name}',
+  input: z.looseObject({ name: z.string(), disabled }),
+  output: changedServer,
+  permission: 'operate',
+  mutates: true,
+})
+
+export const serverRemove = defineOperation({
+  name: 'server.remove',
+  summary: 'Stop and remove a server that was registered through the API',
+  method: 'DELETE',
+  path: '/v1/servers/{name}',
+  input: named,
+  output: z.object({ name: z.string(), removed: z.boolean() }),
+  permission: 'operate',
+  mutates: true,
+  idempotencyKey: true,
+  tool: { name: 'unregister_server', tier: 'all' },
+})
+
+export const serverRestart = defineOperation({
+  name: 'server.restart',
+  summary: 'Restart every replica of a server',
+  method: 'POST',
+  path: '/v1/servers/{name}/restart',
+  input: named,
+  output: z.object({ name: z.string(), restarting: z.boolean() }),
+  permission: 'operate',
+  mutates: true,
+  idempotencyKey: true,
+})
+
+const logLine = z.object({ node: z.string(), time: timestamp, text: z.string() })
+export type LogLine = View<typeof logLine>
+
+export const serverLogs = defineOperation({
+  name: 'server.logs',
+  summary: "Read a server's recent stderr from all nodes that run it",
+  method: 'GET',
+  path: '/v1/servers/{name}/logs',
+  input: named.extend({ node: nodeId.optional(), limit: integerBetween(0, 1000).default(100) }),
+  output: z.object({
+    lines: z.array(logLine),
+    unreachable: z.array(z.string()).describe('Nodes that did not answer.'),
+  }),
+  permission: 'read',
+  mutates: false,
+})
+
+export const serverFollow = defineOperation({
+  name: 'server.follow',
+  summary: "Stream a server's stderr as `line` events",
+  method: 'GET',
+  path: '/v1/servers/{name}/logs',
+  selectedBy: 'follow',
+  input: serverLogs.input.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
+  output: eventStream,
+  permission: 'read',
+  mutates: false,
+})
+
+export const serverMatrix = defineOperation({
+  name: 'server.matrix',
+  summary: 'Show which servers offer which tools, and which tools require others',
+  method: 'GET',
+  path: '/v1/capabilities',
+  input: z.strictObject({}),
+  output: z.object({
+    servers: z.array(
+      server
+        .pick({ name: true, health: true, domains: true, capabilities: true })
+        .extend({ tools: z.array(z.string()) }),
+    ),
+    tools: z.array(z.object({ name: z.string(), servers: z.array(z.string()) })),
+    requires: z.array(z.object({ tool: z.string(), requires: z.string(), available: z.boolean() })),
+  }),
+  permission: 'read',
+  mutates: false,
+})
+
+/** Whether the server has finished starting, for better or worse. */
+export function isSettled({ replicas, pending }: ServerView): boolean {
+  return pending?.blocked !== false && replicas.every(({ status }) => status !== 'starting')
+}

@@ -1,0 +1,126 @@
+import { stderrLinesMax } from '../../../mcp/upstream/stderr-tail.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import type { View } from '../../../operations/operation.ts'
+import type { StreamEvent } from '../../../operations/streams.ts'
+import { notFound } from './changes.ts'
+import type { Diagnostics, StderrCursor } from './diagnostics.ts'
+import { capabilityMatrix, matchesFilter } from './discovery.ts'
+import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
+import { serverView, serverViews, type ServerViewParts } from './views.ts'
+
+/** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
+export class ServerQueries {
+  readonly #parts: QueryParts
+
+  constructor(parts: QueryParts) {
+    this.#parts = parts
+  }
+
+  /** Leaves out servers that are disabled in their files, unless `all` is set. */
+  views(all = false): ServerView[] {
+    const { disabled } = this.#parts.registry.state.tables
+    return serverViews(this.#parts).filter(
+      (view) => all || !view.disabled || view.replicas.length > 0 || disabled.has(view.name),
+    )
+  }
+
+  view(name: string): ServerView | undefined {
+    return serverView(name as ServerName, this.#parts)
+  }
+
+  list(filter: View<typeof serverList.input>): Promise<ServerView[]> {
+    const catalog = this.#parts.catalog()
+    const views = this.views(filter.all).filter((view) => matchesFilter(view, filter, catalog))
+    return Promise.all(views.map((view) => this.#withStderr(view)))
+  }
+
+  async show(name: string): Promise<View<typeof serverShow.output> | undefined> {
+    const view = await this.#find(name)
+    if (view === undefined) return undefined
+    const { diagnostics, reachable, catalog } = this.#parts
+    const ready = view.replicas.flatMap(({ node, status }) => (status === 'ready' ? [node as NodeId] : []))
+    const asked = ready.filter(reachable).slice(0, replicasAskedMax)
+    const [shown, definition, updating, listProblems] = await Promise.all([
+      this.#withStderr(view),
+      diagnostics.definition(name),
+      diagnostics.isUpdating(name as ServerName, asked),
+      diagnostics.listProblems(name as ServerName, asked),
+    ])
+    const faults = catalog().faults.filter(({ server }) => server === name)
+    const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
+    return { ...shown, definition, updating, problems: [...listProblems, ...entryProblems] }
+  }
+
+  matrix(): View<typeof serverMatrix.output> {
+    const { catalog, registry } = this.#parts
+    const enabled = this.views().filter(({ disabled }) => !disabled)
+    return capabilityMatrix(enabled, catalog(), (name) => registry.entries.get(name)?.policy)
+  }
+
+  async logs(query: LogQuery, cursors = new Map<NodeId, StderrCursor>()): Promise<View<typeof serverLogs.output>> {
+    const { name, node, limit } = query
+    const { diagnostics, nodes, replicas, placementOf } = this.#parts
+    if ((await this.#find(name)) === undefined) throw notFound(name)
+    if (node !== undefined && !nodes().some(({ id }) => id === node))
+      throw new OperatingError('not-found', `node "${node}" is not a member of the cluster`)
+    const failed = placementOf(name)?.failures.map((failure) => failure.node) ?? []
+    const hosts = node === undefined ? new Set([...(replicas().get(name)?.keys() ?? []), ...failed]) : [node]
+    return diagnostics.stderr(name as ServerName, { nodes: [...hosts] as NodeId[], limit, cursors })
+  }
+
+  /** Reads once before it returns, so that a wrong name is an ordinary error. The stream follows replicas that move. */
+  async follow(query: LogQuery): Promise<(closed: AbortSignal) => AsyncGenerator<StreamEvent>> {
+    const cursors = new Map<NodeId, StderrCursor>()
+    const { clock } = this.#parts
+    const read = (limit: number): ReturnType<ServerQueries['logs']> => this.logs({ ...query, limit }, cursors)
+    const first = await read(query.limit)
+    return async function* (closed) {
+      yield { event: 'open', data: { unreachable: first.unreachable } }
+      for (let batch = first; !closed.aborted; batch = await read(stderrLinesMax)) {
+        for (const line of batch.lines) yield { event: 'line', data: line }
+        await pause(followIntervalMs, { clock, signal: closed })
+      }
+    }
+  }
+
+  /** A server that was just added through another node may not have reached this one yet. */
+  async #find(name: string): Promise<ServerView | undefined> {
+    return this.view(name) ?? this.#parts.catchUp().then(() => this.view(name))
+  }
+
+  async #withStderr(view: ServerView): Promise<ServerView> {
+    const { diagnostics, reachable } = this.#parts
+    const crashed = view.replicas
+      .filter(
+        ({ node, status, transport }) => status === 'failed' && transport === 'stdio' && reachable(node as NodeId),
+      )
+      .slice(0, replicasAskedMax)
+    const replicas = view.replicas.map(async (replica) => {
+      if (!crashed.includes(replica)) return replica
+      const query = { nodes: [replica.node as NodeId], limit: lastLinesMax, timeoutMs: 1000 }
+      const { lines } = await diagnostics.stderr(view.name as ServerName, query)
+      // A crash loop repeats the same lines.
+      const distinct = new Set(lines.map(({ text }) => text.slice(0, lineLengthMax)).toReversed())
+      return { ...replica, stderr: [...distinct].toReversed().filter((text) => text.trim() !== '') }
+    })
+    return { ...view, replicas: await Promise.all(replicas) }
+  }
+}
+
+export type QueryParts = ServerViewParts & {
+  readonly diagnostics: Diagnostics
+  /** Never rejects. */
+  readonly catchUp: () => Promise<unknown>
+  readonly clock: Clock
+}
+
+type LogQuery = View<typeof serverLogs.input>
+
+const followIntervalMs = 250
+const replicasAskedMax = 5
+/** Enough for an error message above a stack trace. */
+const lastLinesMax = 25
+const lineLengthMax = 500

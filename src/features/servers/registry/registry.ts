@@ -1,0 +1,205 @@
+import type { Config } from '../../../config/schema.ts'
+import { resolveServer } from '../../../config/servers.ts'
+import type { LinkSource } from '../../../mcp/upstream/link.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { guardViolation } from './core/guards.ts'
+import { checkEntry, openEntry, type RegistrationContext } from './registration.ts'
+import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
+
+/**
+ * Every server that this node knows: from its own file and program, from other nodes' declarations, and from the API. A
+ * file takes precedence over a registration of the same name. The node's own servers need no replicated state.
+ */
+export class Registry implements RegistrationContext {
+  readonly state: RegistryOptions['state']
+  readonly env: RegistryOptions['env']
+  readonly sealer: RegistryOptions['sealer']
+  readonly #node: NodeId
+  readonly #entries = new Map<string, RegistryEntry>()
+  readonly #mounted = new Map<string, OwnServer>()
+  readonly #listeners: ((changes: readonly EntryChange[]) => void)[] = []
+  #fromFile = new Map<string, OwnServer>()
+  #config: Config
+
+  constructor({ node, config, state, env, sealer }: RegistryOptions) {
+    this.#node = node
+    this.#config = config
+    this.state = state
+    this.env = env
+    this.sealer = sealer
+    this.configure(config)
+    sealer.onUnlocked(() => this.#refresh(state.tables.registered.keys()))
+    state.watch(({ keys }) => this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts]))
+  }
+
+  /** The configuration in force, including reloads. */
+  get config(): Config {
+    return this.#config
+  }
+
+  get entries(): ReadonlyMap<string, RegistryEntry> {
+    return this.#entries
+  }
+
+  /** Also called, without changes, when node profiles or the feature level change. */
+  onChange(listener: (changes: readonly EntryChange[]) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  /** The definition from this node's file or program. */
+  own(name: string): OwnServer | undefined {
+    return this.#mounted.get(name) ?? this.#fromFile.get(name)
+  }
+
+  configure(config: Config): void {
+    this.#fromFile = new Map(
+      Object.entries(config.mcpServers).map(([name, entry]) => {
+        const server = resolveServer(name, entry, config.orchestration)
+        return [name, { server, declaration: { source: 'file', policy: toPolicy(server), disabled: entry.disabled } }]
+      }),
+    )
+    this.#config = config
+    const { registered, declared } = this.state.tables
+    this.#refresh([...this.#entries.keys(), ...this.#fromFile.keys(), ...registered.keys(), ...declared.keys()])
+  }
+
+  mount(given: ConfiguredServer, links?: LinkSource): void {
+    const server: ConfiguredServer = links === undefined ? given : { ...given, link: { kind: 'in-process' } }
+    const declaration = { source: 'mounted', policy: toPolicy(server), disabled: false } as const
+    this.#mounted.set(server.name, { server, links, declaration })
+    this.#refresh([server.name])
+  }
+
+  unmount(name: ServerName): void {
+    if (this.#mounted.delete(name)) this.#refresh([name])
+  }
+
+  #refresh(names: readonly string[]): void {
+    const changes = [...new Set(names)].map((name) => {
+      const [before, after] = [this.#entries.get(name), this.#build(name)]
+      if (after === undefined) this.#entries.delete(name)
+      else this.#entries.set(name, after)
+      return { name, before, after }
+    })
+    for (const listener of this.#listeners) listener(changes)
+  }
+
+  #build(name: string): RegistryEntry | undefined {
+    const { declared, registered } = this.state.tables
+    const own = this.own(name)
+    // What this node declared earlier may be out of date.
+    const variants = (declared.get(name) ?? [])
+      .map((variant) => ({ ...variant, nodes: variant.nodes.filter((node) => node !== this.#node) }))
+      .filter(({ nodes }) => nodes.length > 0)
+    if (own !== undefined) variants.push({ declaration: own.declaration, nodes: [this.#node] })
+    const latest = variants.findLast(({ declaration }) => !declaration.disabled) ?? variants.at(-1)
+    if (latest !== undefined) return this.#declared(latest.declaration, variants)
+    const registration = registered.get(name)
+    return registration && this.#registered(registration)
+  }
+
+  #declared({ source, policy, disabled }: Declaration, variants: readonly Variant[]): RegistryEntry {
+    const { name } = policy
+    const { tables } = this.state
+    const override = tables.disabled.get(name)
+    const byNode = new Map(variants.flatMap(({ nodes, declaration }) => nodes.map((node) => [node, declaration])))
+    // All nodes must agree on placement even while their files differ: the newest variant decides, an exclusive one first.
+    const agreed = (tables.declared.get(name) ?? [])
+      .filter(({ declaration }) => !(override ?? declaration.disabled))
+      .map(({ declaration }) => declaration.policy.placement)
+    const exclusive = [policy.placement, ...agreed].findLast((placement) => placement.exclusive)
+    return {
+      name,
+      source,
+      revision: 0,
+      policy,
+      placement: withReplicas(exclusive ?? agreed.at(-1) ?? policy.placement),
+      disabled: override ?? disabled,
+      restartedAt: tables.restarts.get(name) ?? 0,
+      exclusion({ id, labels }) {
+        const declaration = byNode.get(id)
+        if (declaration === undefined) return 'does not define the server'
+        return (override ?? declaration.disabled) ? 'disabled' : labelMismatch(declaration.policy, labels)
+      },
+      resolve: () => this.own(name) ?? new OperatingError('not-here', `this node does not define server ${name}`),
+    }
+  }
+
+  #registered(registration: Registration & { readonly revision: number }): RegistryEntry {
+    const { policy, overrides, requirements } = registration
+    const { name } = policy
+    const { tables } = this.state
+    const defaults = this.#config.orchestration
+    let resolved: Runnable | OperatingError | undefined
+    return {
+      name,
+      source: 'api',
+      revision: registration.revision,
+      policy: {
+        ...policy,
+        loadBalancing: { ...defaults.loadBalancing, ...overrides.loadBalancing },
+        circuitBreaker: { ...defaults.circuitBreaker, ...overrides.circuitBreaker },
+        retry: { ...defaults.retry, ...overrides.retry },
+      },
+      placement: withReplicas(policy.placement),
+      disabled: tables.disabled.get(name) ?? false,
+      restartedAt: tables.restarts.get(name) ?? 0,
+      exclusion: ({ id, labels }) => {
+        const guards = id === this.#node ? this.#config.registry : tables.profiles.get(id)?.guards
+        if (guards === undefined) return 'has not reported its settings yet'
+        return labelMismatch(policy, labels) ?? guardViolation(requirements, guards)
+      },
+      resolve: () => (resolved ??= this.#open(registration)),
+    }
+  }
+
+  #open(registration: Registration): Runnable | OperatingError {
+    const { name } = registration.policy
+    try {
+      return { server: checkEntry(name, openEntry(name, registration, this), this).server }
+    } catch (error) {
+      if (error instanceof OperatingError) return error
+      throw error
+    }
+  }
+}
+
+export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
+  readonly node: NodeId
+  readonly config: Config
+  readonly state: ModuleHandle<typeof registryState>
+}
+
+export type RegistryEntry = {
+  readonly name: ServerName
+  readonly source: Declaration['source'] | 'api'
+  /** The log index of the last update through the API, or 0. */
+  readonly revision: number
+  readonly policy: ServerPolicy
+  /** The placement that the whole cluster follows. */
+  readonly placement: ServerPolicy['placement']
+  readonly disabled: boolean
+  readonly restartedAt: number
+  /** Why a node may not run the server, or null. `labels` includes `node`. */
+  readonly exclusion: (node: { readonly id: string; readonly labels: Labels }) => string | null
+  /** The full definition with this node's variables. Returns the same object each time. */
+  resolve(): Runnable | OperatingError
+}
+
+export type Runnable = { readonly server: ConfiguredServer; readonly links?: LinkSource | undefined }
+export type EntryChange = { readonly name: string } & Readonly<Record<'before' | 'after', RegistryEntry | undefined>>
+type OwnServer = Runnable & { readonly declaration: Declaration }
+type Labels = Readonly<Record<string, string>>
+
+function labelMismatch({ placement: { where } }: ServerPolicy, labels: Labels): string | null {
+  for (const label in where) if (labels[label] !== where[label]) return `lacks label ${label}=${where[label]}`
+  return null
+}
+
+function withReplicas(placement: ServerPolicy['placement']): ServerPolicy['placement'] {
+  return placement.exclusive ? { ...placement, replicas: placement.replicas ?? 1 } : placement
+}

@@ -1,0 +1,145 @@
+import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
+import { sameValue } from '../../../../std/same-value.ts'
+import type { Guards, Requirements } from '../core/guards.ts'
+
+/** The replicated registry: servers added through the API, and what each node says about its own servers. */
+
+export type Registration = {
+  /** The `mcpServers` entry as written, encrypted. */
+  readonly sealed: string
+  readonly policy: ServerPolicy
+  /** The routing settings that the entry sets itself. Each node applies them over its own defaults. */
+  readonly overrides: Readonly<Record<'loadBalancing' | 'circuitBreaker' | 'retry', object>>
+  readonly requirements: Requirements
+}
+
+/** What the cluster knows about a server that a node's file or program defines. */
+export type Declaration = {
+  readonly source: 'file' | 'mounted'
+  readonly policy: ServerPolicy
+  readonly disabled: boolean
+}
+
+/** Nodes usually declare a server alike, and then share one variant. */
+export type Variant = { readonly declaration: Declaration; readonly nodes: readonly string[] }
+
+/** A node publishes its profile after its declarations, so a current profile means that they are complete. */
+export type NodeProfile = {
+  readonly generation: number
+  readonly guards: Guards
+  readonly capacity: Readonly<Record<string, number>>
+}
+
+export const registrationsMax = 10_000
+
+const specs = {
+  registered: table<Registration & { readonly revision: number }>(),
+  declared: table<readonly Variant[]>(),
+  /** An operator's choice, which overrides `disabled` in files. */
+  disabled: table<boolean>(),
+  /** The log index of the last requested restart. */
+  restarts: table<number>(),
+  profiles: table<NodeProfile>(),
+}
+
+type Named = { readonly name: string }
+type Put = Named & { readonly registration: Registration; readonly disabled: boolean | null }
+type Declare = {
+  readonly node: string
+  readonly servers: readonly (readonly [name: string, declaration: Declaration | null])[]
+  readonly profile: NodeProfile | null
+}
+
+export const registryState = defineModule({
+  name: 'servers',
+  level: 2,
+  tables: specs,
+  commands: {
+    add({ tables, index }, { name, registration, disabled }: Put) {
+      if (exists(tables, name)) return 'taken'
+      if (tables.registered.size >= registrationsMax) return 'full'
+      tables.registered.set(name, { ...registration, revision: index })
+      setDisabled(tables, name, disabled === true)
+      return 'done'
+    },
+    update({ tables, index }, { name, registration, disabled, revision }: Put & { readonly revision: number }) {
+      if (tables.registered.get(name)?.revision !== revision) return 'stale'
+      tables.registered.set(name, { ...registration, revision: index })
+      if (disabled !== null) setDisabled(tables, name, disabled)
+      return 'done'
+    },
+    remove({ tables }, { name }: Named) {
+      if (!tables.registered.delete(name)) return tables.declared.has(name) ? 'declared' : 'not-found'
+      forgetIfGone(tables, name)
+      return 'done'
+    },
+    setDisabled({ tables }, { name, disabled }: Named & { readonly disabled: boolean }) {
+      if (!exists(tables, name)) return 'not-found'
+      setDisabled(tables, name, disabled)
+      return 'done'
+    },
+    restart({ tables, index }, { name }: Named) {
+      if (!exists(tables, name)) return 'not-found'
+      if (tables.disabled.get(name) ?? isDisabledInFiles(tables, name)) return 'disabled'
+      tables.restarts.set(name, index)
+      return 'done'
+    },
+    declare({ tables }, { node, servers, profile }: Declare) {
+      for (const [name, declaration] of servers) declare(tables, name, { node, declaration })
+      if (profile !== null) tables.profiles.set(node, profile)
+      return 'done'
+    },
+    forgetNode({ tables }, { node }: { readonly node: string }) {
+      for (const [name, variants] of tables.declared.entries())
+        if (declarationOf(variants, node) !== undefined) declare(tables, name, { node, declaration: null })
+      tables.profiles.delete(node)
+      return 'done'
+    },
+  },
+  onRestore({ tables }) {
+    tables.declared.clear()
+    tables.profiles.clear()
+  },
+})
+
+export function declarationOf(variants: readonly Variant[] | undefined, node: string): Declaration | undefined {
+  return variants?.find(({ nodes }) => nodes.includes(node))?.declaration
+}
+
+type RegistryTables = Tables<typeof specs>
+
+function declare(tables: RegistryTables, name: string, by: { node: string; declaration: Declaration | null }): void {
+  const { node, declaration } = by
+  const variants = (tables.declared.get(name) ?? [])
+    .map((variant) => ({ ...variant, nodes: variant.nodes.filter((other) => other !== node) }))
+    .filter(({ nodes }) => nodes.length > 0)
+  const same = variants.find((variant) => sameValue(variant.declaration, declaration))
+  if (same !== undefined) same.nodes.push(node)
+  else if (declaration !== null) variants.push({ declaration, nodes: [node] })
+  if (variants.length > 0) tables.declared.set(name, variants)
+  else tables.declared.delete(name)
+  // Once a file enables the server, the files decide again.
+  if (declaration?.disabled === false && tables.disabled.get(name) === false) tables.disabled.delete(name)
+  forgetIfGone(tables, name)
+}
+
+/** Stores the choice only if it differs from the files, so that enabling does not override a single node's opt-out. */
+function setDisabled(tables: RegistryTables, name: string, disabled: boolean): void {
+  if (disabled === isDisabledInFiles(tables, name)) tables.disabled.delete(name)
+  else tables.disabled.set(name, disabled)
+}
+
+function isDisabledInFiles(tables: RegistryTables, name: string): boolean {
+  return tables.declared.get(name)?.every(({ declaration }) => declaration.disabled) ?? false
+}
+
+function exists(tables: RegistryTables, name: string): boolean {
+  return tables.registered.has(name) || tables.declared.has(name)
+}
+
+function forgetIfGone(tables: RegistryTables, name: string): void {
+  if (exists(tables, name)) return
+  tables.disabled.delete(name)
+  tables.restarts.delete(name)
+}

@@ -1,0 +1,128 @@
+import type { SequenceValue } from '../../../../std/hash.ts'
+import { asJsonText } from '../../../../std/json-text.ts'
+import { groupLengthMax, groupsMax } from '../../../../model/group-limits.ts'
+import { compareIds, isNodeId } from '../../../../model/ids.ts'
+import type { NodeId, ServerName } from '../../../../model/ids.ts'
+import { isolations } from '../../../../model/isolation.ts'
+import type { Offer } from '../../../../model/offer.ts'
+import type { Replica } from '../../../../model/replica.ts'
+import type { CommandSpecs } from '../../../../state/machine/command-codec.ts'
+import { isInteger, isNode, isServer, isText, isWhole } from '../../../../state/machine/fields.ts'
+import type { RecordCodec } from '../../../../state/machine/records.ts'
+
+/** Replica commands and records, and their stored form. */
+export type ReplicaCommand =
+  /** Registers or changes what a node offers of a server. Refused when the generation is not the member's newest. */
+  | { readonly kind: 'replica-set'; readonly replica: Replica }
+  | { readonly kind: 'replica-delete'; readonly node: NodeId; readonly generation: number; readonly server: ServerName }
+
+export const replicaCommands: CommandSpecs<ReplicaCommand> = {
+  'replica-set': {
+    tag: 4,
+    title: 'publish replica',
+    fields: ({ replica }) => replicaFields(replica),
+    parse: (fields) => {
+      const replica = replicaOf(fields)
+      return replica && { kind: 'replica-set', replica }
+    },
+  },
+  'replica-delete': {
+    tag: 5,
+    title: 'withdraw replica',
+    fields: ({ node, generation, server }) => [node, generation, server],
+    parse: replicaDeleteOf,
+  },
+}
+
+export const replicaRecords: RecordCodec<Replica> = {
+  section: 3,
+  seed: 3,
+  key: replicaKey,
+  fields: replicaFields,
+  parse: replicaOf,
+  length: ({ offer }) => (offer === null ? 0 : offerFields(offer).reduce((sum, { length }) => sum + length, 0)),
+}
+
+/** Neither a node's id nor a server's name holds a slash. */
+export function replicaKey({ node, server }: { readonly node: NodeId; readonly server: ServerName }): string {
+  return `${node}/${server}`
+}
+
+const transports = ['stdio', 'http'] as const
+const visibilities = ['keep', 'hide'] as const
+const statuses = ['starting', 'ready', 'failed'] as const
+/** Longest `reason` of a replica, in UTF-16 units. */
+const reasonMax = 2048
+/** All parts of an offer together, in UTF-16 units. */
+const offerLengthMax = 4 * 1024 * 1024
+
+function replicaDeleteOf(fields: readonly unknown[]): ReplicaCommand | undefined {
+  const [node, generation, server] = fields
+  if (fields.length !== 3 || !isNode(node) || !isWhole(generation) || !isServer(server)) return undefined
+  return { kind: 'replica-delete', node, generation, server }
+}
+
+function replicaFields(replica: Replica): SequenceValue[] {
+  const { node, generation, server, transport, status, reason, priority, offer } = replica
+  const { isolation, whenUnavailable, groups } = replica
+  const numbers = [transports.indexOf(transport), statuses.indexOf(status)]
+  const visibility = [isolations.indexOf(isolation), visibilities.indexOf(whenUnavailable), [...groups]]
+  return [node, generation, server, ...numbers, reason, priority, offer && offerFields(offer), ...visibility]
+}
+
+function replicaOf(fields: readonly unknown[]): Replica | undefined {
+  const [node, generation, server, transportNumber, statusNumber, reason, priority, offerList, ...shown] = fields
+  if (!isText(node) || !isNodeId(node) || !isWhole(generation) || !isServer(server)) return undefined
+  const transport = typeof transportNumber === 'number' ? transports[transportNumber] : undefined
+  const status = typeof statusNumber === 'number' ? statuses[statusNumber] : undefined
+  if (transport === undefined || status === undefined) return undefined
+  if (typeof reason !== 'string' || reason.length > reasonMax) return undefined
+  if (!isInteger(priority)) return undefined
+  const offer = offerList === null ? null : offerOf(offerList)
+  const visibility = visibilityOf(shown)
+  if (offer === undefined || visibility === undefined) return undefined
+  return { node, generation, server, transport, status, reason, priority, offer, ...visibility }
+}
+
+/** How a replica is shared, and where it is shown. */
+function visibilityOf(
+  fields: readonly unknown[],
+): Pick<Replica, 'isolation' | 'whenUnavailable' | 'groups'> | undefined {
+  const [isolationNumber, visibilityNumber, groupList] = fields
+  const isolation = typeof isolationNumber === 'number' ? isolations[isolationNumber] : undefined
+  const whenUnavailable = typeof visibilityNumber === 'number' ? visibilities[visibilityNumber] : undefined
+  const groups = groupsOf(groupList)
+  if (fields.length !== 3 || isolation === undefined || whenUnavailable === undefined) return undefined
+  return groups && { isolation, whenUnavailable, groups }
+}
+
+/** Each once, sorted. */
+function groupsOf(value: unknown): string[] | undefined {
+  if (!Array.isArray(value) || value.length > groupsMax) return undefined
+  const groups: string[] = []
+  for (const group of value as unknown[]) {
+    const before = groups.at(-1)
+    if (!isText(group, groupLengthMax) || group === '') return undefined
+    if (before !== undefined && compareIds(before, group) >= 0) return undefined
+    groups.push(group)
+  }
+  return groups
+}
+
+function offerFields(offer: Offer): string[] {
+  return [offer.initialize, offer.tools, offer.resources, offer.resourceTemplates, offer.prompts]
+}
+
+function offerOf(value: unknown): Offer | undefined {
+  if (!Array.isArray(value) || value.length !== 5) return undefined
+  let length = 0
+  for (const part of value as unknown[]) {
+    if (typeof part !== 'string' || part === '') return undefined
+    length += part.length
+  }
+  if (length > offerLengthMax) return undefined
+  const [initialize, tools, resources, resourceTemplates, prompts] = (value as string[]).map(asJsonText)
+  if (initialize === undefined || tools === undefined || resources === undefined) return undefined
+  if (resourceTemplates === undefined || prompts === undefined) return undefined
+  return { initialize, tools, resources, resourceTemplates, prompts }
+}

@@ -1,0 +1,108 @@
+import { sameValue } from '../../../../std/same-value.ts'
+import { compareIds } from '../../../../model/ids.ts'
+import type { NodeId } from '../../../../model/ids.ts'
+import type { Member } from '../../../../model/member.ts'
+import type { Replica } from '../../../../model/replica.ts'
+import type { Revision } from '../../../../model/revision.ts'
+import type { Position } from '../../../../state/machine/module-store.ts'
+import type { RecordObserver } from '../../../../state/machine/records.ts'
+import { refused } from '../../../../state/machine/result.ts'
+import type { CommandResult } from '../../../../state/machine/result.ts'
+import { replicaKey } from './replica-codec.ts'
+import type { ReplicaCommand } from './replica-codec.ts'
+
+/**
+ * What nodes offer of servers, one of each on each, as they last published it. A node that is down keeps its replicas, as
+ * failed ones: whether what they offered is still shown is its operator's choice.
+ */
+export class Replicas {
+  #replicas = new Map<string, Replica>()
+  #sorted: readonly Replica[] | null = null
+  readonly #changing: RecordObserver<Replica>
+
+  constructor(changing: RecordObserver<Replica>) {
+    this.#changing = changing
+  }
+
+  find(key: string): Replica | undefined {
+    return this.#replicas.get(key)
+  }
+
+  /** In the order in which they came to be. */
+  all(): Replica[] {
+    return [...this.#replicas.values()]
+  }
+
+  /** By server, then node id. */
+  sorted(): readonly Replica[] {
+    this.#sorted ??= this.all().sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
+    return this.#sorted
+  }
+
+  apply(command: ReplicaCommand, { index }: Position, findMember: (node: NodeId) => Member | undefined): CommandResult {
+    if (command.kind === 'replica-delete') return this.#delete(command, index)
+    return this.#set(command.replica, { index, member: findMember(command.replica.node) })
+  }
+
+  /** `member`: what the directory has of its node. */
+  #set(replica: Replica, { index, member }: { index: Revision; member: Member | undefined }): CommandResult {
+    if (member === undefined) return refused(`node ${replica.node} is not in the directory`)
+    if (member.generation !== replica.generation) {
+      return refused(
+        `generation ${replica.generation} of node ${replica.node} is not its newest, which is ${member.generation}`,
+      )
+    }
+    const key = replicaKey(replica)
+    const known = this.#replicas.get(key)
+    if (known === undefined && this.#replicas.size >= replicasMax) {
+      return refused(`the cluster holds ${replicasMax} replicas already`)
+    }
+    if (!sameValue(known, replica)) this.#put(replica)
+    return { kind: 'done', revision: index }
+  }
+
+  /** One that was published by another generation than the command means stays. */
+  #delete(command: ReplicaCommand & { kind: 'replica-delete' }, index: Revision): CommandResult {
+    const known = this.#replicas.get(replicaKey(command))
+    if (known?.generation !== command.generation) return { kind: 'not-found' }
+    this.#remove(known)
+    return { kind: 'done', revision: index }
+  }
+
+  /** Those of a node that has left. */
+  withdraw(node: NodeId): void {
+    for (const replica of this.all()) if (replica.node === node) this.#remove(replica)
+  }
+
+  /** Those of a node's processes up to this generation, which run no more. */
+  fail(node: NodeId, generation: number): void {
+    for (const replica of this.all()) {
+      if (replica.node !== node || replica.generation > generation || replica.status === 'failed') continue
+      this.#put({ ...replica, status: 'failed', reason: nodeDown })
+    }
+  }
+
+  /** Begins anew with these. */
+  restore(replicas: readonly Replica[]): void {
+    this.#replicas = new Map(replicas.map((replica) => [replicaKey(replica), replica]))
+    this.#sorted = null
+  }
+
+  #put(replica: Replica): void {
+    const key = replicaKey(replica)
+    this.#changing(key, { before: this.#replicas.get(key), after: replica })
+    this.#replicas.set(key, replica)
+    this.#sorted = null
+  }
+
+  #remove(replica: Replica): void {
+    const key = replicaKey(replica)
+    this.#changing(key, { before: replica, after: undefined })
+    this.#replicas.delete(key)
+    this.#sorted = null
+  }
+}
+
+/** Replicas of all servers on all nodes. */
+const replicasMax = 16_384
+const nodeDown = 'its node is down'

@@ -1,0 +1,102 @@
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { NodeId, ServerName } from '../../../model/ids.ts'
+import type { Replica } from '../../../model/replica.ts'
+import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
+import { explainExclusions } from '../placement/core/node-pool.ts'
+import type { ServerView } from './operations.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
+import type { ReplicaIndex } from './replica-index.ts'
+
+/** The servers of the cluster as this node sees them, sorted by name. */
+export function serverViews(parts: ServerViewParts): ServerView[] {
+  const names = new Set([...parts.registry.entries.keys(), ...parts.replicas().keys()])
+  return [...names].sort().flatMap((name) => serverView(name as ServerName, parts) ?? [])
+}
+
+export function serverView(name: ServerName, parts: ServerViewParts): ServerView | undefined {
+  const entry = parts.registry.entries.get(name)
+  const published = parts.replicas().get(name)
+  if (entry === undefined && published === undefined) return undefined
+  const placement = parts.placementOf(name)
+  const routing = new Map(parts.routingOf(name).map((state) => [state.node, state]))
+  const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
+    const { health = 'unknown', breaker = 'closed' } = routing.get(replica.node) ?? {}
+    return { ...replicaStatus(replica, parts), health, breaker, placement: placementReason(replica.node, placement) }
+  })
+  const catalog = parts.catalog()
+  const lists = catalog.servers.get(name)
+  const hidden = catalog.collisions.filter((collision) => collision.hidden === name).slice(0, hiddenShownMax)
+  const status = statusOrder.find((each) => replicas.some((replica) => replica.status === each)) ?? 'pending'
+  return {
+    name,
+    status: entry?.disabled === true && status !== 'ready' ? 'disabled' : status,
+    replicas,
+    tools: lists?.tools.entries.length ?? 0,
+    resources: lists?.resources.entries.length ?? 0,
+    resourceTemplates: lists?.resourceTemplates.entries.length ?? 0,
+    prompts: lists?.prompts.entries.length ?? 0,
+    hidden: hidden.map(({ path, list, name: there, own, shown }) => ({ path, list, name: there, own, shown })),
+    source: entry?.source ?? 'file',
+    disabled: entry?.disabled ?? false,
+    health: healthOrder.find((each) => replicas.some((replica) => replica.health === each)) ?? 'unknown',
+    desiredReplicas: entry?.placement.replicas ?? null,
+    pending: entry === undefined || entry.disabled ? null : pendingOf(entry, parts),
+    domains: entry?.policy.domains ?? [],
+    capabilities: entry?.policy.capabilities ?? {},
+    metadata: entry?.policy.metadata ?? {},
+  }
+}
+
+export type ServerViewParts = {
+  readonly node: NodeId
+  readonly registry: Registry
+  readonly replicas: ReplicaIndex
+  readonly placementOf: (server: string) => Placement | undefined
+  readonly routingOf: (server: ServerName) => readonly Pick<ReplicaView, 'node' | 'health' | 'breaker'>[]
+  readonly nodes: () => readonly PlanNode[]
+  readonly catalog: () => Catalog
+  /** True for this node too. */
+  readonly reachable: (node: NodeId) => boolean
+}
+
+type ReplicaView = ServerView['replicas'][number]
+
+/** Per server; the log lists the rest. */
+const hiddenShownMax = 100
+const statusOrder = ['ready', 'starting', 'failed'] as const
+const healthOrder = ['healthy', 'unknown', 'unhealthy', 'disconnected'] as const
+
+function replicaStatus(
+  { node, transport, status, reason, priority }: Replica,
+  parts: ServerViewParts,
+): Omit<ReplicaView, 'health' | 'breaker' | 'placement'> {
+  if (parts.reachable(node)) return { node, transport, status, reason, priority }
+  return { node, transport, status: 'failed', reason: `its node can not be reached from node ${parts.node}`, priority }
+}
+
+function placementReason(node: string, placement: Placement | undefined): string {
+  if (placement === undefined) return 'runs on every eligible node'
+  const assignment = placement.assignments.find((each) => each.node === node)
+  if (assignment === undefined) return 'no longer assigned to this node'
+  return assignment.state === 'stopping' ? `stopping: ${assignment.reason}` : assignment.reason
+}
+
+function pendingOf(entry: RegistryEntry, parts: ServerViewParts): ServerView['pending'] {
+  const published = parts.replicas().get(entry.name)
+  const placement = parts.placementOf(entry.name)
+  if (placement?.pending) return { ...placement.pending, blocked: placement.assignments.every(isCounted) }
+  if (placement !== undefined) {
+    const late = placement.assignments.filter((each) => isCounted(each) && published?.has(each.node) !== true)
+    const reason = `waiting for ${late.map(({ node }) => node).join(', ')} to start it`
+    return late.length === 0 ? null : { count: late.length, reason, blocked: false }
+  }
+  if (published !== undefined) return null
+  const count = entry.placement.replicas ?? 1
+  if (entry.placement.exclusive && !parts.registry.state.isEnabled)
+    return { count, reason: 'an exclusive server needs feature level 2; upgrade all nodes', blocked: true }
+  const exclusions = parts.nodes().map((node) => {
+    return [node.id, entry.exclusion(node) ?? (node.status === 'down' ? 'down' : '')] as const
+  })
+  const blocked = exclusions.every(([, reason]) => reason !== '')
+  return { count, reason: blocked ? explainExclusions(exclusions) : 'waiting to be placed and started', blocked }
+}

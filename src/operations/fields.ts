@@ -1,0 +1,19 @@
+/** Schemas of fields that several features use. */
+import { z } from 'zod'
+import { isNodeId } from '../model/ids.ts'
+
+export const nodeId = z.string().refine(isNodeId, 'expected a node id: 1 to 64 characters of A-Z a-z 0-9 . _ -')
+
+export const timestamp = z.number().describe('Milliseconds since the Unix epoch.')
+
+export const consistency = z
+  .enum(['linearizable', 'stale'])
+  .default('linearizable')
+  .describe("`stale` reads this node's copy and works without a quorum.")
+
+export type Consistency = z.output<typeof consistency>
+
+/** An integer whose error message states the whole range. */
+export function integerBetween(min: number, max: number): z.ZodInt {
+  return z.int(`expected an integer from ${min} to ${max}`).min(min).max(max)
+}

@@ -1,0 +1,137 @@
+import type { z } from 'zod'
+import type { Call, CallOrigin, Flow } from '../mcp/calls/call.ts'
+import type { JsonText } from '../std/json-text.ts'
+import type { RequestContext } from '../model/principal.ts'
+import type { RawJson } from './raw-json.ts'
+import type { ByteStream, EventStream } from './streams.ts'
+
+/**
+ * The declaration of one thing that a user can ask a node to do. HTTP routes, OpenAPI, built-in MCP tools, the typed client
+ * and authorization all derive from it. It holds no handler, so clients can import it without the feature behind it.
+ *
+ * The input is one flat object. Over HTTP, a field named in `path` travels in the path. The other fields travel in the query
+ * for GET and DELETE, and in a JSON body otherwise. `query`, `headers` and `body` override this.
+ */
+export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodType = z.ZodType> = {
+  /** `noun.verb`, as in the CLI. */
+  readonly name: string
+  readonly summary: string
+  readonly description?: string
+  readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
+  /** For example `/v1/servers/{name}`. */
+  readonly path: string
+  /** An object schema. Query values are converted to the numbers, booleans and arrays that it expects. */
+  readonly input: Input
+  /** A JSON schema, `eventStream` or `byteStream`. It types and documents the result, and is not checked at run time. */
+  readonly output: Output
+  readonly permission: Permission
+  /** Whether it can change anything. Clients never repeat such a request after an unknown outcome. */
+  readonly mutates: boolean
+  /** Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. */
+  readonly tool?: { readonly name: string; readonly tier: 'read' | 'all' }
+  /** Whether the handler honours `context.idempotencyKey`. Otherwise a request with a key is refused. */
+  readonly idempotencyKey?: boolean
+  /** Ends the HTTP request after `context.timeoutMs`: with `outcome-unknown` if it mutates, otherwise with `timeout`. */
+  readonly deadline?: boolean
+  /** With `Accept: text/event-stream`, the response is a stream of `progress` events that ends with `result`. */
+  readonly reportsProgress?: boolean
+  /** The HTTP status of a success. Default: 200. */
+  readonly status?: number
+  /** Overrides `status` for one result. */
+  statusOf?(output: View<Output>, input: z.output<Input>): number
+  /** Sends the result, which must be a string, with this content type instead of as JSON. */
+  readonly contentType?: string
+  /** Fields of a PUT, POST or PATCH that travel in the query. */
+  readonly query?: readonly string[]
+  /** Fields that travel in headers, as field name to header name. */
+  readonly headers?: Readonly<Record<string, string>>
+  /** The field that is the whole body. `text` passes it as an unparsed string, for example YAML. */
+  readonly body?: { readonly field: string; readonly format: 'json' | 'text' }
+  /** Body fields, declared with `rawJson`, that reach the handler byte for byte. */
+  readonly rawFields?: readonly string[]
+  /** Refuses an empty body, which otherwise counts as `{}`. */
+  readonly bodyRequired?: boolean
+  /** Ignores the query, which probes and scrapers often add. Otherwise an unknown parameter is an error. */
+  readonly ignoresQuery?: boolean
+  /** Default: 4 MiB. */
+  readonly bodyBytesMax?: number
+  /** Where two operations share a method and path, this one serves the requests that have this query parameter. */
+  readonly selectedBy?: string
+}
+
+export function defineOperation<Input extends z.ZodType, Output extends z.ZodType>(
+  operation: Operation<Input, Output>,
+): Operation<Input, Output> {
+  return operation
+}
+
+/**
+ * - `public`: needs no credential.
+ * - `discover`: lists tools, resources and prompts.
+ * - `use`: calls tools and runs workflows.
+ * - `read`: inspects the cluster and its data.
+ * - `operate`: changes data, servers and workflows, and drains nodes.
+ * - `admin`: changes membership and access, or reveals secrets.
+ */
+export type Permission = 'public' | 'discover' | 'use' | 'read' | 'operate' | 'admin'
+
+export const rolePermissions: Readonly<Record<'admin' | 'operator' | 'viewer' | 'client', readonly Permission[]>> = {
+  admin: ['public', 'discover', 'use', 'read', 'operate', 'admin'],
+  operator: ['public', 'discover', 'use', 'read', 'operate'],
+  viewer: ['public', 'discover', 'read'],
+  client: ['public', 'discover', 'use'],
+}
+
+export type OperationContext = {
+  /** Plain JSON: pass it on to calls that are made on behalf of this request. */
+  readonly request: RequestContext
+  readonly via: 'http' | 'mcp' | 'library'
+  /** Aborted when the caller disconnects or cancels. */
+  readonly signal: AbortSignal
+  /** How long to wait for the cluster in a proposal or a linearizable read. */
+  readonly timeoutMs: number
+  readonly idempotencyKey: string | null
+  /** Does nothing if the caller cannot receive progress. */
+  readonly progress: (update: Progress) => void
+  readonly mcp?: McpCaller | undefined
+}
+
+/** The client that invoked the operation as a built-in tool. */
+export type McpCaller = {
+  readonly origin: CallOrigin | null
+  readonly capabilities: Readonly<Record<string, unknown>>
+  readonly progressToken: JsonText | undefined
+  /** From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step. */
+  readonly idempotencyKey: string | undefined
+  /** What a call on behalf of a stateless client carries in place of a session. */
+  readonly stateless:
+    | {
+        readonly call: Pick<Call, 'client' | 'continuation'>
+        readonly params: Readonly<Record<string, JsonText | undefined>>
+      }
+    | undefined
+  /** Passes a server's notification or request on to the client. */
+  deliver(message: JsonText, flow: Flow): void
+  /** Sends the client a request and returns its result. */
+  request(method: string, params: object, signal: AbortSignal): Promise<JsonText>
+}
+
+export type Progress = { readonly progress: number; readonly total?: number; readonly message?: string }
+
+export const timeoutDefaultMs = 5000
+
+/** What a handler returns for a schema: its type, deeply read-only. */
+export type View<Schema extends z.ZodType> = Frozen<z.output<Schema>, RawJson>
+
+/** What a client receives for a schema: raw JSON is parsed. */
+export type Result<Schema extends z.ZodType> = Frozen<z.output<Schema>, unknown>
+
+type Frozen<T, Raw> = T extends RawJson
+  ? Raw
+  : T extends string | number | EventStream | ByteStream
+    ? T
+    : T extends readonly (infer Item)[]
+      ? readonly Frozen<Item, Raw>[]
+      : T extends object
+        ? { readonly [Key in keyof T]: Frozen<T[Key], Raw> }
+        : T

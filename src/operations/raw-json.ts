@@ -1,0 +1,40 @@
+import { z } from 'zod'
+import { isObject } from '../std/is-object.ts'
+import { asJsonText, jsonKind, toJsonText } from '../std/json-text.ts'
+import type { JsonText } from '../std/json-text.ts'
+
+/** JSON that passes through an operation byte for byte, so that large numbers and key order survive. */
+export class RawJson {
+  readonly text: JsonText
+
+  constructor(text: JsonText) {
+    this.text = text
+  }
+
+  toJSON(): unknown {
+    return JSON.parse(this.text)
+  }
+}
+
+/** Any JSON value. Callers pass a plain value or a RawJson; handlers always see a RawJson. */
+export const rawJson = z.unknown().transform((value, context) => {
+  if (value instanceof RawJson) return value
+  if (value !== undefined) return new RawJson(toJsonText(value))
+  context.addIssue({ code: 'custom', message: 'required' })
+  return z.NEVER
+})
+
+export const rawJsonObject = rawJson
+  .refine(({ text }) => jsonKind(text) === 'object', 'expected a JSON object')
+  .meta({ type: 'object' })
+
+/** Like `JSON.stringify`, but writes each RawJson unchanged. */
+export function stringifyJson(value: unknown): JsonText {
+  if (value instanceof RawJson) return value.text
+  if (Array.isArray(value)) return asJsonText(`[${value.map(stringifyJson).join(',')}]`)
+  if (!isObject(value) || typeof value['toJSON'] === 'function') return toJsonText(value ?? null)
+  const members = Object.entries(value)
+    .filter(([, member]) => member !== undefined && typeof member !== 'function')
+    .map(([name, member]) => `${JSON.stringify(name)}:${stringifyJson(member)}`)
+  return asJsonText(`{${members.join(',')}}`)
+}

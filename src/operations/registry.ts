@@ -1,0 +1,108 @@
+import type { z } from 'zod'
+import { OperatingError } from '../model/operating-error.ts'
+import { timeoutDefaultMs } from './operation.ts'
+import type { Operation, OperationContext, View } from './operation.ts'
+import { parseInput } from './validation.ts'
+
+/**
+ * The operations of one node. HTTP, built-in tools and the library all call `invoke`, so an interceptor sees every
+ * operation, however it arrived.
+ */
+export class OperationRegistry {
+  readonly #entries = new Map<string, Entry>()
+  readonly #interceptors: Interceptor[] = []
+
+  register<Input extends z.ZodType, Output extends z.ZodType>(
+    operation: Operation<Input, Output>,
+    handler: NoInfer<Handler<Input, Output>>,
+    precheck?: NoInfer<(input: z.output<Input>) => unknown>,
+  ): void {
+    const clash = this.list().find((other) => other.name === operation.name || routeOf(other) === routeOf(operation))
+    if (clash !== undefined) throw new Error(`operation ${operation.name} has the same name or route as ${clash.name}`)
+    this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
+  }
+
+  /** The first interceptor added is the outermost. */
+  intercept(interceptor: Interceptor): void {
+    this.#interceptors.push(interceptor)
+  }
+
+  get size(): number {
+    return this.#entries.size
+  }
+
+  list(): readonly Operation[] {
+    return Array.from(this.#entries.values(), ({ operation }) => operation)
+  }
+
+  find(name: string): Operation | undefined {
+    return this.#entries.get(name)?.operation
+  }
+
+  /** Validates the input, then runs the interceptors and the handler. */
+  async invoke<Input extends z.ZodType, Output extends z.ZodType>(
+    { name }: Operation<Input, Output>,
+    input: NoInfer<z.input<Input>>,
+    context: OperationContext,
+  ): Promise<View<Output>> {
+    const entry = this.#entries.get(name)
+    if (entry === undefined) throw new OperatingError('not-found', `operation ${name} is not available on this node`)
+    const { operation, handler, precheck } = entry
+    const parsed = parseInput(operation.input, input)
+    const valid = (parsed instanceof OperatingError ? null : parsed) as Invocation['input']
+    const run = async (depth: number, context: OperationContext): Promise<unknown> => {
+      const interceptor = this.#interceptors[depth]
+      if (interceptor !== undefined)
+        return interceptor({ operation, input: valid, context, precheck }, (changed = context) =>
+          run(depth + 1, changed),
+        )
+      if (context.idempotencyKey !== null && operation.mutates && operation.idempotencyKey !== true)
+        throw new OperatingError('bad-request', `${name} does not support an idempotency-key; a retry may run twice`)
+      if (parsed instanceof OperatingError) throw parsed
+      return handler(parsed, context)
+    }
+    return (await run(0, context)) as View<Output>
+  }
+}
+
+export type Handler<Input extends z.ZodType, Output extends z.ZodType> = (
+  input: z.output<Input>,
+  context: OperationContext,
+) => View<Output> | Promise<View<Output>>
+
+export type Invocation = {
+  readonly operation: Operation
+  /** The validated input. Null if it is invalid: `next` then rejects, so a denial takes precedence over a 400. */
+  readonly input: Readonly<Record<string, unknown>> | null
+  readonly context: OperationContext
+  /** Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot run. */
+  readonly precheck?: ((input: unknown) => unknown) | undefined
+}
+
+/** Throws to refuse the invocation, or returns the result of `next`, which it may filter. */
+export type Interceptor = (
+  invocation: Invocation,
+  next: (context?: OperationContext) => Promise<unknown>,
+) => Promise<unknown>
+
+/** A context with defaults, for callers in this process. */
+export function operationContext(
+  given: Pick<OperationContext, 'request' | 'via'> & Partial<OperationContext>,
+): OperationContext {
+  return {
+    request: given.request,
+    via: given.via,
+    signal: given.signal ?? new AbortController().signal,
+    timeoutMs: given.timeoutMs ?? timeoutDefaultMs,
+    idempotencyKey: given.idempotencyKey ?? null,
+    progress: given.progress ?? (() => undefined),
+  }
+}
+
+type Entry = Pick<Invocation, 'operation' | 'precheck'> & {
+  readonly handler: (input: unknown, context: OperationContext) => unknown
+}
+
+function routeOf({ method, path, selectedBy = '' }: Operation): string {
+  return `${method} ${path.replaceAll(/\{\w+\}/g, '{}')}?${selectedBy}`
+}

@@ -1,0 +1,59 @@
+import { afterAll, afterEach, expect, it, vi } from 'vitest'
+import { llmSection } from '../../../../src/config/sections/query.ts'
+import { endpointModel } from '../../../../src/features/clients/query/endpoint-model.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { fails, says, startModelEndpoint } from './model-endpoint.ts'
+
+const endpoint = await startModelEndpoint()
+afterAll(() => endpoint.close())
+afterEach(() => vi.unstubAllEnvs())
+
+function ask(settings = {}, delays = []) {
+  const clock = { after: (ms, run) => (delays.push(ms), realClock.after(0, run)) }
+  const model = endpointModel(llmSection.parse({ baseUrl: endpoint.baseUrl, model: 'm', ...settings }), clock)
+  const messages = [{ role: 'user', text: 'q' }]
+  return model({ system: 's', messages, tools: [], toolChoice: 'auto', signal: new AbortController().signal })
+}
+
+it.each([{ model: 'm' }, { apiKey: 'k' }, { model: 'm', baseUrl: '' }])('has no default endpoint for %j', (llm) => {
+  expect(llmSection.safeParse(llm).error.issues[0].path).toEqual(['baseUrl'])
+})
+
+it('ignores OPENAI_* variables, and keeps the query of the base URL', async () => {
+  vi.stubEnv('OPENAI_API_KEY', 'from-environment')
+  vi.stubEnv('OPENAI_BASE_URL', `${endpoint.baseUrl}/other`)
+  endpoint.script(says('hello'))
+  expect((await ask({ baseUrl: `${endpoint.baseUrl}/?v=1`, parameters: { temperature: 0 } })).text).toBe('hello')
+  expect(endpoint.requests).toMatchObject([{ path: '/v1/chat/completions?v=1', body: { model: 'm', temperature: 0 } }])
+  expect(endpoint.requests[0].headers.authorization).toBeUndefined()
+})
+
+it('honours Retry-After and otherwise backs off', async () => {
+  const delays = []
+  endpoint.script(fails(429, 'slow down', { 'retry-after': '7' }), fails(503, 'busy'), says('hello'))
+  expect((await ask({}, delays)).text).toBe('hello')
+  expect(delays).toEqual([7000, 1000])
+})
+
+it.each([
+  [fails(429, 'slow down'), 'HTTP 429: slow down', 3],
+  [fails(429, 'later', { 'retry-after': '3600' }), 'HTTP 429', 1],
+  [fails(429, 'no credit', {}, 'insufficient_quota'), 'no credit', 1],
+  [fails(401, 'bad key sk-se***'), 'HTTP 401; check llm.apiKey', 1],
+  [fails(400, 'echo sk-secret'), 'echo [redacted]', 1],
+  [fails(307, 'moved', { location: `${endpoint.baseUrl}/other` }), 'HTTP 307', 1],
+  [{ body: { choices: [] } }, 'no chat completion', 1],
+  [says(null, 'content_filter'), 'refused', 1],
+])('reports failure %#', async (reply, message, attempts) => {
+  endpoint.script(reply, reply, reply, reply)
+  await expect(ask({ apiKey: 'sk-secret' })).rejects.toMatchObject({
+    code: 'generation-failed',
+    message: expect.stringContaining(message),
+  })
+  expect(endpoint.requests).toHaveLength(attempts)
+})
+
+it('times out', async () => {
+  endpoint.script('hang')
+  await expect(ask({ timeoutMs: 50, maxAttempts: 1 })).rejects.toThrow('llm.timeoutMs')
+})

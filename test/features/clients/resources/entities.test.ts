@@ -1,0 +1,81 @@
+import { expect, it } from 'vitest'
+import { Entities } from '../../../../src/features/clients/resources/core/entities.ts'
+import { runSliced } from '../../../../src/features/clients/resources/entity-search.ts'
+
+let now = 0
+const slowClock = { monotonic: () => (now += 10) }
+const finish = (work, signal = new AbortController().signal) => runSliced(work, slowClock, signal)
+
+const server = (name, priority, keys) => ({
+  name,
+  priority,
+  resources: [
+    {
+      uri: `${name}://x`,
+      name: `${name}-file`,
+      contents: [{ text: `\uFEFF{${keys.map((key) => `"${key}":9007199254740993`).join(',')}}` }],
+    },
+  ],
+})
+const entities = await finish(
+  Entities.index([
+    server('high', 10, ['Products', 'widgets', 'Standing desk', 'Café', 'C++', '北京', 'invoice 1001']),
+    server('low', 1, ['products', 'widget', 'desk', 'order_lines', 'C#', '__proto__']),
+  ]),
+)
+
+it.each([
+  ['products', 'low', 'products', ['high']],
+  ['PRODUCTS', 'high', 'Products', ['low']],
+  ['prodcuts', 'high', 'Products', ['low']],
+  ['Widget', 'low', 'widget', []],
+  ['OrderLines', 'low', 'order_lines', []],
+  ['cafe', 'high', 'Café', []],
+  ['c#', 'low', 'C#', []],
+  ['low-file', 'low', 'low-file', []],
+  ['__proto__', 'low', '__proto__', []],
+])('resolves %s', async (name, winner, entity, losers) => {
+  const conflicts = losers.map((loser) => ({ server: loser }))
+  expect(await finish(entities.resolve(name))).toMatchObject({ server: winner, entity: { name: entity }, conflicts })
+})
+
+it.each(['invoice 1002', 'disk', 'constructor', '?'])('does not resolve %s', async (name) => {
+  expect(await finish(entities.resolve(name))).toBeNull()
+})
+
+it('applies the threshold and keeps values byte for byte', async () => {
+  expect(await finish(entities.resolve('disk', 0.7))).toMatchObject({
+    score: 0.75,
+    entity: { value: { text: '9007199254740993' } },
+  })
+  expect(await finish(entities.resolve('PRODUCTS', 1))).toBeNull()
+})
+
+it('finds each entity of a question once, preferring long names and high priorities', async () => {
+  const found = await finish(
+    entities.mentionedIn('Which products, in order lines, outsell a standng desk 在北京吗? List products.'),
+  )
+  expect(found.map(({ server: from, entity }) => `${from}:${entity.name}`)).toEqual([
+    'high:Products',
+    'low:order_lines',
+    'high:Standing desk',
+    'high:北京',
+  ])
+})
+
+it('lets the event loop turn while it indexes and searches many entities, and can be cancelled', async () => {
+  const servers = [
+    server(
+      'big',
+      1,
+      Array.from({ length: 5000 }, (_, at) => `customer ${at}`),
+    ),
+  ]
+  const many = await finish(Entities.index(servers))
+  expect((await finish(many.resolve('custmer 4999'))).entity.name).toBe('customer 4999')
+  for (const work of [Entities.index(servers), many.resolve('custmer 4999'), many.mentionedIn('custmer 4999')]) {
+    const abort = new AbortController()
+    setImmediate(() => abort.abort())
+    await expect(finish(work, abort.signal)).rejects.toMatchObject({ code: 'cancelled' })
+  }
+})

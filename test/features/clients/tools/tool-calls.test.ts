@@ -1,0 +1,62 @@
+import { describe, expect, it } from 'vitest'
+import type { Calls, Outcome } from '../../../../src/mcp/calls/call.ts'
+import { ToolCalls } from '../../../../src/features/clients/tools/tool-calls.ts'
+import { buildCatalog } from '../../../../src/mcp/routing/catalog.ts'
+import { asJsonText } from '../../../../src/std/json-text.ts'
+import type { CallId } from '../../../../src/model/ids.ts'
+import { OperatingError } from '../../../../src/model/operating-error.ts'
+import { offer, replica } from '../../../mcp/routing/replicas.ts'
+
+const tools = '[{"name":"read","inputSchema":{"type":"object"}}]'
+const catalog = buildCatalog([replica({ server: 'files', node: 'n1', offer: offer({ tools }) })])
+
+/** Ends only when it is cancelled. */
+const endless: Calls['call'] = (_call, { cancelled }) =>
+  new Promise<Outcome>((resolve) => {
+    cancelled.addEventListener('abort', () => resolve({ kind: 'cancelled' }))
+  })
+
+function makeToolCalls(call = endless, known = { catalog, catchUp: async (): Promise<void> => undefined }): ToolCalls {
+  return new ToolCalls({
+    calls: { call },
+    catalog: () => known.catalog,
+    catchUp: () => known.catchUp(),
+    nextCallId: () => 'n1.1.1' as CallId,
+  })
+}
+
+describe('a call of a tool without a session', () => {
+  const call = { name: 'files__read', arguments: asJsonText('{}'), timeoutMs: null }
+
+  it('that the node ends may have been done', async () => {
+    const toolCalls = makeToolCalls()
+    const ended = toolCalls.call({ ...call, signal: new AbortController().signal })
+    toolCalls.abandon()
+    await expect(ended).rejects.toMatchObject({ code: 'outcome-unknown', retry: 'outcome-unknown' })
+  })
+
+  it('that its server refuses with an error for its client has that error', async () => {
+    const said = asJsonText('{"code":-32000,"message":"Too many requests"}')
+    const error = new OperatingError('server-failed', 'server files refused with HTTP status 429', { said })
+    const toolCalls = makeToolCalls(() => Promise.resolve({ kind: 'rejected', error }))
+    const { signal } = new AbortController()
+    expect(await toolCalls.call({ ...call, signal })).toEqual({ kind: 'error', error: said })
+  })
+
+  it('of one that this node does not know yet waits until it has caught up', async () => {
+    const known = { catalog: buildCatalog([]), catchUp: async () => void (known.catalog = catalog) }
+    const done: Outcome = { kind: 'result', result: asJsonText('{}') }
+    const { signal } = new AbortController()
+    const toolCalls = makeToolCalls(() => Promise.resolve(done), known)
+    expect(await toolCalls.call({ ...call, signal })).toEqual(done)
+    known.catchUp = () => Promise.reject(new OperatingError('no-leader', 'an election is under way'))
+    await expect(toolCalls.call({ ...call, name: 'files__other', signal })).rejects.toMatchObject({ code: 'not-found' })
+  })
+
+  it('is cancelled when whoever asked goes away', async () => {
+    const client = new AbortController()
+    const ended = makeToolCalls().call({ ...call, signal: client.signal })
+    client.abort()
+    await expect(ended).rejects.toMatchObject({ code: 'cancelled' })
+  })
+})

@@ -1,0 +1,93 @@
+import { pack } from 'msgpackr'
+import { expect, it } from 'vitest'
+import { encodeConfiguration, makeConfiguration } from '../../../../src/cluster/raft/configuration.ts'
+import { Cluster } from '../../../../src/features/cluster-state/cluster.ts'
+import { FeatureLevels } from '../../../../src/features/cluster/upgrades/feature-levels.ts'
+import type { ClusterId, NodeId, ProposalId } from '../../../../src/model/ids.ts'
+import { keyringState } from '../../../../src/state/machine/keyring.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
+
+const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
+
+/** Node n1 of a cluster with the voters n1 and n2 and the learner n3. Proposals commit at once. */
+function makeNode() {
+  const failures: Error[] = []
+  const commit = (data: Uint8Array, id = '', kind: 'command' | 'configuration' = 'command') =>
+    cluster.committed([{ index: cluster.state.appliedIndex + 1, term: 1, time: 1, id: id as ProposalId, kind, data }])
+  const cluster: Cluster = new Cluster({
+    reachLevel: (...required) => levels.require(...required),
+    submit: (id, content) => content.kind === 'command' && commit(content.data, id),
+    ask: (id) => queueMicrotask(() => cluster.readable(id, cluster.state.appliedIndex)),
+    applied() {},
+    nextId: () => `p${cluster.state.appliedIndex}` as ProposalId,
+    failed: (error) => failures.push(error),
+    clock: realClock,
+    log: silentLog,
+  })
+  const levels = new FeatureLevels({ self: n1, heldAt: null, cluster, log: silentLog })
+  commit(
+    encodeConfiguration({ ...makeConfiguration('c1' as ClusterId, [n1, n2]), learners: [n3] }),
+    '',
+    'configuration',
+  )
+  for (const peer of [n2, n3]) levels.peerConnected(peer, { featureLevel: 2 })
+  const keyring = cluster.module(keyringState)
+  const write = () => keyring.propose('create', { secretId: 'a', wrapped: 'b' })
+  return { cluster, levels, keyring, write, commit, failures }
+}
+
+it('logs nothing of level 2 while a node is outdated or unreachable, and names those nodes', async () => {
+  const { cluster, levels, write } = makeNode()
+  levels.peerConnected(n2, {})
+  levels.peerDisconnected(n3)
+  await levels.reconcile(5000)
+  const refusal = { code: 'upgrade-required', details: { nodes: [n2, n3] } }
+  await expect(write()).rejects.toMatchObject(refusal)
+  await expect(write()).rejects.toThrow('upgrade n2; start or remove n3')
+  await expect(levels.finalize(5000)).rejects.toMatchObject(refusal)
+  expect(cluster.state.appliedIndex).toBe(1)
+})
+
+it('raises the level for the first write that needs it', async () => {
+  const { levels, keyring, write } = makeNode()
+  await write()
+  expect([levels.current, keyring.tables.wrapped.size]).toEqual([2, 1])
+})
+
+it('stays held by one node until it is finalized, then tells the watchers of modules', async () => {
+  const { levels, keyring, write } = makeNode()
+  const enabled: boolean[] = []
+  keyring.watch(() => enabled.push(keyring.isEnabled))
+  levels.peerConnected(n3, { featureLevel: 2, featureLevelMax: 1 })
+  await levels.reconcile(5000)
+  await expect(write()).rejects.toThrow('cluster.featureLevelMax on n3')
+  await levels.finalize(5000)
+  expect(enabled).toEqual([true])
+})
+
+it.each([
+  ['tag', [2, null, 99]],
+  ['format', [3, null, 1]],
+  ['module', [2, null, 21, 'future', 'put', '1']],
+  ['module command', [2, null, 21, 'keyring', 'constructor', '1']],
+])('skips an unknown %s at level 1, as the release does, and halts on it at level 2', async (_, fields) => {
+  const { cluster, levels, commit, failures } = makeNode()
+  commit(pack(fields))
+  await levels.reconcile(5000)
+  expect([levels.current, failures]).toEqual([2, []])
+  commit(pack(fields))
+  commit(pack([2, null, 1, 'key', '1', null]))
+  expect(cluster.state.appliedIndex).toBe(3)
+  expect(failures).toHaveLength(1)
+  expect(() => cluster.known).toThrow(/log entry 4.*upgrade this node/)
+})
+
+it('skips a known command with invalid fields, and halts on a level that it does not support', async () => {
+  const { levels, commit, failures } = makeNode()
+  await levels.reconcile(5000)
+  commit(pack([2, null, 1, '', '1', null]))
+  expect(failures).toEqual([])
+  commit(pack([2, null, 21, 'feature-level', 'raise', '3']))
+  expect(failures[0]?.message).toContain('does not support feature level 3')
+})

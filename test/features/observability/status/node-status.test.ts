@@ -1,0 +1,117 @@
+import { describe, expect, it } from 'vitest'
+import type { ConsensusStatus } from '../../../../src/cluster/consensus/consensus.ts'
+import { ClusterState } from '../../../../src/features/cluster-state/state.ts'
+import type { NodeId } from '../../../../src/model/ids.ts'
+import { NodeStatus } from '../../../../src/features/observability/status/node-status.ts'
+import type { StatusParts } from '../../../../src/features/observability/status/node-status.ts'
+
+type Raft = NonNullable<ConsensusStatus['raft']>
+
+/** Node n1's views; what a test does not give must not be asked. */
+function makeViews(parts: Partial<StatusParts>): NodeStatus {
+  const given: Partial<StatusParts> = {
+    node: 'n1' as NodeId,
+    consensus: consensusWith({ raft: raftOf('n2', 'n1') }),
+    caughtUp: () => true,
+    isStopping: () => false,
+    draining: { phase: 'serving', takes: 'everything', reason: null },
+    ...parts,
+  }
+  return new NodeStatus(given as StatusParts)
+}
+
+const isN3 = (node: NodeId): boolean => node === 'n3'
+
+function raftOf(leader: string | null, ...voters: readonly string[]): Raft {
+  const configuration = { voters, votersOutgoing: [], learners: [] }
+  return { leader, configuration } as unknown as Raft
+}
+
+const consensusWith = (status: Partial<ConsensusStatus>) => (): ConsensusStatus =>
+  ({ waitingFor: null, ...status }) as ConsensusStatus
+
+/** What the status asks besides consensus. */
+const statusParts: Partial<StatusParts> = {
+  cluster: { state: new ClusterState() },
+  checks: { outcome: { index: 0, agreed: 0, diverged: [] } } as unknown as StatusParts['checks'],
+  autopilot: { verdict: null } as StatusParts['autopilot'],
+  warnings: () => ['named otherwise'],
+}
+
+const comeBack = 'start it with an empty node.dataDir and a join token ("quorate token create" on a member)'
+
+it('the status says what a node waits for whose cluster has not formed', () => {
+  const waitingFor = '2 of 3 nodes are there'
+  const consensus = consensusWith({ raft: null, waitingFor, quarantine: null })
+  expect(makeViews({ ...statusParts, consensus }).status()).toMatchObject({ leader: null, waitingFor })
+})
+
+it.each<[string, Raft]>([
+  [
+    `node n1 is not in the cluster's configuration: it is not added yet, or was removed: then ${comeBack}`,
+    raftOf(null, 'n2'),
+  ],
+  [
+    `no other voter that this node knows can be reached (n2, n4): start them, check the network, and see in the log of this node whether they refuse it; if the cluster goes on without them, this node was taken out: ${comeBack}`,
+    raftOf(null, 'n1', 'n2', 'n4'),
+  ],
+])('the status says, as readiness does: %s', (waitingFor, raft) => {
+  const views = makeViews({
+    ...statusParts,
+    reachable: isN3,
+    consensus: consensusWith({ raft, quarantine: null }),
+  })
+  expect(views.status()).toMatchObject({ leader: null, waitingFor })
+  expect(views.readiness()).toEqual({ ready: false, reasons: [waitingFor] })
+})
+
+describe('a node is ready', () => {
+  it('once its cluster has formed, a leader is known and it has caught up', () => {
+    expect(makeViews({}).readiness()).toEqual({ ready: true, reasons: [] })
+  })
+
+  it.each<[string, Partial<StatusParts>]>([
+    ['2 of 3 nodes are there', { consensus: consensusWith({ raft: null, waitingFor: '2 of 3 nodes are there' }) }],
+    ['no leader is known', { consensus: consensusWith({ raft: raftOf(null, 'n1') }) }],
+    [
+      `node n1 is not in the cluster's configuration: it is not added yet, or was removed: then ${comeBack}`,
+      {
+        consensus: consensusWith({ raft: raftOf('n2', 'n2') }),
+        draining: { phase: 'drained', takes: 'nothing', reason: 'it was to leave, by its own disk' },
+      },
+    ],
+    ["the log is not applied up to the leader's commit yet", { caughtUp: () => false }],
+    [
+      "the log is not applied up to the leader's commit yet; the disk of this node is full (consensus.reserveBytes): make room there",
+      { caughtUp: () => false, consensus: consensusWith({ raft: raftOf('n2', 'n1'), isDiskFull: true }) },
+    ],
+    ['this node is stopping', { isStopping: () => true }],
+    ['it drains', { draining: { phase: 'draining', takes: 'known-sessions', reason: 'it drains' } }],
+    ['no leader is known', { consensus: consensusWith({ raft: raftOf(null, 'n1', 'n2', 'n3') }), reachable: isN3 }],
+  ])('and not while: %s', (reason, parts) => {
+    expect(makeViews(parts).readiness()).toEqual({ ready: false, reasons: [reason] })
+  })
+})
+
+describe('what an operator sees of a damaged node', () => {
+  const quarantine = { why: 'entry 7 is damaged', lostUpTo: 9, verified: null, isOver: false }
+  const counters = { oldestWriteMs: 3, diskFreeBytes: null }
+  const progress = [{ node: 'n2', match: 0, state: 'probe', isActive: true, isRecovering: true, isDiskFull: true }]
+  const raft = { ...raftOf('n2', 'n1'), isRecovering: true, progress } as unknown as Raft
+  const status = { raft, quarantine, isDiskFull: true, counters, connected: [] } as unknown as ConsensusStatus
+  const views = makeViews({ ...statusParts, consensus: consensusWith(status) })
+
+  it('is that it does not count, and why', () => {
+    const told = { why: 'entry 7 is damaged', lostUpTo: 9, verified: null, over: false }
+    expect(views.status()).toMatchObject({ quarantine: told, diskFull: true, warnings: ['named otherwise'] })
+    expect(views.raft()).toMatchObject({
+      quarantine: told,
+      recovering: true,
+      progress: [{ id: 'n2', recovering: true, diskFull: true }],
+    })
+  })
+
+  it('is no reason to take it for not ready: it serves calls all the same', () => {
+    expect(views.readiness().ready).toBe(true)
+  })
+})

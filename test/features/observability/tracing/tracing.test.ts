@@ -1,0 +1,76 @@
+import { Registry } from 'prom-client'
+import { expect, it, onTestFinished } from 'vitest'
+import { tracingSection } from '../../../../src/config/sections/tracing.ts'
+import { traceUpstreams } from '../../../../src/features/observability/tracing/call-spans.ts'
+import { startOtlp } from '../../../../src/features/observability/tracing/otlp.ts'
+import { RunSpans } from '../../../../src/features/observability/tracing/run-spans.ts'
+import { Tracer } from '../../../../src/features/observability/tracing/tracer.ts'
+import { isSampled, newTraceparent, parseTraceparent, traceIdOf } from '../../../../src/model/trace.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
+import { startReceiver } from '../../../e2e/post-receiver.ts'
+
+const traceparent = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`
+const portsOf = (enabled, exportSpan = null) => ({
+  tracer: new Tracer({ enabled, samplePercent: 100 }, exportSpan),
+  clock: realClock,
+  log: silentLog,
+})
+
+async function paramsSent(ports, call) {
+  const upstreams = traceUpstreams({ call: ({ params }) => Promise.resolve({ kind: 'result', result: params }) }, ports)
+  return (await upstreams.call({ method: 'tools/call', origin: null, context: { traceparent }, ...call })).result
+}
+
+it('accepts later versions of traceparent and ignores invalid values', () => {
+  expect(parseTraceparent(`01${traceparent.slice(2)}-more`)).toBe(traceparent)
+  const invalid = [
+    7,
+    '',
+    `${traceparent}-more`,
+    `${traceparent}\n`,
+    `ff${traceparent.slice(2)}`,
+    traceparent.replaceAll('a', '0'),
+  ]
+  expect(invalid.filter((value) => parseTraceparent(value) !== undefined)).toEqual([])
+})
+
+it.each([0, 10, 100])('samples %d of 100 new traces', (percent) => {
+  const traces = Array.from({ length: 100 }, (_, id) => newTraceparent(id.toString(16).padStart(32, '0'), percent))
+  expect(traces.filter(isSampled)).toHaveLength(percent)
+})
+
+it("changes an MCP client's params only when tracing is on, and then only the traceparent", async () => {
+  const params = '{ "n":1.0e2,"_meta":{"é":1}}'
+  const traced = `{ "n":1.0e2,"_meta":{"é":1,"traceparent":"${traceparent}"}}`
+  for (const from of [{ origin: {} }, { client: {} }]) {
+    expect(await paramsSent(portsOf(false), { params, ...from })).toBe(params)
+    expect(await paramsSent(portsOf(true), { params, ...from })).toBe(traced)
+  }
+  expect(await paramsSent(portsOf(false), { params })).toBe(traced)
+  expect(await paramsSent(portsOf(true), { params: '{"_meta":null}' })).toBe('{"_meta":null}')
+})
+
+it('gives a step the same span under any owner, and a scheduled run its own trace', () => {
+  const spec = { id: '01900000-0000-7000-8000-000000000001', context: { traceparent } }
+  const [first, second] = [1, 2].map(() => new RunSpans(portsOf(true, () => undefined)))
+  expect(first.contextOf(spec, 'a')).toEqual(second.contextOf(spec, 'a'))
+  expect(first.contextOf(spec, 'a')).not.toEqual(first.contextOf(spec, 'b'))
+  expect(traceIdOf(first.contextOf({ ...spec, scheduledAt: 1 }))).toBe('01900000000070008000000000000001')
+})
+
+it('exports sampled spans as protobuf, without arguments, before it stops', async () => {
+  const collector = await startReceiver()
+  onTestFinished(collector.stop)
+  const config = tracingSection.parse({ otlp: { url: collector.url, headers: { 'x-tenant': 'one' } } })
+  const otlp = startOtlp({ config, cluster: 'c', node: 'n1', version: '1', registry: new Registry(), log: silentLog })
+  const ports = portsOf(true, otlp.exportSpan)
+  await paramsSent(ports, { params: '{"name":"shown","arguments":{"text":"hidden"}}' })
+  await paramsSent(ports, { params: '{"name":"hidden"}', context: { traceparent: traceparent.replace(/01$/, '00') } })
+  await otlp.stop()
+  expect(collector.posts).toMatchObject([
+    { path: '/v1/traces', headers: { 'content-type': 'application/x-protobuf', 'x-tenant': 'one' } },
+  ])
+  expect(String(collector.posts[0].body)).toContain('tools/call shown')
+  expect(String(collector.posts[0].body)).not.toContain('hidden')
+})
