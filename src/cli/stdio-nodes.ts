@@ -3,7 +3,7 @@ import { Pool } from 'undici'
 import { assert } from '../std/assert.ts'
 import { realClock } from '../std/clock.ts'
 import { deferred } from '../std/deferred.ts'
-import { HttpExchange, type ExchangeEnd } from '../mcp/upstream/http-exchange.ts'
+import { HttpExchange, type ExchangeEnd } from '../mcp/upstream/http/http-exchange.ts'
 import { trusting } from '../api/client/trust.ts'
 
 /**

@@ -2,7 +2,7 @@ import { BuiltinServer, type BuiltinOptions } from '../api/mcp-tools/server.ts'
 import { parseObject } from '../mcp/protocol/json-rpc.ts'
 import { builtinServerName } from '../model/builtin-server.ts'
 import type { NodeParts } from './parts.ts'
-import { SuspendedCalls } from '../mcp/upstream/modern/suspended-calls.ts'
+import { SuspendedCalls } from '../mcp/upstream/eras/suspended-calls.ts'
 import { resumingAnywhere } from '../api/mcp-tools/stateless-calls.ts'
 
 /** Offers the operations as the server `quorate`. Call it after all operations are registered. */

@@ -2,7 +2,7 @@
 import { inProcessServer } from '../features/servers/registry/in-process-server.ts'
 import { ExposedServer } from '../features/workflows/service/exposed-server.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
-import { inProcessLinks } from '../mcp/upstream/in-process-link.ts'
+import { inProcessLinks } from '../mcp/upstream/connection/in-process-link.ts'
 import type { ServerName } from '../model/ids.ts'
 import type { NodeParts } from './parts.ts'
 

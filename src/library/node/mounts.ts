@@ -1,6 +1,6 @@
 import { parseServerEntry } from '../../config/server-entry.ts'
 import type { Environment } from '../../config/variables.ts'
-import type { LinkSource } from '../../mcp/upstream/link.ts'
+import type { LinkSource } from '../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import type { ServerName } from '../../model/ids.ts'
 import type { Offer } from '../../model/offer.ts'

@@ -1,5 +1,5 @@
 import { pathToFileURL } from 'node:url'
-import type { RootsSource } from '../../mcp/upstream/roots.ts'
+import type { RootsSource } from '../../mcp/upstream/connection/roots.ts'
 import type { Root } from '../content.ts'
 import type { Roots } from './types.ts'
 

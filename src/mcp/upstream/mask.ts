@@ -1,7 +1,7 @@
 import { unescape } from 'node:querystring'
 import { inputPrefix, isSecretName, redacted, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
-import type { Environment } from './environment.ts'
+import type { Environment } from './stdio/environment.ts'
 
 /**
  * Takes a server's configured values out of what it prints: they may be secrets, and servers print their environment. Short

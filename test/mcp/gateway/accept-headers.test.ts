@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { describe, expect, it } from 'vitest'
-import { accepts, refusalOfHeaders } from '../../../src/mcp/gateway/http-rules.ts'
+import { accepts, refusalOfHeaders } from '../../../src/mcp/gateway/shared/http-rules.ts'
 
 const posted = (headers: Record<string, string>): IncomingMessage =>
   ({ headers: { 'content-type': 'application/json', accept: both, ...headers } }) as IncomingMessage

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { Takes } from '../../../src/mcp/gateway/gateway-options.ts'
+import type { Takes } from '../../../src/mcp/gateway/shared/gateway-options.ts'
 import { waitFor } from '../../wait.ts'
 import {
   echo,

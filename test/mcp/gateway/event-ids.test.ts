@@ -6,9 +6,9 @@ import {
   printFeedEventId,
   readEventId,
   resumableRequestIdBytesMax,
-} from '../../../src/mcp/gateway/event-ids.ts'
+} from '../../../src/mcp/gateway/shared/event-ids.ts'
 import { requestId } from '../../../src/mcp/protocol/client-messages.ts'
-import { resultKinds } from '../../../src/mcp/gateway/translation.ts'
+import { resultKinds } from '../../../src/mcp/gateway/shared/translation.ts'
 import { asJsonText, toJsonText } from '../../../src/std/json-text.ts'
 import type { CallId, NodeId, ServerName } from '../../../src/model/ids.ts'
 import { isServerName } from '../../../src/model/ids.ts'

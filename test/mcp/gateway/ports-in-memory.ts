@@ -7,7 +7,7 @@ import type {
   Mailroom,
   TakeHanded,
 } from '../../../src/mcp/calls/call.ts'
-import type { ClusterSessions } from '../../../src/mcp/gateway/sessions-port.ts'
+import type { ClusterSessions } from '../../../src/mcp/gateway/shared/sessions-port.ts'
 import type { SessionOpening, SessionRecord, Subscription } from '../../../src/model/client-session.ts'
 import type { NodeId, SessionId } from '../../../src/model/ids.ts'
 import { canBeAsked } from '../../../src/model/isolation.ts'

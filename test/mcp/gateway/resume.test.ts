@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { keptCallsDefaults } from '../../../src/mcp/calls/resumable-calls.ts'
-import { positionsMax } from '../../../src/mcp/gateway/event-ids.ts'
+import { positionsMax } from '../../../src/mcp/gateway/shared/event-ids.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { ServerName, SessionId } from '../../../src/model/ids.ts'

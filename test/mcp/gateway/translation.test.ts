@@ -6,8 +6,8 @@ import {
   paramsToServer,
   resultToClient,
   splitTaskId,
-} from '../../../src/mcp/gateway/translation.ts'
-import type { ResultKind } from '../../../src/mcp/gateway/translation.ts'
+} from '../../../src/mcp/gateway/shared/translation.ts'
+import type { ResultKind } from '../../../src/mcp/gateway/shared/translation.ts'
 import { asJsonText, toJsonText } from '../../../src/std/json-text.ts'
 import type { ServerName } from '../../../src/model/ids.ts'
 

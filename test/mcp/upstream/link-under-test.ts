@@ -1,6 +1,6 @@
-import { httpLinks } from '../../../src/mcp/upstream/http-links.ts'
+import { httpLinks } from '../../../src/mcp/upstream/http/http-links.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../src/mcp/upstream/limits.ts'
-import type { Link, LinkEnd, LinkFailure, LinkSource } from '../../../src/mcp/upstream/link.ts'
+import type { Link, LinkEnd, LinkFailure, LinkSource } from '../../../src/mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../src/model/configured-server.ts'
 import { Random } from '../../../src/std/random.ts'
 import { countingClock } from '../../counting-clock.ts'

@@ -4,7 +4,7 @@ import { CfWorkerJsonSchemaValidator } from '@modelcontextprotocol/server/valida
 import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { Allowance } from '../../../mcp/upstream/listing-filter.ts'
+import { Allowance } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'

@@ -35,7 +35,7 @@ export async function postWebhook(
   body: object,
   signal: AbortSignal,
 ): Promise<DeliveryFailure | null> {
-  const { openPool } = await import('../../../mcp/upstream/http-pool.ts')
+  const { openPool } = await import('../../../net/http-client/http-pool.ts')
   const { origin, pathname, search } = new URL(url ?? '')
   const pool = openPool(origin, { connectTimeout: timeoutMs, headersTimeout: timeoutMs }, process.env)
   const named = Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value] as const)

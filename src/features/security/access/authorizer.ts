@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { Call, Mail } from '../../../mcp/calls/call.ts'
-import type { GatewayAccess } from '../../../mcp/gateway/access-port.ts'
+import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'

@@ -1,6 +1,6 @@
 /** Applies roles and rate limits at the two points that all work passes: operations and dispatch. */
 import type { CallGuard } from '../../../mcp/calls/dispatch.ts'
-import { describeRequest } from '../../../mcp/upstream/call-params.ts'
+import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { RateLimit } from '../../../model/rate-limit.ts'

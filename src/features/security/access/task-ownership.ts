@@ -1,6 +1,6 @@
 import type { Outcome, Upstreams } from '../../../mcp/calls/call.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
-import { withTasks } from '../../../mcp/upstream/task-list.ts'
+import { withTasks } from '../../../mcp/upstream/connection/task-list.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../std/json-text.ts'
 

@@ -1,5 +1,5 @@
-import { openPool } from '../../../mcp/upstream/http-pool.ts'
-import { redirectsMax } from '../../../mcp/upstream/http-redirect.ts'
+import { openPool } from '../../../net/http-client/http-pool.ts'
+import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'

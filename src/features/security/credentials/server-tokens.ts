@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { TokenSource } from '../../../mcp/upstream/token-source.ts'
+import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'

@@ -1,4 +1,4 @@
-import type { PinFilter, ToolDefinition, ToolPins } from '../../../mcp/upstream/pin-filter.ts'
+import type { PinFilter, ToolDefinition, ToolPins } from '../../../mcp/upstream/listings/pin-filter.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Pin, pinningState } from './state.ts'

@@ -1,4 +1,4 @@
-import type { StderrLine } from '../../../mcp/upstream/stderr-tail.ts'
+import type { StderrLine } from '../../../mcp/upstream/stdio/stderr-tail.ts'
 import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

@@ -1,6 +1,6 @@
 import type { LookupFunction } from 'node:net'
 import { isLinkLocal } from './core/guards.ts'
-import { refusedAddressCode } from '../../../mcp/upstream/proxy-guard.ts'
+import { refusedAddressCode } from '../../../net/http-client/proxy-guard.ts'
 
 /** Refuses names that resolve to a link-local address. It runs for every connection, which defeats DNS rebinding. */
 export function guardedLookup(resolve: LookupFunction): LookupFunction {

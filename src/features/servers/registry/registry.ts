@@ -1,6 +1,6 @@
 import type { Config } from '../../../config/schema.ts'
 import { resolveServer } from '../../../config/servers.ts'
-import type { LinkSource } from '../../../mcp/upstream/link.ts'
+import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'

@@ -1,6 +1,6 @@
 import type { AdmissionUsage } from '../../../mcp/calls/admission.ts'
 import type { Router } from '../../../mcp/routing/router.ts'
-import type { EndpointState } from '../../../mcp/upstream/endpoint-set.ts'
+import type { EndpointState } from '../../../mcp/upstream/server/endpoint-set.ts'
 import { isServerName, type NodeId, type ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'

@@ -2,7 +2,7 @@
 import type { Call } from '../../../mcp/calls/call.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, objectAt, supportsTasks, taskMethods, tasksExtension } from '../../../mcp/protocol/modern.ts'
-import type { InProcessClient, InProcessServer } from '../../../mcp/upstream/in-process-link.ts'
+import type { InProcessClient, InProcessServer } from '../../../mcp/upstream/connection/in-process-link.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { anonymousContext } from '../../../model/principal.ts'
 import { isObject } from '../../../std/is-object.ts'

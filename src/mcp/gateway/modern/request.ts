@@ -23,7 +23,7 @@ import {
   textAt,
   type ClientEnvelope,
 } from '../../protocol/modern.ts'
-import type { Refusal } from '../refusal.ts'
+import type { Refusal } from '../shared/refusal.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
 /** Validates a modern request and separates it from its envelope. */

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { fitIntoEntry, Pins } from '../../../../src/features/servers/pinning/pins.ts'
 import { pinningState } from '../../../../src/features/servers/pinning/state.ts'
-import { PinFilter } from '../../../../src/mcp/upstream/pin-filter.ts'
+import { PinFilter } from '../../../../src/mcp/upstream/listings/pin-filter.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { Random } from '../../../../src/std/random.ts'
 import { memoryState } from '../../../state/memory-state.ts'

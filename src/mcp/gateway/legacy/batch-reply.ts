@@ -1,0 +1,73 @@
+import type { ServerResponse } from 'node:http'
+import type { Clock } from '../../../std/clock.ts'
+import { EventStream } from '../shared/event-stream.ts'
+import type { StreamLimits } from '../shared/event-stream.ts'
+import type { Gone, Reply } from './reply.ts'
+
+/**
+ * The replies to a batch of requests (revision 2025-03-26) on one event stream, each in its own time. The stream carries no
+ * event ids, since one of ours says the place in one call: who loses it does not get what is not answered yet.
+ */
+export class BatchReply {
+  readonly #res: ServerResponse
+  readonly #stream: EventStream
+  readonly #open = new Set<(why: Gone) => void>()
+  #unanswered: number
+
+  constructor(options: BatchReplyOptions) {
+    const { res, clock, limits, requests } = options
+    this.#res = res
+    this.#unanswered = requests
+    this.#stream = new EventStream({ res, clock, limits, overflowed: () => this.#lose('slow') })
+    res.once('close', () => this.#lose('closed'))
+  }
+
+  /** One for each request of the batch. */
+  reply(): Reply {
+    let done = false
+    let lose: ((why: Gone) => void) | null = null
+    const end = (): boolean => {
+      if (done) return false
+      done = true
+      if (lose !== null) this.#open.delete(lose)
+      this.#unanswered -= 1
+      return true
+    }
+    const endAnd = (said: () => void): void => {
+      if (!end()) return
+      said()
+      if (this.#unanswered === 0) this.#stream.end()
+    }
+    return {
+      begin: (_, gone) => {
+        lose = (why) => {
+          if (end()) gone(why)
+        }
+        this.#open.add(lose)
+        // Its client may have gone while the request still waited for something.
+        if (this.#res.destroyed) lose('closed')
+        return false
+      },
+      routed: () => undefined,
+      hear: ({ message }, flow) => {
+        if (done) return
+        this.#stream.send(message)
+        this.#stream.pace(flow)
+      },
+      finish: (message) => endAnd(() => this.#stream.send(message)),
+      drop: () => endAnd(() => undefined),
+      release: () => false,
+    }
+  }
+
+  #lose(why: Gone): void {
+    for (const lose of this.#open) lose(why)
+  }
+}
+
+export type BatchReplyOptions = {
+  readonly res: ServerResponse
+  readonly requests: number
+  readonly clock: Clock
+  readonly limits: StreamLimits
+}

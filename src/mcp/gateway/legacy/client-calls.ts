@@ -1,0 +1,418 @@
+import type { Call, Caller, CallOrigin, Outcome } from '../../calls/call.ts'
+import { sessionEndedError } from '../../calls/session-end.ts'
+import { InvariantError } from '../../../std/assert.ts'
+import { deferred } from '../../../std/deferred.ts'
+import type { Deferred } from '../../../std/deferred.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { downgradeResult } from '../../protocol/downgrade.ts'
+import { accidentError, failureOf, outcomeError } from '../shared/errors.ts'
+import type { CallEventId } from '../shared/event-ids.ts'
+import type { EraOptions } from '../shared/gateway-options.ts'
+import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
+import type { RequestId } from '../../protocol/client-messages.ts'
+import type { LocalSession, RequestUnderWay } from './local-session.ts'
+import { performList } from './session-listings.ts'
+import type { OwnList } from './session-listings.ts'
+import type { Reply } from './reply.ts'
+import { refusalOf, searchResource } from '../shared/resource-search.ts'
+import type { Candidate, ResourceSearch } from '../shared/resource-search.ts'
+import type { Scope } from '../shared/scope.ts'
+import { messageToClient, resultToClient } from '../shared/translation.ts'
+import type { ResultKind } from '../shared/translation.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { traceIdOf } from '../../../model/trace.ts'
+
+/**
+ * The calls that clients wait for on this node, new ones and those that they come back for, within their limits: what a
+ * call brings goes to the reply of its request, and what becomes of the client goes to the call.
+ */
+export class ClientCalls {
+  readonly counters: CallCounters = {
+    cancelled: 0,
+    clientsLeft: 0,
+    clientsTooSlow: 0,
+    resumed: 0,
+    accidents: 0,
+  }
+  readonly #options: EraOptions
+  #active = 0
+  #idle: Deferred<void> | null = null
+
+  constructor(options: EraOptions) {
+    this.#options = options
+  }
+
+  get active(): number {
+    return this.#active
+  }
+
+  /** Settles when the request has been answered, or needs no answer. */
+  perform(at: ClientRequest, call: ClientCall): Promise<void> {
+    const route = routeOf(this.#options.nextCallId(), call)
+    if (this.#refuses(at, route.call)) return Promise.resolve()
+    return this.#wait(at, route, (caller, isKept) => this.#ask(call, { id: route.call, at, isKept }, caller))
+  }
+
+  /** The same of a request about a resource that any of these calls' servers may have. */
+  search(at: ClientRequest, { calls, notFound }: SearchCall): Promise<void> {
+    const { clock, limits } = this.#options
+    // A client that leaves during the search must not be left with a subscription that nobody authorized.
+    const route = routeOf(this.#options.nextCallId(), { ...calls[0], confirm: null })
+    if (this.#refuses(at, route.call)) return Promise.resolve()
+    return this.#wait(at, route, (caller, isKept) => {
+      const candidates = calls.map((call): Candidate => {
+        const id = this.#options.nextCallId()
+        return {
+          ask: (own, has) => {
+            const asked = { id, at, isKept }
+            return call.method === 'resources/subscribe'
+              ? this.#subscribeIfThere({ call, notFound, has }, asked, own)
+              : this.#ask(call, asked, own)
+          },
+          found() {
+            route.call = id
+            route.server = call.server
+            route.confirm = call.confirm
+          },
+        }
+      })
+      return searchResource({ candidates, notFound, caller, clock, limits })
+    })
+  }
+
+  /** The same of a request for a list, that the session's own upstream answers. */
+  list(at: ClientRequest, { instead, wantsEvents, ...asked }: ListCall): Promise<void> {
+    const { session, id, reply } = at
+    const { limits } = this.#options
+    const callId = this.#options.nextCallId()
+    const overload = this.overload(session)
+    if (overload !== undefined) {
+      const refusal = (): JsonText =>
+        errorMessage(id, outcomeError('rejected', overload, traceIdOf(at.context) ?? callId))
+      reply.finish(instead === null ? refusal() : resultMessage(id, instead()))
+      return Promise.resolve()
+    }
+    const route = routeOf(callId, { server: asked.server, result: 'plain', wantsEvents, confirm: null })
+    return this.#wait(at, route, (caller, isKept) => {
+      const origin: CallOrigin = { session: session.id, requestId: id.text, isKept, isContinued: false }
+      const call: Call = { ...asked, id: callId, timeoutMs: null, origin, context: at.context }
+      const withinMs = instead === null ? limits.ownPageMs : limits.ownListMs
+      return performList(this.#options, { call, caller, instead, withinMs })
+    })
+  }
+
+  #ask({ server, method, params, first }: ClientCall, { id, at, isKept }: AskedFor, caller: Caller): Promise<Outcome> {
+    const origin: CallOrigin = { session: at.session.id, requestId: at.id.text, isKept, isContinued: false }
+    const call: Call = { id, server, method, params, timeoutMs: null, origin, context: at.context }
+    const before = first()
+    return before === null ? this.#options.calls.call(call, caller) : this.#askAfter(before, call, caller)
+  }
+
+  /** Most servers take subscriptions to whatever is named, so one has a resource only if it can read it. */
+  async #subscribeIfThere(
+    { call, notFound, has }: { readonly call: ClientCall; readonly has: () => void } & Pick<SearchCall, 'notFound'>,
+    asked: AskedFor,
+    caller: Caller,
+  ): Promise<Outcome> {
+    const reading = { id: this.#options.nextCallId(), at: asked.at, isKept: false }
+    const { cancelled } = caller
+    const read = await this.#ask({ ...call, method: 'resources/read' }, reading, {
+      hear: () => undefined,
+      cancelled,
+      left: null,
+    })
+    if (refusalOf(read) !== null) return read.kind === 'result' ? { kind: 'error', error: notFound } : read
+    if (read.kind === 'cancelled') return read
+    // Before it is subscribed to, so that no second server is, which would tell of the same changes.
+    has()
+    return this.#ask(call, asked, caller)
+  }
+
+  /** Whatever comes of the first, but for the client's word, which it may have said to another node. */
+  async #askAfter(before: AskedCall, call: Call, caller: Caller): Promise<Outcome> {
+    const { cancelled } = caller
+    const asked = { ...call, ...before, id: this.#options.nextCallId(), timeoutMs: gatherMs }
+    const first = await this.#options.calls.call(asked, { hear: () => undefined, cancelled, left: null })
+    if (first.kind === 'cancelled' || cancelled.aborted) return { kind: 'cancelled' }
+    return this.#options.calls.call(call, caller)
+  }
+
+  /** Settles when the request has been answered by what `work` makes of several calls, each of which ends soon. */
+  async gather(at: ClientRequest, work: (ask: Ask) => Promise<JsonText>): Promise<void> {
+    const { session, id, reply } = at
+    const traceId = this.#options.nextCallId()
+    if (this.#refuses(at, traceId)) return
+    const cancelled = new LightSignal()
+    const underWay = this.#underWay(at, { call: traceId }, { cancelled, letGo: () => false })
+    const origin: CallOrigin = { session: session.id, requestId: id.text, isKept: false, isContinued: false }
+    const caller: Caller = { hear: () => undefined, cancelled, left: null }
+    const ask: Ask = (call) =>
+      this.#options.calls.call(
+        { ...call, id: this.#options.nextCallId(), timeoutMs: gatherMs, origin, context: at.context },
+        caller,
+      )
+    await this.#during(
+      at,
+      underWay,
+      { call: traceId, server: null },
+      { reply, wait: async () => reply.finish(await work(ask)) },
+    )
+  }
+
+  /** The client comes back for the rest of a call, wherever it was answered before. */
+  resume(
+    at: ClientRequest,
+    { node, call, seq, server, result }: CallEventId & { readonly seq: number },
+  ): Promise<void> {
+    this.counters.resumed += 1
+    const route: Route = { call, server, result, node, wantsEvents: true, confirm: null, isResumed: true }
+    return this.#wait(at, route, (caller) =>
+      this.#options.resume(node, { id: call, session: at.session.id, after: seq }, caller),
+    )
+  }
+
+  /** Of a request that waits for that before anything is done. False: it was cancelled, or its session ended; it is answered. */
+  async isWantedAfter(at: ClientRequest, ready: Promise<void>): Promise<boolean> {
+    const cancelled = new LightSignal()
+    const underWay = this.#underWay(at, { call: this.#options.nextCallId() }, { cancelled, letGo: () => false })
+    at.session.begin(underWay)
+    try {
+      await ready
+    } finally {
+      at.session.end(underWay)
+    }
+    return !cancelled.aborted
+  }
+
+  /** Where no further call of the session is taken, the request is answered with that. */
+  #refuses({ session, context, id, reply }: ClientRequest, call: CallId): boolean {
+    const overload = this.overload(session)
+    if (overload !== undefined)
+      reply.finish(errorMessage(id, outcomeError('rejected', overload, traceIdOf(context) ?? call)))
+    return overload !== undefined
+  }
+
+  /** Why no further call of the session is taken. */
+  overload(session: LocalSession): OperatingError | undefined {
+    const { sessionCallsMax, nodeCallsMax } = this.#options.limits
+    const after = { retry: 'after', retryAfterMs: 1000 } as const
+    if (session.requests >= sessionCallsMax)
+      return new OperatingError('overloaded', `the session already has ${sessionCallsMax} calls in flight`, after)
+    if (this.#active >= nodeCallsMax)
+      return new OperatingError('overloaded', `this node already has ${nodeCallsMax} calls in flight`, after)
+    return undefined
+  }
+
+  /** Waits, within its limit, until every call has ended. The sessions have told their calls to end before. */
+  async stop(): Promise<void> {
+    if (this.#active === 0) return
+    this.#idle = deferred()
+    const timer = this.#options.clock.after(this.#options.limits.stopMs, () => this.#idle?.resolve())
+    await this.#idle.promise
+    timer.cancel()
+  }
+
+  #wait(at: ClientRequest, route: Route, start: (caller: Caller, isKept: boolean) => Promise<Outcome>): Promise<void> {
+    const { session, reply } = at
+    const cancelled = new LightSignal()
+    const left = new LightSignal()
+    const isKept = reply.begin(route.wantsEvents, (why) => {
+      if (why === 'slow') this.counters.clientsTooSlow += 1
+      else this.counters.clientsLeft += 1
+      left.abort()
+    })
+    const letGo = (): boolean => {
+      // What this node performs itself ends with it.
+      const isLetGo = route.node !== null && route.node !== this.#options.node && reply.release()
+      if (isLetGo) left.abort()
+      return isLetGo
+    }
+    const underWay = this.#underWay(at, route, { cancelled, letGo })
+    const caller: Caller = {
+      hear: ({ seq, message }, flow) =>
+        reply.hear({ seq, message: hasNames(session.scope) ? messageToClient(route.server, message) : message }, flow),
+      routed(node) {
+        route.node = node
+        const { call, server, result } = route
+        reply.routed({ node, call, server, result })
+      },
+      cancelled,
+      left,
+    }
+    const wait = async (): Promise<void> => {
+      const outcome = await start(caller, isKept)
+      const { confirm } = route
+      // Of a call that was left nobody learns here whether it is done; what it sets is harmless where it is not.
+      const isDone = outcome.kind === 'result' || outcome.kind === 'left'
+      const failure = confirm !== null && isDone ? await failureOf(confirm) : null
+      this.#settle(at, route, failure ?? outcome)
+    }
+    return this.#during(at, underWay, route, { reply, wait })
+  }
+
+  /** `letGo`: whether the client can come back for it to another node, and is sent there. */
+  #underWay(
+    { context, id, reply }: ClientRequest,
+    route: Pick<Route, 'call'>,
+    { cancelled, letGo }: { readonly cancelled: LightSignal; readonly letGo: () => boolean },
+  ): RequestUnderWay {
+    const fail = (error: OperatingError): void => {
+      reply.finish(errorMessage(id, outcomeError('unknown', error, traceIdOf(context) ?? route.call)))
+      cancelled.abort()
+    }
+    return {
+      id,
+      cancel: (params) => {
+        this.counters.cancelled += 1
+        reply.drop()
+        cancelled.abort(params)
+      },
+      endWithSession: () => {
+        this.counters.cancelled += 1
+        fail(sessionEndedError)
+      },
+      abandon: () => {
+        if (!letGo()) fail(abandonedError)
+      },
+    }
+  }
+
+  async #during(
+    { session, context }: ClientRequest,
+    underWay: RequestUnderWay,
+    { call, server }: Pick<Route, 'call'> & { readonly server: ServerName | null },
+    { reply, wait }: { readonly reply: Reply; readonly wait: () => Promise<void> },
+  ): Promise<void> {
+    session.begin(underWay)
+    this.#active += 1
+    try {
+      await wait()
+    } catch (error) {
+      if (error instanceof InvariantError) throw error
+      this.counters.accidents += 1
+      const traceId = traceIdOf(context) ?? call
+      this.#options.log.error('mcp-call-accident', { traceId, server, error })
+      reply.finish(errorMessage(underWay.id, accidentError(traceId)))
+    } finally {
+      session.end(underWay)
+      this.#options.sessions.touch(session.id)
+      this.#active -= 1
+      if (this.#active === 0) this.#idle?.resolve()
+    }
+  }
+
+  #settle({ session, context, id, reply }: ClientRequest, route: Route, outcome: Outcome): void {
+    switch (outcome.kind) {
+      case 'result': {
+        const revision = this.#options.sessions.find(session.id)?.protocolVersion
+        const result = revision === undefined ? outcome.result : downgradeResult(outcome.result, revision)
+        const told = hasNames(session.scope) ? resultToClient(route.server, route.result, result) : result
+        return reply.finish(resultMessage(id, told))
+      }
+      case 'error':
+        return reply.finish(errorMessage(id, outcome.error))
+      // By a cancellation that came to another node; or the client has come back elsewhere.
+      case 'cancelled':
+      case 'left':
+        return reply.drop()
+      case 'not-sent':
+      case 'rejected':
+      case 'unknown':
+        return reply.finish(errorMessage(id, this.#failure(route, context, outcome.kind, outcome.error)), outcome.error)
+    }
+  }
+
+  #failure(
+    route: Route,
+    context: RequestContext,
+    kind: 'not-sent' | 'rejected' | 'unknown',
+    error: OperatingError,
+  ): JsonText {
+    const { call, server, isResumed } = route
+    const traceId = traceIdOf(context) ?? call
+    const fields = { traceId, outcome: kind, server, isResumed, error }
+    if (error.code === 'internal') this.#options.log.error('mcp-call-accident', fields)
+    // What the client did wrong, or can try again, is its own matter; the rest it can only ask about by the trace id.
+    else this.#options.log[kind === 'rejected' ? 'debug' : 'info']('mcp-call-failed', fields)
+    // Of a call that had begun before its client came back nobody can say that it was not done.
+    return outcomeError(isResumed ? 'unknown' : kind, error, traceId)
+  }
+}
+
+/** Monotone since the start. */
+export type CallCounters = {
+  /** By the client's word, or by the end of its session. */
+  cancelled: number
+  /** Went away from calls, which go on. */
+  clientsLeft: number
+  /** The same, but we closed the connection: they did not read. */
+  clientsTooSlow: number
+  /** Came back for the rest of a call. */
+  resumed: number
+  accidents: number
+}
+
+/** A request of a session, and where its answer goes. */
+export type ClientRequest = {
+  readonly session: LocalSession
+  readonly context: RequestContext
+  readonly id: RequestId
+  readonly reply: Reply
+}
+
+export type ClientCall = AskedCall &
+  Pick<Route, 'result' | 'wantsEvents' | 'confirm'> & {
+    /** What the server is to be asked before; told when that is about to happen. */
+    readonly first: () => AskedCall | null
+  }
+
+export type ListCall = AskedCall & Pick<Route, 'wantsEvents'> & Pick<OwnList, 'instead'>
+
+export type SearchCall = {
+  /** In the order in which their servers are asked. */
+  readonly calls: readonly [ClientCall, ...ClientCall[]]
+} & Pick<ResourceSearch, 'notFound'>
+
+/** One of the calls that answer a request together. */
+export type Ask = (call: AskedCall) => Promise<Outcome>
+export type AskedCall = Pick<Call, 'server' | 'method' | 'params'>
+
+/** So long has each of them. */
+const gatherMs = 5000
+
+/** A request's one call. Of a search it is one that no server knows, until the right one is found. */
+type Route = {
+  call: CallId
+  server: ServerName
+  readonly result: ResultKind
+  /** Where it is performed, once that is known. */
+  node: NodeId | null
+  /** The client expects messages before the answer. */
+  readonly wantsEvents: boolean
+  /** What has to be done before a result is told; it rejects with an OperatingError. */
+  confirm: (() => Promise<void>) | null
+  readonly isResumed: boolean
+}
+
+function routeOf(
+  call: CallId,
+  { server, result, wantsEvents, confirm }: Pick<Route, 'server' | 'result' | 'wantsEvents' | 'confirm'>,
+): Route {
+  return { call, server, result, wantsEvents, confirm, node: null, isResumed: false }
+}
+
+/** Whose call is to be made. */
+type AskedFor = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean }
+
+/** Whether several servers stand there, whose names are translated. */
+function hasNames({ server }: Scope): boolean {
+  return server === null
+}
+
+export const abandonedError = new OperatingError(
+  'stopped',
+  'the node stopped during the call; it may have been executed',
+)

@@ -1,0 +1,149 @@
+import { emptyScope } from '../../routing/catalog.ts'
+import type { Catalog } from '../../routing/catalog.ts'
+import type { SessionOpening } from '../../../model/client-session.ts'
+import {
+  asJsonText,
+  jsonKind,
+  jsonMember,
+  jsonScalarAt,
+  sliceJson,
+  toJsonText,
+  withJsonMember,
+} from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { sessionTextBytesMax } from '../../../model/session-limits.ts'
+import { latestSessionRevision, sessionRevisions } from '../../protocol/revisions.ts'
+import { rpcCodes } from '../../protocol/json-rpc.ts'
+import type { EraOptions } from '../shared/gateway-options.ts'
+import type { Refusal } from '../shared/refusal.ts'
+import { listsOf } from '../shared/scope.ts'
+import type { Scope } from '../shared/scope.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+
+/**
+ * How a session begins: what the client says of itself goes into the cluster's record of it, and what the scope's servers
+ * can do is the answer. The record is committed before the client learns the session's id, so every node knows it.
+ */
+export type Opened = {
+  readonly kind: 'opened'
+  readonly opening: SessionOpening
+  readonly result: JsonText
+}
+
+/** `id`: of the session; one is made when it is left out. */
+export type Initialize = {
+  readonly scope: Scope
+  readonly context: RequestContext
+  readonly transport: SessionOpening['transport']
+  readonly params: JsonText
+  readonly id?: SessionId
+}
+
+export class Initializing {
+  readonly #options: EraOptions
+
+  constructor(options: EraOptions) {
+    this.#options = options
+  }
+
+  async open({
+    scope,
+    context,
+    transport,
+    params,
+    id,
+  }: Initialize): Promise<Opened | { kind: 'refused'; refusal: Refusal }> {
+    const { sessions, limits, version } = this.#options
+    const { sessionIdleMs, sseSessionIdleMs } = limits
+    if (!(await this.#isOffered(scope, context)))
+      return refused({ status: 404, message: `no server or group is registered at ${scope.path}` })
+    const asked = jsonScalarAt(params, 'protocolVersion')
+    if (typeof asked !== 'string') return invalid('protocolVersion must be a string')
+    const about = { clientInfo: objectOf(params, 'clientInfo'), capabilities: objectOf(params, 'capabilities') }
+    if (about.clientInfo === undefined) return invalid('clientInfo must be an object')
+    if (about.capabilities === undefined) return invalid('capabilities must be an object')
+    const protocolVersion = sessionRevisions.find((known) => known === asked) ?? latestSessionRevision
+    const opening: SessionOpening = {
+      id: id ?? this.#options.access.newSessionId(context),
+      path: scope.path,
+      transport,
+      protocolVersion,
+      clientInfo: withoutImages(about.clientInfo),
+      capabilities: about.capabilities,
+      idleMs: transport === 'sse' ? Math.min(sessionIdleMs, sseSessionIdleMs) : sessionIdleMs,
+    }
+    try {
+      await sessions.open(opening, context)
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error
+      return error.code === 'bad-request' ? invalid(error.message) : refused(refusalOfChange(error))
+    }
+    const result = initializeResult(this.#options.access.catalog(context), scope, { protocolVersion, version })
+    return { kind: 'opened', opening, result }
+  }
+
+  /** What this node does not know is looked for once more when it has caught up: it may have been started just now. */
+  async #isOffered(scope: Scope, context: RequestContext): Promise<boolean> {
+    const isOffered = (): boolean => listsOf(this.#options.access.catalog(context), scope) !== undefined
+    if (!isOffered()) await this.#options.sessions.catchUp()
+    return isOffered()
+  }
+}
+
+/** A change of a session that is not done, or not surely. */
+export function refusalOfChange(error: OperatingError): Refusal {
+  const seconds = Math.max(1, Math.ceil((error.retryAfterMs ?? 1000) / 1000))
+  return {
+    status: 503,
+    message: error.message,
+    code: error.code === 'overloaded' ? rpcCodes.overloaded : rpcCodes.unavailable,
+    data: { code: error.code, retry: 'after' },
+    headers: { 'Retry-After': String(seconds) },
+  }
+}
+
+function refused(refusal: Refusal): { kind: 'refused'; refusal: Refusal } {
+  return { kind: 'refused', refusal }
+}
+
+/** The request itself is wrong: an answer, not a refused HTTP request. */
+function invalid(message: string): { kind: 'refused'; refusal: Refusal } {
+  return refused({ status: 200, message, code: rpcCodes.invalidParams })
+}
+
+/** The client's own text; undefined when it is there and no object. */
+function objectOf(params: JsonText, name: string): JsonText | undefined {
+  const range = jsonMember(params, name)
+  if (range === undefined) return asJsonText('{}')
+  return jsonKind(params, range.start) === 'object' ? sliceJson(params, range) : undefined
+}
+
+/** Icons may be whole images, as `data:` URIs. Where the session's record has no room for them, servers are told of none. */
+function withoutImages(clientInfo: JsonText): JsonText {
+  const hasRoom = Buffer.byteLength(clientInfo) <= sessionTextBytesMax
+  return hasRoom || jsonMember(clientInfo, 'icons') === undefined
+    ? clientInfo
+    : withJsonMember(clientInfo, 'icons', asJsonText('[]'))
+}
+
+function initializeResult(
+  catalog: Catalog,
+  scope: Scope,
+  { protocolVersion, version }: { readonly protocolVersion: string; readonly version: string },
+): JsonText {
+  const { capabilities } = listsOf(catalog, scope) ?? emptyScope
+  const serverInfo = { name: 'quorate', version }
+  if (scope.server === null)
+    return toJsonText({ protocolVersion, capabilities, serverInfo, instructions: clusterInstructions })
+  const own = catalog.servers.get(scope.server)?.initialize ?? asJsonText('{}')
+  // A server that does not say who it is breaks a rule; its clients need not.
+  const named =
+    jsonMember(own, 'serverInfo') !== undefined ? own : withJsonMember(own, 'serverInfo', toJsonText(serverInfo))
+  const able = withJsonMember(named, 'capabilities', toJsonText(capabilities))
+  return withJsonMember(able, 'protocolVersion', toJsonText(protocolVersion))
+}
+
+export const clusterInstructions =
+  'This endpoint combines the MCP servers of a cluster. A prefixed tool or prompt name has the form server__name.'

@@ -1,0 +1,210 @@
+import { evenIfRefused } from '../../calls/ignore-refusal.ts'
+import { emptyScope } from '../../routing/catalog.ts'
+import type { CatalogScope } from '../../routing/catalog.ts'
+import { isCatalogCursor } from '../../routing/listing.ts'
+import type { ListKind } from '../../routing/listing.ts'
+import type { UnknownName } from '../../routing/unknown-names.ts'
+import { asJsonText, jsonAt, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import { isIsolated } from '../../../model/isolation.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { ClientCalls } from './client-calls.ts'
+import type { Ask, AskedCall, ClientCall, ClientRequest } from './client-calls.ts'
+import { findTarget } from '../shared/call-targets.ts'
+import type { TargetCall } from '../shared/call-targets.ts'
+import { failureOf, outcomeError } from '../shared/errors.ts'
+import type { EraOptions } from '../shared/gateway-options.ts'
+import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
+import type { Request, RequestId } from '../../protocol/client-messages.ts'
+import type { LocalSession } from './local-session.ts'
+import { paramsOfPage } from './session-listings.ts'
+import { listsOf } from '../shared/scope.ts'
+import { canLog, setLevelOfAll, settingOf } from './session-settings.ts'
+import type { Setting } from './session-settings.ts'
+import { listTasks, serversWithTasks } from './task-list.ts'
+import { withoutServers } from '../../routing/catalog-subset.ts'
+import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
+import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
+import { modernRevision } from '../../protocol/revisions.ts'
+
+/**
+ * What each request of a legacy session means, whatever transport it came by: lists are answered from the catalog's cached
+ * text or by the session's own upstream, calls go to the one server that the catalog names, with that server's own name in
+ * the params and every other byte as the client sent it. Each request has its own reply, also when two of a session have the same id.
+ */
+export type RequestInSession = Omit<ClientRequest, 'id'> & { readonly request: Request }
+
+export const listMethods: Readonly<Record<string, ListKind>> = {
+  'tools/list': 'tools',
+  'resources/list': 'resources',
+  'resources/templates/list': 'resourceTemplates',
+  'prompts/list': 'prompts',
+}
+
+export class LegacyRequests {
+  readonly calls: ClientCalls
+  readonly #options: EraOptions
+
+  constructor(options: EraOptions) {
+    this.#options = options
+    this.calls = new ClientCalls(options)
+  }
+
+  /** Settles when the reply has its last word. `isNewest`: this node has caught up since the request came. */
+  answer(asked: RequestInSession, isNewest = false): Promise<void> {
+    const { session, request, reply } = asked
+    const { id, method, params } = request
+    const context = withTraceFromMeta(asked.context, params)
+    const list = Object.hasOwn(listMethods, method) ? listMethods[method] : undefined
+    const catalog = withoutServers(this.#options.access.catalog(context), this.#options.unmounted?.(session.id))
+    const lists = listsOf(catalog, session.scope)
+    const finish = (message: JsonText): Promise<void> => {
+      reply.finish(message)
+      return Promise.resolve()
+    }
+    if (list !== undefined) {
+      const isFirstPage = cursorOf(params) === undefined
+      const own = lists && this.#listOwn({ session, context, id, reply }, request, list)
+      if (own !== undefined) return own
+      if (isFirstPage && !isNewest) return this.#answerAsNewest(asked)
+      const initialize = session.scope.server && catalog.servers.get(session.scope.server)?.initialize
+      const isModernServer = jsonScalarAt(initialize ?? '{}', 'protocolVersion') === modernRevision
+      return finish(listMessage(id, { lists, list, params, isModernServer }))
+    }
+    if (method === 'ping') return finish(resultMessage(id, asJsonText('{}')))
+    const at: ClientRequest = { session, context, id, reply }
+    const { server } = session.scope
+    if (server !== null) return this.#call(at, request, { server, params, result: 'plain' })
+    const shown = lists ?? emptyScope
+    const target = findTarget(request, {
+      catalog,
+      lists: shown,
+      searchServersMax: this.#options.limits.searchServersMax,
+      subscriptions: () => this.#options.sessions.find(session.id)?.subscriptions ?? [],
+    })
+    if (target?.kind === 'call') return this.#call(at, request, target)
+    if (target?.kind === 'search') {
+      const [first, ...others] = target.calls
+      const wantsEvents = hasProgressToken(params)
+      const callOf = (each: TargetCall): ClientCall => this.#callOf(session, request, each, wantsEvents)
+      return this.calls.search(at, { calls: [callOf(first), ...others.map(callOf)], notFound: target.notFound })
+    }
+    if (target?.kind === 'unknown' && !isNewest) return this.#answerAsNewest(asked, target.missing)
+    if (target?.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
+    if (target !== undefined) return finish(errorMessage(id, target.error))
+    const together = this.#together(session, request, shown)
+    if (together !== undefined) return this.calls.gather(at, together)
+    return finish(errorMessage(id, rpcError(rpcCodes.methodNotFound, 'Method not found')))
+  }
+
+  /**
+   * A node that was ahead of this one may have told the client the name, or that a list has changed, of which it hears no second
+   * time. Where nobody leads, what is known here counts.
+   */
+  async #answerAsNewest(asked: RequestInSession, missing?: UnknownName): Promise<void> {
+    const { sessions, limits, lookFor } = this.#options
+    const { session, context, request, reply } = asked
+    const catchUp = (): Promise<void> => evenIfRefused(sessions.catchUp(limits.newestMs))
+    const caughtUp = missing && lookFor ? lookFor(missing).then(catchUp) : catchUp()
+    if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
+      return this.answer(asked, true)
+  }
+
+  /** Undefined: the catalog answers. */
+  #listOwn(at: ClientRequest, { method, params }: Request, list: ListKind): Promise<void> | undefined {
+    const { id, scope } = at.session
+    const shown = scope.server === null ? undefined : this.#options.catalog().servers.get(scope.server)
+    const cursor = cursorOf(params)
+    if (shown === undefined || isCatalogCursor(cursor)) return undefined
+    if (!this.#options.access.seesWholeList(at.context, shown.server, list)) return undefined
+    const asks = this.#options.sessions.asks(id)
+    if (!shown.isolations.some((isolation) => isIsolated(isolation, { asks }))) return undefined
+    const { server } = shown
+    const instead = (): JsonText => this.#options.catalog().servers.get(server)?.[list].page(null) ?? emptyPage(list)
+    return this.calls.list(at, {
+      server,
+      method,
+      params: paramsOfPage(params),
+      wantsEvents: hasProgressToken(params),
+      instead: cursor === undefined ? instead : null,
+    })
+  }
+
+  #call(at: ClientRequest, request: Request, target: TargetCall): Promise<void> {
+    const call = this.#callOf(at.session, request, target, hasProgressToken(request.params))
+    return call.before === null ? this.calls.perform(at, call) : this.#performAfter(call.before, at, call)
+  }
+
+  #callOf(
+    session: LocalSession,
+    { method, params }: Request,
+    { server, params: own, result }: TargetCall,
+    wantsEvents: boolean,
+  ): ClientCall & Setting {
+    const { before, confirm } = settingOf(this.#options.sessions, session, { method, params }, server)
+    const first = (): AskedCall | null => this.#levelFirst(session, server)
+    return { server, method, params: own, result, wantsEvents, before, first, confirm }
+  }
+
+  async #performAfter(before: () => Promise<void>, at: ClientRequest, call: ClientCall): Promise<void> {
+    const failure = await failureOf(before)
+    if (failure === null) return this.calls.perform(at, call)
+    const { kind, error } = failure
+    return at.reply.finish(errorMessage(at.id, outcomeError(kind, error, this.#options.nextCallId())))
+  }
+
+  /** Where several servers are: a level that this one may not know yet. */
+  #levelFirst({ scope, levels }: LocalSession, server: ServerName): AskedCall | null {
+    const level = scope.server === null ? levels.call(server) : null
+    const own = level === null ? undefined : this.#options.catalog().servers.get(server)
+    if (level === null || own === undefined || !canLog(own)) return null
+    return { server, method: 'logging/setLevel', params: level }
+  }
+
+  /** What several servers answer together; undefined: nothing that they could. */
+  #together(
+    session: LocalSession,
+    request: Request,
+    lists: CatalogScope,
+  ): ((ask: Ask) => Promise<JsonText>) | undefined {
+    const { sessions } = this.#options
+    const record = sessions.find(session.id)
+    if (request.method === 'logging/setLevel' && canLog(lists) && record !== undefined)
+      return (ask) => setLevelOfAll(this.#options, { session, record, request, lists, ask })
+    if (request.method !== 'tasks/list') return undefined
+    const servers = serversWithTasks(this.#options.catalog(), lists)
+    return servers.length === 0 ? undefined : (ask) => listTasks(request, servers, ask)
+  }
+}
+
+type ListRequest = {
+  readonly lists: CatalogScope | undefined
+  readonly list: ListKind
+  readonly params: JsonText
+  /** The URL is that of one server, which speaks only the modern era. */
+  readonly isModernServer: boolean
+}
+
+function listMessage(id: RequestId, { lists, list, params, isModernServer }: ListRequest): JsonText {
+  const cursor = cursorOf(params)
+  if (lists === undefined && cursor === undefined) return resultMessage(id, emptyPage(list))
+  const page = cursor === undefined || typeof cursor === 'string' ? lists?.[list].page(cursor ?? null) : undefined
+  return page === undefined
+    ? errorMessage(id, rpcError(rpcCodes.invalidParams, 'invalid cursor'))
+    : resultMessage(id, isModernServer ? withObjectSchemasOnly(page) : page)
+}
+
+/** Some clients write `null` for the first page. */
+export function cursorOf(params: JsonText): unknown {
+  const range = jsonAt(params, ['cursor'])
+  return range === undefined || sliceJson(params, range) === 'null' ? undefined : jsonScalar(params, range)
+}
+
+function emptyPage(list: ListKind): JsonText {
+  return asJsonText(`{"${list}":[]}`)
+}
+
+function hasProgressToken(params: JsonText): boolean {
+  return jsonAt(params, ['_meta', 'progressToken']) !== undefined
+}

@@ -1,0 +1,152 @@
+import type { ServerResponse } from 'node:http'
+import type { CallEvent, Flow } from '../../calls/call.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import { printCallEventId, resumableRequestIdBytesMax } from '../shared/event-ids.ts'
+import type { CallEventId } from '../shared/event-ids.ts'
+import { EventStream } from '../shared/event-stream.ts'
+import type { StreamLimits } from '../shared/event-stream.ts'
+import type { RequestId } from '../../protocol/client-messages.ts'
+import type { GatewayLimits } from '../shared/limits.ts'
+import type { CallPlace, Gone, Reply } from './reply.ts'
+import { sendJson } from '../shared/send-json.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
+
+/**
+ * The answer to one request on its own HTTP response. It is plain JSON (one write, the cheapest) as long as nothing but the
+ * result is to be said; a progress token, the first event or a long wait turns it into an event stream, for good. Events
+ * have ids, so a client that was given one may come back for the rest.
+ * A request that is cancelled gets no answer: its stream ends empty, which is also how a JSON one is answered then.
+ */
+export type PostReplyOptions = {
+  readonly res: ServerResponse
+  readonly request: RequestId
+  /** Whether the client's revision knows events without data, and that a stream may be ended before its answer. */
+  readonly primes: boolean
+  readonly clock: Clock
+  readonly limits: StreamLimits & Pick<GatewayLimits, 'streamAfterMs'>
+  /** The client comes back with this id, and gets the rest as a stream. */
+  readonly resumed?: CallEventId
+}
+
+/** A client that this node lets go comes back after so long. */
+const comeBackMs = 500
+
+/** A rate limit is the only failed call that also fails at the HTTP level. */
+export function httpStatusOf({ code, retryAfterMs = 1000 }: OperatingError): Parameters<typeof sendJson>[2] {
+  return code === 'rate-limited'
+    ? { status: 429, headers: { 'Retry-After': String(Math.ceil(retryAfterMs / 1000)) } }
+    : {}
+}
+
+export class PostReply implements Reply {
+  readonly #options: PostReplyOptions
+  #wantsEvents = false
+  #gone: ((why: Gone) => void) | null = null
+  #place: CallPlace | null = null
+  #stream: EventStream | null = null
+  #patience: Timer | null = null
+  #hasIds = false
+  #done = false
+
+  constructor(options: PostReplyOptions) {
+    this.#options = options
+    if (options.resumed === undefined) return
+    this.#place = options.resumed
+    this.#hasIds = true
+  }
+
+  begin(wantsEvents: boolean, gone: (why: Gone) => void): boolean {
+    const { res, clock, limits, resumed } = this.#options
+    this.#wantsEvents = wantsEvents
+    this.#gone = gone
+    if (resumed === undefined) this.#patience = clock.after(limits.streamAfterMs, () => this.#openStream())
+    else this.#openStream()
+    // Its client may have gone while the request still waited for something.
+    if (res.destroyed) this.#lose('closed')
+    else res.on('close', () => this.#lose('closed'))
+    return wantsEvents && this.#isResumable
+  }
+
+  routed(place: CallPlace): void {
+    if (place.node === this.#place?.node) return
+    this.#place = place
+    if (this.#stream !== null) this.#prime()
+    else if (this.#wantsEvents) this.#openStream()
+  }
+
+  hear({ seq, message }: CallEvent, flow: Flow): void {
+    this.#openStream()
+    if (this.#done) return
+    this.#stream?.send(message, this.#eventId(seq))
+    this.#stream?.pace(flow)
+  }
+
+  finish(message: JsonText, failure?: OperatingError): void {
+    if (!this.#end()) return
+    if (this.#stream === null) sendJson(this.#options.res, message, failure && httpStatusOf(failure))
+    else {
+      this.#stream.send(message, this.#eventId('end'))
+      this.#stream.end()
+    }
+  }
+
+  drop(): void {
+    if (this.#done) return
+    this.#stream ??= this.#makeStream()
+    this.#end()
+    // Else its client, which has an id of it, comes back for an answer.
+    if (this.#hasIds) this.#prime('end')
+    this.#stream.end()
+  }
+
+  release(): boolean {
+    if (!this.#options.primes || !this.#hasIds || !this.#end()) return false
+    this.#stream?.retry(comeBackMs)
+    this.#stream?.end()
+    return true
+  }
+
+  get #isResumable(): boolean {
+    return Buffer.byteLength(this.#options.request.text) <= resumableRequestIdBytesMax
+  }
+
+  /** Sends the headers now. */
+  #openStream(): void {
+    if (this.#done || this.#stream !== null) return
+    this.#patience?.cancel()
+    this.#stream = this.#makeStream()
+    if (this.#options.resumed === undefined) this.#prime()
+  }
+
+  #makeStream(): EventStream {
+    const { res, clock, limits } = this.#options
+    return new EventStream({ res, clock, limits, overflowed: () => this.#lose('slow') })
+  }
+
+  #prime(seq: 0 | 'end' = 0): void {
+    const id = this.#eventId(seq)
+    if (id === null) return
+    if (this.#options.primes) this.#stream?.prime(id)
+    else this.#stream?.primeOlder(id)
+  }
+
+  /** Null while it is not known where the call is, and for requests that can not be resumed. */
+  #eventId(seq: number | 'end'): string | null {
+    if (this.#place === null || !this.#isResumable) return null
+    this.#hasIds = true
+    return printCallEventId({ ...this.#place, seq, request: this.#options.request })
+  }
+
+  #lose(why: Gone): void {
+    if (this.#end()) this.#gone?.(why)
+  }
+
+  /** False when the reply is over already. */
+  #end(): boolean {
+    if (this.#done) return false
+    this.#done = true
+    this.#patience?.cancel()
+    return true
+  }
+}

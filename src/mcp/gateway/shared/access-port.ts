@@ -1,0 +1,35 @@
+import { randomUUID } from 'node:crypto'
+import type { SessionId } from '../../../model/ids.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { Mail } from '../../calls/call.ts'
+import type { Catalog } from '../../routing/catalog.ts'
+import type { ListKind } from '../../routing/listing.ts'
+import type { UnknownName } from '../../routing/unknown-names.ts'
+
+/** What the gateway needs from access control. Calls are authorized later, in dispatch. */
+export type GatewayAccess = {
+  /** The part of the catalog that the caller may use. */
+  catalog(context: RequestContext): Catalog
+  /** Whether the caller may see a list as the server returns it. */
+  seesWholeList(context: RequestContext, server: string, list: ListKind): boolean
+  /** Whether the caller may still receive a message that it subscribed to. */
+  mayReceive(context: RequestContext, mail: Mail): boolean
+  /** The revision at which roles last changed. */
+  rolesRevision(): number
+  /** Reports a request for a name that the caller's catalog lacks. */
+  reportUnknown(context: RequestContext, missing: UnknownName): void
+  newSessionId(context: RequestContext): SessionId
+  ownsSession(context: RequestContext, id: string): boolean
+}
+
+export function openAccess(catalog: () => Catalog): GatewayAccess {
+  return {
+    catalog,
+    seesWholeList: () => true,
+    mayReceive: () => true,
+    rolesRevision: () => 0,
+    reportUnknown: () => undefined,
+    newSessionId: () => randomUUID() as SessionId,
+    ownsSession: () => true,
+  }
+}

@@ -1,0 +1,170 @@
+import { findCompletionTarget, findResource, serversWithResources } from '../../routing/catalog.ts'
+import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
+import type { Subscription } from '../../../model/client-session.ts'
+import { jsonAt, jsonKind, jsonMember, jsonScalarAt, replaceJson, toJsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import { isServerName } from '../../../model/ids.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import type { Request } from '../../protocol/client-messages.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { unavailableOwnerHint, type UnknownName } from '../../routing/unknown-names.ts'
+import { paramsToServer, splitTaskId } from './translation.ts'
+import type { ResultKind } from './translation.ts'
+
+/**
+ * Which server a request goes to where several stand on one URL, or which may be the one, and its params with that server's
+ * own names; or the error that says why it goes nowhere. Where one server stands alone everything is its, as it is.
+ */
+export type Target =
+  | ({ readonly kind: 'call' } & TargetCall)
+  /** No list names the resource, and each of these may have it. In the order in which to ask them. */
+  | {
+      readonly kind: 'search'
+      readonly calls: readonly [TargetCall, ...TargetCall[]]
+      /** When none has it. */
+      readonly notFound: JsonText
+    }
+  /** `unknown`: as far as this node knows, which may be behind the one whose list the client has. */
+  | { readonly kind: 'refused' | 'unknown'; readonly error: JsonText; readonly missing?: UnknownName }
+
+export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
+
+export type Place = {
+  readonly catalog: Pick<Catalog, 'servers'>
+  /** What the URL shows. */
+  readonly lists: CatalogScope
+  /** Servers that are asked for a resource that no list names. */
+  readonly searchServersMax: number
+  /** Of the session. */
+  readonly subscriptions: () => readonly Subscription[]
+}
+
+type Asked = Pick<Request, 'method' | 'params'>
+
+/** Undefined: not a method that is passed to one server. */
+export function findTarget({ method, params }: Asked, place: Place): Target | undefined {
+  const { lists } = place
+  switch (method) {
+    case 'tools/call':
+      return named(place, 'tools', params)
+    case 'prompts/get':
+      return named(place, 'prompts', params)
+    case 'resources/read':
+    case 'resources/subscribe':
+      return resource(place, { method, params })
+    case 'resources/unsubscribe':
+      return unsubscribed(place, { method, params })
+    case 'completion/complete':
+      return completed(lists, params)
+    case 'tasks/get':
+    case 'tasks/cancel':
+      return task(params, { method, result: 'task', lists })
+    case 'tasks/result':
+      return task(params, { method, result: 'plain', lists })
+    default:
+      return undefined
+  }
+}
+
+function named({ catalog, lists }: Place, list: 'tools' | 'prompts', params: JsonText): Target {
+  const name = jsonScalarAt(params, 'name')
+  if (typeof name !== 'string') return refused(rpcCodes.invalidParams, 'params.name must be a string')
+  const entry = lists[list].find(name)
+  if (entry === undefined) {
+    const missing = { scope: lists, list, name }
+    const message = `Unknown ${list === 'tools' ? 'tool' : 'prompt'}: ${quoted(name)}${unavailableOwnerHint(catalog, missing)}`
+    return { kind: 'unknown', error: rpcError(rpcCodes.invalidParams, message), missing }
+  }
+  const task = jsonMember(params, 'task')
+  const result = task !== undefined && jsonKind(params, task.start) === 'object' ? 'task-made' : 'plain'
+  return call(entry.server, renamed(params, ['name'], { from: name, to: entry.own }), result)
+}
+
+function resource(place: Place, { method, params }: Asked): Target {
+  const { catalog, lists, searchServersMax } = place
+  const uri = jsonScalarAt(params, 'uri')
+  if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
+  const subscribes = method === 'resources/subscribe'
+  const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(place, uri) : undefined)
+  const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
+  const [first, ...others] = servers.slice(0, searchServersMax).map((server) => resourceCall(server, method, params))
+  if (first === undefined) return { kind: 'unknown', error: notFoundError(uri) }
+  // The only one that can have it: its word is the answer.
+  if (others.length === 0) return { kind: 'call', ...first }
+  return { kind: 'search', calls: [first, ...others], notFound: notFoundError(uri) }
+}
+
+/** Goes where the session is subscribed, whatever the lists have come to say since. */
+function unsubscribed(place: Place, { method, params }: Asked): Target {
+  const uri = jsonScalarAt(params, 'uri')
+  if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
+  const server = subscribedAt(place, uri) ?? findResource(place.lists, uri)
+  if (server === undefined) return { kind: 'unknown', error: notFoundError(uri) }
+  return { kind: 'call', ...resourceCall(server, method, params) }
+}
+
+function subscribedAt({ subscriptions }: Place, uri: string): ServerName | undefined {
+  return subscriptions().findLast((each) => each.uri === uri)?.server
+}
+
+function resourceCall(server: ServerName, method: string, params: JsonText): TargetCall {
+  return { server, params: paramsToServer(server, params, { method }), result: 'plain' }
+}
+
+function notFoundError(uri: string): JsonText {
+  return rpcError(rpcCodes.resourceNotFound, 'Resource not found', { uri: quoted(uri) })
+}
+
+/** Of a prompt by its name, of a template (or a resource) by its URI. */
+function completed(lists: CatalogScope, params: JsonText): Target {
+  const [type, name, uri] = ['type', 'name', 'uri'].map((each) => jsonScalarAt(params, 'ref', each))
+  if (type === 'ref/prompt' && typeof name === 'string') {
+    const target = findCompletionTarget(lists, { kind: 'prompt', name })
+    if (target === undefined) return unknown('prompt', name)
+    return call(target.server, renamed(params, ['ref', 'name'], { from: name, to: target.own }))
+  }
+  if (type === 'ref/resource' && typeof uri === 'string') {
+    const target = findCompletionTarget(lists, { kind: 'resource', name: uri })
+    if (target === undefined) return unknown('resource template', uri)
+    return call(target.server, params)
+  }
+  return refused(rpcCodes.invalidParams, 'params.ref must refer to a prompt or a resource')
+}
+
+function task(
+  params: JsonText,
+  { method, result, lists }: { readonly method: string; readonly result: ResultKind; readonly lists: CatalogScope },
+): Target {
+  const id = jsonScalarAt(params, 'taskId')
+  if (typeof id !== 'string') return refused(rpcCodes.invalidParams, 'params.taskId must be a string')
+  const server = splitTaskId(id)?.server
+  if (server === undefined || !isServerName(server) || !lists.servers.has(server)) return unknown('task', id)
+  return call(server, paramsToServer(server, params, { method }), result)
+}
+
+function call(server: ServerName, params: JsonText, result: ResultKind = 'plain'): Target {
+  return { kind: 'call', server, params, result }
+}
+
+function unknown(what: string, name: string): Target {
+  return { kind: 'unknown', error: rpcError(rpcCodes.invalidParams, `Unknown ${what}: ${quoted(name)}`) }
+}
+
+function refused(code: number, message: string): Target {
+  return { kind: 'refused', error: rpcError(code, message) }
+}
+
+function renamed(
+  params: JsonText,
+  path: readonly string[],
+  { from, to }: { readonly from: string; readonly to: string },
+): JsonText {
+  if (from === to) return params
+  const range = jsonAt(params, path)
+  return range === undefined ? params : replaceJson(params, range, toJsonText(to))
+}
+
+/** Of a client's text so many characters are said back in an error. */
+function quoted(text: string): string {
+  return text.slice(0, 200)
+}

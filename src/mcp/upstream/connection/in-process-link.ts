@@ -1,0 +1,66 @@
+import type { Link, LinkEvents, LinkSource } from './link.ts'
+import type { Call } from '../../calls/call.ts'
+
+/** Links to an MCP server that runs inside the node's process and exchanges JSON-RPC messages as text. */
+export function inProcessLinks(accept: InProcessServer): LinkSource {
+  return { open: (events) => openLink(accept, events), close: () => Promise.resolve() }
+}
+
+/** Called once for each connection. */
+export type InProcessServer = (client: InProcessClient) => {
+  /** `call` comes with a client's request and carries its session and principal. */
+  receive(text: string, call?: Call): void
+  close(): void | Promise<void>
+}
+
+export type InProcessClient = {
+  /** `relatedRequestId` routes a notification or a server-initiated request to the caller of that request. */
+  send(text: string, relatedRequestId?: number): void
+  /** Ends the connection from the server's side. The node reconnects with backoff. */
+  close(reason: string): void
+}
+
+function openLink(accept: InProcessServer, events: LinkEvents): Link {
+  let hasEnded = false
+  const end = (reason: string): void => {
+    if (hasEnded) return
+    hasEnded = true
+    events.ended({ kind: 'dead', reason })
+  }
+  // Delivery is deferred in both directions, so that neither side is re-entered.
+  const server = accept({
+    send: (text, relatedRequestId) =>
+      queueMicrotask(() => {
+        if (!hasEnded) events.message(text, relatedRequestId ?? null)
+      }),
+    close: (reason) => queueMicrotask(() => end(reason)),
+  })
+  const deliver = (text: string, call?: Call): void =>
+    queueMicrotask(() => {
+      try {
+        if (!hasEnded) server.receive(text, call)
+      } catch (error) {
+        end(`failed: ${error instanceof Error ? error.message : 'unknown error'}`)
+      }
+    })
+  const ignore = (): void => undefined
+  return {
+    hasSession: false,
+    hasStreams: true,
+    request: (_id, text, call) => deliver(text, call),
+    tell: (text) => Promise.resolve(deliver(text)),
+    answer: deliver,
+    abandon(_id, cancelText) {
+      deliver(cancelText)
+      return 'sent'
+    },
+    setHeld: ignore,
+    release: ignore,
+    negotiated: ignore,
+    listen: () => Promise.resolve(),
+    async close() {
+      end('was stopped')
+      await server.close()
+    },
+  }
+}

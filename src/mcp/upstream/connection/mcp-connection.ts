@@ -1,0 +1,325 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { deferred } from '../../../std/deferred.ts'
+import { isObject } from '../../../std/is-object.ts'
+import { asJsonText, detachJson, toJsonText, withJsonMember, type JsonText } from '../../../std/json-text.ts'
+import type { Random } from '../../../std/random.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Call } from '../../calls/call.ts'
+import type { Log } from '../../../std/log/log.ts'
+import {
+  errorCodeOf,
+  readServerMessages,
+  type ServerMessage,
+  type ServerNotification,
+  type ServerRequest,
+} from '../../protocol/server-messages.ts'
+import { latestSessionRevision, serverRevisions } from '../../protocol/revisions.ts'
+import { rpcError, errorText, notificationText, parseObject, resultText } from '../../protocol/json-rpc.ts'
+import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
+import type { UpstreamLimits } from '../limits.ts'
+import type { Link, LinkEnd, LinkEvents } from './link.ts'
+import { LogBudget } from '../stdio/log-budget.ts'
+import { offerTooLarge, type ListReply } from '../listings/listings.ts'
+import type { Asker } from './server-requests.ts'
+import { Requests, type CallTime, type ConnectionOutcome, type Party, type UnderWay } from './requests.ts'
+import { TaskOwners } from './task-owners.ts'
+import { notSent } from './unanswered.ts'
+import { rootsResponse, type RootsSource } from './roots.ts'
+
+/**
+ * One MCP client connection of the 2025-11-25 era and older, over any link. Makes the handshake and carries requests;
+ * progress and answers find their caller by themselves. Whom all else that the server says is for, its `Audience` decides;
+ * ids and tokens that are this hop's own are replaced, everything else passes untouched.
+ */
+export type ConnectionOptions = {
+  readonly server: string
+  /** What we say in initialize. */
+  readonly identity: Identity
+  readonly roots?: RootsSource | undefined
+  readonly log: Log
+  readonly clock: Clock
+  readonly random: Random
+  readonly limits: UpstreamLimits
+  /** Hides secrets in what the server prints. */
+  readonly mask: (text: string) => string
+  readonly audience: Audience
+  openLink(events: LinkEvents): Link
+  /** Once: it takes no call any more. What is under way may still end, see LinkEnd. */
+  ended(connection: McpConnection, end: LinkEnd): void
+}
+
+export type Identity = {
+  readonly protocolVersion: string
+  readonly capabilities: JsonText
+  readonly clientInfo: JsonText
+}
+
+/** This product's own: it has nobody to ask. */
+export function ownIdentity(version: string): Identity {
+  const clientInfo = toJsonText({ name: 'quorate', version })
+  return { protocolVersion: latestSessionRevision, capabilities: asJsonText('{}'), clientInfo }
+}
+
+/** Takes what a server says of its own accord. `on`: the call on whose own stream it came; null: none that is known. */
+export type Audience = {
+  notified(connection: McpConnection, notification: ServerNotification, on: UnderWay | null): void
+  asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void
+  /** Progress of a task whose call has been answered. */
+  taskProgress(session: SessionId, message: JsonText): void
+  /** Messages that belong to no request may have been missed. */
+  missed(): void
+  /** Its server hears no answer any more. May be said again. */
+  deaf(connection: McpConnection): void
+}
+
+const methodNotFound = -32_601
+const rubbishShownMax = 200
+/** Masking costs time; a secret cut in two by this bound is past what is shown. */
+const rubbishReadMax = 8192
+
+export class McpConnection {
+  /** What its server has asked and nobody has answered yet. */
+  readonly asker: Asker
+  readonly tasks: TaskOwners
+  readonly #options: ConnectionOptions
+  readonly #link: Link
+  readonly #requests: Requests
+  readonly #rubbishBudget: LogBudget
+  #rubbish = 0
+  #responses = 0
+  #end: LinkEnd | null = null
+  #isClosing = false
+  #unwatchRoots: (() => void) | undefined
+  readonly #closed = deferred<void>()
+
+  constructor(options: ConnectionOptions) {
+    const { server, clock, random, limits } = options
+    this.#options = options
+    this.#rubbishBudget = new LogBudget(clock, limits.logLinesPerSecond)
+    this.tasks = new TaskOwners(limits.taskOwnersMax)
+    this.#link = options.openLink({
+      message: (text, requestId) => this.#onText(text, requestId),
+      failed: (requestId, failure) => this.#requests.failed(requestId, failure),
+      missed: () => options.audience.missed(),
+      ended: (end) => this.#onEnded(end),
+    })
+    this.#requests = new Requests({ server, clock, random, answered: (call) => this.tasks.answered(call) }, this.#link)
+    this.asker = {
+      open: new Map(),
+      answer: (text) => this.#link.answer(text),
+      tell: (text) => void this.#link.tell(text),
+    }
+  }
+
+  /** The handshake; answers what the server said to initialize. Rejects with an OperatingError; it is then of no use. */
+  async start(): Promise<JsonText> {
+    const initialize = await this.#shakeHands()
+    await this.#link.tell(notificationText('notifications/initialized'))
+    const rootsChanged = (): void => this.tell(notificationText('notifications/roots/list_changed'))
+    if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
+    return initialize
+  }
+
+  /** After the handshake: hears what belongs to no call. Settles as that of the link. */
+  listen(): Promise<void> {
+    return this.#link.listen()
+  }
+
+  get hasSession(): boolean {
+    return this.#link.hasSession
+  }
+
+  get hasStreams(): boolean {
+    return this.#link.hasStreams
+  }
+
+  call(call: Call, time: CallTime, party: Party, cancelled: Signal): Promise<ConnectionOutcome> {
+    const { server, limits } = this.#options
+    if (this.#requests.calls >= limits.callsInFlightMax) {
+      const message = `server ${server} has ${limits.callsInFlightMax} calls in flight`
+      const error = new OperatingError('overloaded', message, { retry: 'elsewhere' })
+      return Promise.resolve({ kind: 'rejected', error })
+    }
+    if (this.#end !== null) return Promise.resolve(notSent(server, this.#end.reason))
+    return this.#requests.start({ method: call.method, params: call.params, time, party, cancelled, call })
+  }
+
+  /** A request of our own. Rejects with an OperatingError when it gets no answer, or another error than `unsupported`. */
+  async ask(method: string, params: JsonText): Promise<ListReply> {
+    const answer = await this.#ask(method, params)
+    if (answer.kind === 'result') return { kind: 'result', text: detachJson(answer.result) }
+    if (errorCodeOf(answer.error) === methodNotFound) return { kind: 'unsupported' }
+    throw this.#refusal(method, answer.error)
+  }
+
+  /** A health check. Never rejects. */
+  probe(method: string, timeoutMs: number, cancelled: Signal): Promise<ConnectionOutcome> {
+    if (this.#end !== null) return Promise.resolve(notSent(this.#options.server, this.#end.reason))
+    const time = { leftMs: timeoutMs, timeoutMs, leftMaxMs: timeoutMs }
+    return this.#requests.start({ method, params: asJsonText('{}'), time, party: null, cancelled })
+  }
+
+  /** How many results and errors the server has sent, including late ones. */
+  get responses(): number {
+    return this.#responses
+  }
+
+  tell(text: string): void {
+    void this.#link.tell(text)
+  }
+
+  /** A question that no client is to be asked. */
+  refuse({ id }: ServerRequest): void {
+    this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
+  }
+
+  callsUnderWay(): readonly UnderWay[] {
+    return this.#requests.allUnderWay()
+  }
+
+  newestCall(): UnderWay | null {
+    return this.#requests.newest()
+  }
+
+  /** The newest call under way, if no other is of another session. */
+  newestCallOfOnlySession(): UnderWay | null {
+    return this.#requests.newestOfOnlySession()
+  }
+
+  /** Settles when everything under way has ended by itself. */
+  drained(): Promise<void> {
+    return this.#requests.drained()
+  }
+
+  /** Ends the link; what is still under way has an unknown outcome, but for what never left. */
+  close(reason = 'was stopped'): Promise<void> {
+    if (!this.#isClosing) {
+      // Before anything is told: whoever hears of the end closes this, too.
+      this.#isClosing = true
+      void this.#link.close().then(() => this.#closed.resolve())
+      this.#onEnded({ kind: 'dead', reason })
+    }
+    return this.closed
+  }
+
+  /** Nothing of it is left. */
+  get closed(): Promise<void> {
+    return this.#closed.promise
+  }
+
+  async #ask(method: string, params: JsonText): Promise<Extract<ConnectionOutcome, { kind: 'result' | 'error' }>> {
+    const { server, limits } = this.#options
+    const timeoutMs = limits.handshakeTimeoutMs
+    const time = { leftMs: timeoutMs, timeoutMs, leftMaxMs: timeoutMs }
+    const outcome =
+      this.#end === null
+        ? await this.#requests.start({ method, params, time, party: null, cancelled: null })
+        : notSent(server, this.#end.reason)
+    if (outcome.kind === 'result' || outcome.kind === 'error') return outcome
+    if ('error' in outcome) throw outcome.error
+    throw new OperatingError('server-failed', `server ${server} no longer recognizes the session during ${method}`)
+  }
+
+  #refusal(method: string, said: JsonText): OperatingError {
+    const message = `server ${this.#options.server} answered ${method} with error ${String(errorCodeOf(said))}`
+    return new OperatingError('server-failed', message, { said })
+  }
+
+  async #shakeHands(): Promise<JsonText> {
+    const { identity, limits, server, roots } = this.#options
+    const { protocolVersion: offered, capabilities: given, clientInfo } = identity
+    const capabilities = roots ? withJsonMember(given, 'roots', toJsonText({ listChanged: true })) : given
+    const params = `{"protocolVersion":${JSON.stringify(offered)},"capabilities":${capabilities},"clientInfo":${clientInfo}}`
+    const answer = await this.#ask('initialize', asJsonText(params))
+    if (answer.kind === 'error') throw this.#refusal('initialize', answer.error)
+    if (Buffer.byteLength(answer.result) > limits.offerBytesMax) throw offerTooLarge(server, limits)
+    const result = parseObject(answer.result)
+    const protocolVersion = result?.['protocolVersion']
+    if (typeof protocolVersion !== 'string' || !isObject(result?.['capabilities']))
+      throw new OperatingError(
+        'server-failed',
+        `server ${server} sent an initialize result without protocolVersion or capabilities`,
+      )
+    if (exceedsDepth(result))
+      throw new OperatingError(
+        'server-failed',
+        `server ${server} sent an initialize result nested more than ${nestingMax} levels deep`,
+      )
+    if (!serverRevisions.includes(protocolVersion))
+      throw new OperatingError(
+        'server-failed',
+        `server ${server} uses MCP revision ${protocolVersion.slice(0, 40)}, which is not supported`,
+      )
+    this.#link.negotiated(protocolVersion)
+    return detachJson(answer.result)
+  }
+
+  #onText(text: string, requestId: number | null): void {
+    for (const message of readServerMessages(text)) this.#onMessage(message, text, requestId)
+  }
+
+  #onMessage(message: ServerMessage, text: string, requestId: number | null): void {
+    const on = requestId === null ? null : this.#requests.underWay(requestId)
+    switch (message.kind) {
+      case 'result':
+        this.#responses += 1
+        this.#requests.answer(message.id, { kind: 'result', result: message.result })
+        return
+      case 'error':
+        this.#responses += 1
+        this.#requests.answer(message.id, { kind: 'error', error: message.error })
+        return
+      case 'bad-answer':
+        this.#requests.badAnswer(message.id)
+        return
+      case 'request':
+        this.#onRequest(message, on)
+        return
+      case 'notification':
+        if (message.method === 'notifications/progress') this.#onProgress(message)
+        else this.#options.audience.notified(this, message, on)
+        return
+      case 'rubbish':
+        this.#onRubbish(text)
+    }
+  }
+
+  #onRequest(request: ServerRequest, on: UnderWay | null): void {
+    const { roots, audience, log } = this.#options
+    if (request.method === 'ping') return this.#link.answer(resultText(request.id, asJsonText('{}')))
+    if (request.method !== 'roots/list' || roots === undefined) return audience.asked(this, request, on)
+    void rootsResponse(request.id, roots, log).then((response) => {
+      if (this.#end === null) this.#link.answer(response)
+    })
+  }
+
+  #onProgress(notification: ServerNotification): void {
+    if (this.#requests.progress(notification)) return
+    const progress = this.tasks.progress(notification)
+    if (progress !== null) this.#options.audience.taskProgress(progress.session, progress.message)
+  }
+
+  #onRubbish(text: string): void {
+    this.#rubbish += 1
+    const suppressed = this.#rubbishBudget.take()
+    if (suppressed === null) return
+    const { log, mask } = this.#options
+    log.warn('upstream-rubbish', {
+      text: mask(text.slice(0, rubbishReadMax)).slice(0, rubbishShownMax),
+      total: this.#rubbish,
+    })
+  }
+
+  #onEnded(end: LinkEnd): void {
+    if (this.#end === null) {
+      this.#end = end
+      this.#unwatchRoots?.()
+      this.#options.ended(this, end)
+    }
+    // A server that is only out of reach may wait for answers in the calls that are under way.
+    if (end.kind !== 'unreachable') this.#options.audience.deaf(this)
+    if (end.kind === 'dead') this.#requests.end(this.#end)
+  }
+}

@@ -1,0 +1,355 @@
+import { ChurningMap } from '../../../std/churning-map.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import { deferred, type Deferred } from '../../../std/deferred.ts'
+import { editJson, jsonMember, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import type { Random } from '../../../std/random.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Call, CallListener, CallOrigin, Flow, Outcome } from '../../calls/call.ts'
+import { cancellationOf } from '../../calls/cancellation.ts'
+import { notificationText, requestText } from '../../protocol/json-rpc.ts'
+import { describeRequest, withProgressToken } from './call-params.ts'
+import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
+import type { Link, LinkEnd, LinkFailure } from './link.ts'
+import { notSent, unknownOutcome } from './unanswered.ts'
+
+/**
+ * The requests of one connection that wait for their answers. Ids and progress tokens are its own, so that many callers'
+ * requests go side by side; progress, and a question to the client that is open, extend a request's time.
+ */
+export type Request = {
+  readonly method: string
+  readonly params: JsonText
+  readonly time: CallTime
+  readonly call?: Call
+  /** Null: our own. */
+  readonly party: Party | null
+  /** Null: nobody can cancel it. */
+  readonly cancelled: Signal | null
+}
+
+export type CallTime = {
+  readonly leftMs: number
+  /** What the caller asked for, for the message. */
+  readonly timeoutMs: number
+  /** Progress extends the time up to so long from now. */
+  readonly leftMaxMs: number
+}
+
+/** Who waits for a call. */
+export type Party = { readonly origin: CallOrigin | null; readonly listener: CallListener }
+
+/** `session-lost`: the server refused it unseen, with the session that it has forgotten. */
+export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost' }
+
+/** A call under way, as those see it who find out what a message belongs to. */
+export type UnderWay = {
+  /** Upstream. */
+  readonly id: number
+  readonly party: Party
+  readonly isOver: boolean
+  /** Tells its caller. */
+  hear(message: JsonText): void
+  /** A question that may belong to it is open: its time is the longest possible. As often as `resume` follows. */
+  pause(): void
+  resume(): void
+}
+
+export type RequestsOptions = {
+  readonly server: string
+  readonly clock: Clock
+  readonly random: Random
+  /** A call that wants to be a task has its result: as it was, with its id upstream and the caller's own token. */
+  answered(call: AnsweredCall): void
+}
+
+export type AnsweredCall = {
+  readonly id: number
+  readonly party: Party
+  readonly token: JsonText | null
+  readonly result: JsonText
+}
+
+export class Requests {
+  readonly #options: RequestsOptions
+  readonly #link: Link
+  /** In the order of their coming. */
+  readonly #pending = new ChurningMap<number, Pending>()
+  readonly #events: PendingEvents
+  /** Null: nobody waits for it. */
+  #drained: Deferred<void> | null = null
+  #calls = 0
+  #nextId: number
+
+  constructor(options: RequestsOptions, link: Link) {
+    this.#options = options
+    this.#link = link
+    this.#nextId = 1 + options.random.below(firstIdMax)
+    this.#events = {
+      timedOut: (pending) =>
+        this.#abandon(pending, toJsonText({ requestId: pending.id, reason: 'timed out' }), (way) =>
+          this.#timedOut(way, pending),
+        ),
+      cancelled: (pending, said) =>
+        this.#abandon(pending, cancelParams(pending.id, said), () => ({ kind: 'cancelled' })),
+      held: ({ id }, isHeld) => this.#link.setHeld(id, isHeld),
+      settled: ({ id, party }) => {
+        this.#pending.delete(id)
+        if (party !== null) this.#calls -= 1
+        if (this.#pending.size > 0) return
+        this.#drained?.resolve()
+        this.#drained = null
+      },
+    }
+  }
+
+  /** Of callers, under way. */
+  get calls(): number {
+    return this.#calls
+  }
+
+  /** Never rejects. */
+  start(request: Request): Promise<ConnectionOutcome> {
+    if (request.cancelled?.aborted === true) return Promise.resolve({ kind: 'cancelled' })
+    const id = this.#nextId
+    this.#nextId += 1
+    return new Promise((resolve) => {
+      const pending = new Pending(request, { id, clock: this.#options.clock, events: this.#events, resolve })
+      this.#pending.set(id, pending)
+      if (request.party !== null) this.#calls += 1
+      this.#link.request(id, requestText(id, request.method, pending.params), request.call)
+    })
+  }
+
+  answer(id: number, outcome: ConnectionOutcome): void {
+    const pending = this.#pending.get(id)
+    // Late, after a cancel or a time-out: nobody waits for it.
+    if (pending === undefined) return
+    const { party, token } = pending
+    if (pending.wantsTask && outcome.kind === 'result' && party !== null)
+      this.#options.answered({ id, party, token, result: outcome.result })
+    pending.settle(outcome)
+    this.#link.release(id)
+  }
+
+  badAnswer(id: number): void {
+    this.answer(id, this.#unknown('sent neither a result nor a valid error for', id))
+  }
+
+  /** False: it belongs to no request that is under way. */
+  progress(notification: ServerNotification): boolean {
+    const range = paramRange(notification, 'progressToken')
+    const pending = range === undefined ? undefined : this.#pending.get(ownId(paramOf(notification, 'progressToken')))
+    if (range === undefined || pending === undefined) return false
+    if (pending.token === null) return true
+    pending.extend()
+    pending.hear(edited(notification, [{ ...range, text: pending.token }]))
+    return true
+  }
+
+  failed(id: number, failure: LinkFailure): void {
+    this.#pending.get(id)?.settle(failure)
+  }
+
+  underWay(id: number): UnderWay | null {
+    return asCall(this.#pending.get(id))
+  }
+
+  /** Of callers. */
+  allUnderWay(): readonly UnderWay[] {
+    return [...this.#pending.values()].flatMap((pending) => asCall(pending) ?? [])
+  }
+
+  /** The call that came last, of those that somebody waits for if there is any: what is said to another would reach nobody. */
+  newest(): UnderWay | null {
+    const calls = this.allUnderWay()
+    return calls.findLast(({ party }) => party.listener.hasCaller) ?? calls.at(-1) ?? null
+  }
+
+  /** The newest call under way, if no other is of another session. */
+  newestOfOnlySession(): UnderWay | null {
+    const newest = this.newest()
+    if (newest === null) return null
+    return this.allUnderWay().every((call) => call === newest || isOfSameSession(newest, call)) ? newest : null
+  }
+
+  /** Settles when everything under way has ended by itself. */
+  drained(): Promise<void> {
+    if (this.#pending.size === 0) return Promise.resolve()
+    this.#drained ??= deferred()
+    return this.#drained.promise
+  }
+
+  /** All that the link has not failed before was sent, and will not be answered. */
+  end(end: LinkEnd): void {
+    for (const pending of this.#pending.values()) pending.settle(this.#unknown(`${end.reason} during`, pending.id))
+  }
+
+  #abandon(pending: Pending, params: JsonText, outcome: (way: 'withdrawn' | 'sent') => ConnectionOutcome): void {
+    // The protocol has no cancel for it; its connection is closed instead.
+    if (pending.method === 'initialize') return pending.settle(outcome('sent'))
+    const cancelText = notificationText('notifications/cancelled', params)
+    pending.settle(outcome(this.#link.abandon(pending.id, cancelText)))
+  }
+
+  #unknown(clause: string, id: number): ConnectionOutcome {
+    const label = this.#pending.get(id)?.label() ?? 'a request'
+    return unknownOutcome(this.#options.server, `${clause} ${label}`)
+  }
+
+  #timedOut(way: 'withdrawn' | 'sent', pending: Pending): ConnectionOutcome {
+    const { server } = this.#options
+    const [label, ms] = [pending.label(), pending.tookMs()]
+    if (way === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
+    const hint = pending.method === 'initialize' ? '; raise startTimeoutMs if it needs longer' : ''
+    return unknownOutcome(server, `did not answer ${label} within ${ms} ms${hint}`)
+  }
+}
+
+/**
+ * Ids begin anywhere below it: a server without sessions may find the stream of an answer, or what is cancelled, by the id
+ * alone, among the requests of all connections of all nodes. Some read ids as 32 bits.
+ */
+const firstIdMax = 2 ** 30
+
+/** As the client said it, with the request's id upstream. */
+function cancelParams(id: number, said: JsonText | null): JsonText {
+  const range = said === null ? undefined : jsonMember(said, 'requestId')
+  return said === null || range === undefined
+    ? toJsonText({ requestId: id, reason: 'cancelled by the client' })
+    : editJson(said, [{ ...range, text: String(id) }])
+}
+
+/** Of all of them alike, so that a call needs none of its own. `said`: the client's own params. */
+type PendingEvents = {
+  timedOut(pending: Pending): void
+  cancelled(pending: Pending, said: JsonText | null): void
+  held(pending: Pending, isHeld: boolean): void
+  settled(pending: Pending): void
+}
+
+type PendingOptions = {
+  readonly id: number
+  readonly clock: Clock
+  readonly events: PendingEvents
+  resolve(outcome: ConnectionOutcome): void
+}
+
+class Pending implements Flow {
+  readonly id: number
+  readonly method: string
+  readonly params: JsonText
+  /** The caller's own token; null: it wants no progress. */
+  readonly token: JsonText | null
+  /** It asks to be a task, whose id its result would say. */
+  readonly wantsTask: boolean
+  readonly party: Party | null
+  readonly #time: CallTime
+  readonly #cancelled: Signal | null
+  readonly #options: PendingOptions
+  readonly #startedAt: number
+  #deadline: number
+  #timer: Timer
+  #pauses = 0
+  #isHeld = false
+  #isExtended = false
+  #isOver = false
+
+  constructor({ method, params, time, party, cancelled }: Request, options: PendingOptions) {
+    const { id, clock } = options
+    const asked = withProgressToken(params, id)
+    this.id = id
+    this.method = method
+    this.params = asked.params
+    this.token = asked.token
+    this.wantsTask = asked.wantsTask
+    this.party = party
+    this.#time = time
+    this.#cancelled = cancelled
+    this.#options = options
+    this.#startedAt = clock.monotonic()
+    this.#deadline = this.#startedAt + time.leftMs
+    this.#timer = clock.after(time.leftMs, this.#onTimer)
+    cancelled?.addEventListener('abort', this.#onAbort, { once: true })
+  }
+
+  get isOver(): boolean {
+    return this.#isOver
+  }
+
+  hear(message: JsonText): void {
+    this.party?.listener.hear(message, this)
+  }
+
+  /** Its answer may be among what is not read: so long it has the longest time possible. */
+  hold(): void {
+    if (this.#isHeld || this.#isOver) return
+    this.#isHeld = true
+    this.pause()
+    this.#options.events.held(this, true)
+  }
+
+  release(): void {
+    if (!this.#isHeld) return
+    this.#isHeld = false
+    this.resume()
+    this.#options.events.held(this, false)
+  }
+
+  settle(outcome: ConnectionOutcome): void {
+    if (this.#isOver) return
+    this.release()
+    this.#isOver = true
+    this.#timer.cancel()
+    this.#cancelled?.removeEventListener('abort', this.#onAbort)
+    this.#options.events.settled(this)
+    this.#options.resolve(outcome)
+  }
+
+  /** It lives: from now on it has its whole time again, but never more than the most that it may have. */
+  extend(): void {
+    const { timeoutMs, leftMaxMs } = this.#time
+    const now = this.#options.clock.monotonic()
+    const deadline = Math.min(now + timeoutMs, this.#startedAt + leftMaxMs)
+    if (deadline <= this.#deadline) return
+    this.#deadline = deadline
+    this.#isExtended = true
+  }
+
+  pause(): void {
+    this.#pauses += 1
+  }
+
+  resume(): void {
+    this.#pauses -= 1
+    this.extend()
+  }
+
+  /** What was asked, for messages: only calls that fail need one. */
+  label(): string {
+    return describeRequest(this.method, this.params)
+  }
+
+  tookMs(): number {
+    return this.#isExtended ? Math.round(this.#options.clock.monotonic() - this.#startedAt) : this.#time.timeoutMs
+  }
+
+  readonly #onAbort = (): void => {
+    const said = this.#cancelled === null ? null : cancellationOf(this.#cancelled)
+    this.#options.events.cancelled(this, said)
+  }
+
+  readonly #onTimer = (): void => {
+    if (this.#pauses > 0) this.extend()
+    const leftMs = this.#deadline - this.#options.clock.monotonic()
+    if (leftMs <= 0) this.#options.events.timedOut(this)
+    else this.#timer = this.#options.clock.after(leftMs, this.#onTimer)
+  }
+}
+
+function asCall(pending: Pending | undefined): UnderWay | null {
+  return pending === undefined || pending.party === null ? null : (pending as UnderWay)
+}
+
+function isOfSameSession({ party: { origin } }: UnderWay, { party }: UnderWay): boolean {
+  return origin !== null && origin.session === party.origin?.session
+}

@@ -1,0 +1,155 @@
+import type { SessionId } from '../../../model/ids.ts'
+import type { Isolation } from '../../../model/isolation.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { headerParamsOf, paramHeaders, standardHeaders, type HeaderParam } from '../../protocol/modern-headers.ts'
+import {
+  emptyObject,
+  objectAt,
+  patched,
+  taskMethods,
+  tasksExtension,
+  textAt,
+  withEnvelope,
+  type ClientEnvelope,
+} from '../../protocol/modern.ts'
+import { toolNameOf } from '../../routing/demand.ts'
+import { refreshListMethod } from '../listings/listings.ts'
+import { ownIdentity } from '../connection/mcp-connection.ts'
+import type { ServerOptions } from '../server/server-upstreams.ts'
+import type { ClientSession } from '../server/upstream.ts'
+import type { EraLinks } from './era-links.ts'
+import { runInputRounds, undeliveredInput } from './input-rounds.ts'
+import { PooledCalls } from './pooled-calls.ts'
+import { emulatedMethods } from './session-emulator.ts'
+import { sendWithRoots } from './node-roots.ts'
+import { hasWrappedSchema, withWrappedOutput } from '../../protocol/structured-output.ts'
+import { modernRevision } from '../../protocol/revisions.ts'
+
+/** Matches the era of each call's client to the era of one server. */
+export class EraBridge implements Upstreams {
+  readonly pooled: PooledCalls
+  readonly #options: BridgeOptions
+  #headerParams = new Map<unknown, readonly HeaderParam[]>()
+  #wrappedTools = new Set<unknown>()
+
+  constructor(options: BridgeOptions) {
+    this.#options = options
+    this.pooled = new PooledCalls(options)
+  }
+
+  /** `tools` is the server's tool list, whose schemas say which arguments are mirrored in headers and which results are wrapped. */
+  setTools(tools: JsonText): void {
+    const texts = /x-mcp-header|"outputSchema"/.test(tools)
+      ? jsonElements(tools).map((range) => sliceJson(tools, range))
+      : []
+    this.#headerParams = new Map(texts.map((tool) => [jsonScalarAt(tool, 'name'), headerParamsOf(tool)]))
+    this.#wrappedTools = new Set(
+      texts.filter((tool) => hasWrappedSchema(tool)).map((tool) => jsonScalarAt(tool, 'name')),
+    )
+  }
+
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { links, perform, clock, server } = this.#options
+    const { client, method } = call
+    if (client === undefined) {
+      const isBridged = links.era === 'modern' && !emulatedMethods.has(method) && method !== refreshListMethod
+      return isBridged ? this.#legacyToModern(call, listener, cancelled) : perform(call, listener, cancelled)
+    }
+    links.refresh(clock.monotonic())
+    if (links.probing !== null) return links.probing.then(() => this.call(call, listener, cancelled))
+    if ((links.era === 'modern' || links.era === 'both') && call.stream === undefined) {
+      // If the operator has asked for separate processes, principals must not share one.
+      const isPooled = server.isolation === 'session' && server.link.kind === 'stdio'
+      return this.#sendModern(call, client, (modern) =>
+        isPooled
+          ? this.pooled.call(modern, ownIdentity(this.#options.version), listener, cancelled)
+          : perform(modern, listener, cancelled),
+      )
+    }
+    // An in-process server sees `call.client`, so it can offer tasks without the rest of the modern era.
+    if (taskMethods.has(method)) return perform(call, listener, cancelled)
+    const { params } = call
+    const isRetry = params.includes('"inputResponses"') || call.continuation !== undefined
+    if (isRetry && textAt(params, 'requestState') !== undefined)
+      return Promise.resolve(
+        undeliveredInput(`server ${server.name} is no longer connected with MCP ${modernRevision}`),
+      )
+    const legacy = isRetry ? { ...call, params: patched(params, { inputResponses: undefined }) } : call
+    return this.pooled.call(legacy, client, listener, cancelled)
+  }
+
+  async #legacyToModern(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { clients, seek, perform, questions, clock, server, version } = this.#options
+    if (call.method.startsWith('tasks/')) return noTasks
+    const session = call.origin && (clients.find(call.origin.session) ?? (await seek(call.origin.session)))
+    if (session instanceof OperatingError) return { kind: 'rejected', error: session }
+    const envelope = session === null ? ownIdentity(version) : envelopeOf(session)
+    return runInputRounds({
+      call,
+      capabilities: envelope.capabilities,
+      listener,
+      cancelled,
+      questions,
+      clock,
+      timeoutMs: call.timeoutMs ?? server.timeoutMaxMs,
+      send: (round) => this.#sendModern(round, envelope, (modern) => perform(modern, listener, cancelled)),
+    })
+  }
+
+  async #sendModern(call: Call, client: ClientEnvelope, send: (modern: Call) => Promise<Outcome>): Promise<Outcome> {
+    const { roots, log } = this.#options
+    const envelope = roots ? { ...client, capabilities: patched(client.capabilities, { roots: emptyObject }) } : client
+    const sendRound = (round: Call): Promise<Outcome> => send(this.#toModern(round, envelope))
+    const outcome = await (roots ? sendWithRoots(call, { roots, log }, sendRound) : sendRound(call))
+    const isWrapped = this.#wrappedTools.size > 0 && this.#wrappedTools.has(toolNameOf(call))
+    return isWrapped && outcome.kind === 'result'
+      ? { kind: 'result', result: withWrappedOutput(outcome.result) }
+      : outcome
+  }
+
+  #toModern(call: Call, envelope: ClientEnvelope): Call {
+    const { method, params } = call
+    const declared = this.#headerParams.size === 0 ? undefined : this.#headerParams.get(toolNameOf(call))
+    const modernHeaders = {
+      ...call.paramHeaders,
+      ...paramHeaders(declared ?? [], params),
+      ...standardHeaders(method, params),
+    }
+    return { ...call, params: withEnvelope(params, envelope), modernHeaders }
+  }
+}
+
+export type BridgeOptions = Pick<
+  ServerOptions,
+  'server' | 'node' | 'version' | 'clients' | 'questions' | 'clock' | 'log' | 'roots' | 'notifyStream'
+> & {
+  readonly links: EraLinks
+  readonly isolation: () => Isolation
+  /** Sends the call on the connection of its session. */
+  readonly perform: Upstreams['call']
+  readonly seek: (session: SessionId) => Promise<ClientSession | OperatingError>
+  readonly sessionsEnded: (ended: ReadonlySet<SessionId>) => void
+}
+
+const noTasks: Outcome = {
+  kind: 'error',
+  error: rpcError(rpcCodes.methodNotFound, 'tasks need a client and a server of the same MCP era'),
+}
+
+function envelopeOf({ capabilities, clientInfo, level }: ClientSession): ClientEnvelope {
+  const extensions = objectAt(capabilities, 'extensions')
+  const isNamed = ['name', 'version'].every((member) => typeof jsonScalarAt(clientInfo, member) === 'string')
+  return {
+    capabilities: patched(capabilities, {
+      tasks: undefined,
+      extensions: extensions && patched(extensions, { [tasksExtension]: undefined }),
+    }),
+    clientInfo: isNamed ? clientInfo : undefined,
+    // A legacy client that has set no level gets every message.
+    logLevel: level ?? 'debug',
+  }
+}

@@ -1,0 +1,101 @@
+import { ChurningMap } from '../../../std/churning-map.ts'
+import type { Call } from '../../calls/call.ts'
+import { listenMethod } from '../../protocol/modern.ts'
+import { SessionCookies } from '../http/http-cookies.ts'
+import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
+import { describeStatus, type HttpServer, type HttpServerOptions } from '../http/http-server.ts'
+import { isErrorFor } from '../http/http-session-loss.ts'
+import type { LinkEvents, RequestTransport } from '../connection/link.ts'
+import { notSent, unknownOutcome } from '../connection/unanswered.ts'
+
+/** Modern requests over HTTP. Each is one POST that cannot be resumed, and closing its response cancels it. */
+export class ModernHttpTransport implements RequestTransport {
+  readonly #options: HttpServerOptions
+  readonly #server: HttpServer
+  readonly #events: LinkEvents
+  readonly #exchanges = new ChurningMap<number, HttpExchange>()
+  /** Answered requests whose stream is still open, with the function that cancels their deadline. */
+  readonly #lingering = new Map<HttpExchange, () => void>()
+  readonly #cookies = new SessionCookies()
+
+  constructor(options: HttpServerOptions, server: HttpServer, events: LinkEvents) {
+    this.#options = options
+    this.#server = server
+    this.#events = events
+  }
+
+  request(id: number, body: string, call?: Pick<Call, 'modernHeaders'>): void {
+    const headers = call?.modernHeaders ?? {}
+    const pool = headers['mcp-method'] === listenMethod ? 'streams' : 'calls'
+    const exchange = this.#server.exchange(
+      { method: 'POST', body, headers, pool, cookies: this.#cookies },
+      {
+        accepted: () => undefined,
+        message: (text) => this.#events.message(text, id),
+        ended: (end) => {
+          this.#forget(exchange)
+          if (this.#take(id) !== undefined) this.#fail(id, end)
+        },
+      },
+    )
+    this.#exchanges.set(id, exchange)
+    exchange.start()
+  }
+
+  abandon(id: number): 'withdrawn' | 'sent' {
+    const exchange = this.#take(id)
+    exchange?.abort()
+    return exchange?.isSent === false ? 'withdrawn' : 'sent'
+  }
+
+  setHeld(id: number, isHeld: boolean): void {
+    this.#exchanges.get(id)?.setHeld(isHeld)
+  }
+
+  release(id: number): void {
+    const exchange = this.#take(id)
+    if (exchange === undefined || exchange.isWhole) return
+    // Aborting at once would cost the pooled connection.
+    const timer = this.#options.clock.after(this.#options.limits.lingerMs, () => {
+      exchange.abort()
+      this.#forget(exchange)
+    })
+    this.#lingering.set(exchange, () => timer.cancel())
+  }
+
+  close(): Promise<void> {
+    for (const [id] of Array.from(this.#exchanges.entries()))
+      if (this.abandon(id) === 'withdrawn') this.#events.failed(id, notSent(this.#options.server.name, 'was stopped'))
+    for (const exchange of this.#lingering.keys()) {
+      exchange.abort()
+      this.#forget(exchange)
+    }
+    return Promise.resolve()
+  }
+
+  #take(id: number): HttpExchange | undefined {
+    const exchange = this.#exchanges.get(id)
+    if (exchange !== undefined) this.#exchanges.delete(id)
+    return exchange
+  }
+
+  #forget(exchange: HttpExchange): void {
+    this.#lingering.get(exchange)?.()
+    this.#lingering.delete(exchange)
+  }
+
+  #fail(id: number, end: ExchangeEnd): void {
+    const { name } = this.#options.server
+    const unknown = (clause: string): void => this.#events.failed(id, unknownOutcome(name, clause))
+    if (end.kind === 'done') return unknown('ended its response without a result')
+    if (end.kind === 'refused') {
+      if (isErrorFor(id, end)) return this.#events.message(end.body, id)
+      if (end.status >= 400 && end.status < 500) return this.#events.failed(id, this.#server.refusal(end))
+      return unknown(`answered with ${describeStatus(end.status)}`)
+    }
+    if (end.kind !== 'not-sent') return unknown(`disconnected before responding (${end.reason})`)
+    const reason = `is unreachable (${end.reason})`
+    this.#events.failed(id, notSent(name, reason))
+    this.#events.ended({ kind: 'unreachable', reason })
+  }
+}

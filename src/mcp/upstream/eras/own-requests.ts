@@ -1,0 +1,93 @@
+import type { Clock } from '../../../std/clock.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { notificationText, requestText } from '../../protocol/json-rpc.ts'
+import { standardHeaders } from '../../protocol/modern-headers.ts'
+import { emptyObject, metaKeys, objectAt, withEnvelope, withMeta } from '../../protocol/modern.ts'
+import { ownId, readServerMessages } from '../../protocol/server-messages.ts'
+import type { LinkFailure, RequestTransport } from '../connection/link.ts'
+
+/** The requests that a link makes by itself to a modern server: discovery and listen streams. */
+export class OwnRequests {
+  readonly #transport: RequestTransport
+  readonly #clientInfo: JsonText
+  readonly #open = new Map<number, OwnRequestEvents>()
+  /** Counts down, far above the connection's ids. Some servers read ids as 32 bits. */
+  #nextId = 2 ** 31 - 1
+
+  constructor(transport: RequestTransport, version: string) {
+    this.#transport = transport
+    this.#clientInfo = toJsonText({ name: 'quorate', version })
+  }
+
+  /** Sends a request in Quorate's name. The response is left to the owner of the id. */
+  send(id: number, method: string, params: JsonText): void {
+    const enveloped = withEnvelope(params, { capabilities: emptyObject, clientInfo: this.#clientInfo })
+    this.#transport.request(id, requestText(id, method, enveloped), { modernHeaders: standardHeaders(method, params) })
+  }
+
+  /** Returns the function that cancels the request. No event is delivered before this returns, or after cancellation. */
+  start(method: string, params: JsonText, events: OwnRequestEvents): () => void {
+    const id = (this.#nextId -= 1)
+    this.#open.set(id, events)
+    queueMicrotask(() => this.#open.has(id) && this.send(id, method, params))
+    return () => {
+      if (this.#open.delete(id))
+        this.#transport.abandon(id, notificationText('notifications/cancelled', toJsonText({ requestId: id })))
+    }
+  }
+
+  discover(clock: Clock, timeoutMs: number): Promise<OwnOutcome> {
+    return new Promise((resolve) => {
+      const ended = (outcome: OwnOutcome): void => {
+        timer.cancel()
+        cancel()
+        resolve(outcome)
+      }
+      const cancel = this.start('server/discover', emptyObject, { ended })
+      const timer = clock.after(timeoutMs, () => ended({ kind: 'silent' }))
+    })
+  }
+
+  /** Returns true if the message belongs to one of these requests. */
+  receive(text: string, streamId: number | null): boolean {
+    if (streamId === null ? !this.#isMentioned(text) : !this.#open.has(streamId)) return false
+    const [message] = readServerMessages(text)
+    if (message?.kind === 'result' || message?.kind === 'error') return this.end(message.id, message)
+    if (message?.kind !== 'notification') return streamId !== null
+    const params = objectAt(message.text, 'params') ?? emptyObject
+    const events = this.#open.get(streamId ?? ownId(jsonScalarAt(params, '_meta', metaKeys.subscriptionId)))
+    events?.notified?.(message.method, withMeta(params, { [metaKeys.subscriptionId]: undefined }))
+    return events !== undefined
+  }
+
+  /** Returns false if the id is not one of these requests. */
+  end(id: number, outcome: OwnOutcome): boolean {
+    const events = this.#open.get(id)
+    if (events === undefined) return false
+    this.#open.delete(id)
+    this.#transport.release(id)
+    events.ended(outcome)
+    return true
+  }
+
+  close(): void {
+    for (const id of this.#open.keys()) this.end(id, { kind: 'silent' })
+  }
+
+  /** Spares ordinary responses on a pipe a second parse. */
+  #isMentioned(text: string): boolean {
+    for (const id of this.#open.keys()) if (text.includes(String(id))) return true
+    return false
+  }
+}
+
+export type OwnOutcome =
+  | { readonly kind: 'result'; readonly result: JsonText }
+  | { readonly kind: 'error'; readonly error: JsonText }
+  | { readonly kind: 'silent' }
+  | LinkFailure
+
+type OwnRequestEvents = {
+  readonly notified?: (method: string, params: JsonText) => void
+  readonly ended: (outcome: OwnOutcome) => void
+}

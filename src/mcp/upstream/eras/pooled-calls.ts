@@ -1,0 +1,214 @@
+import type { CallId, QuestionId, SessionId } from '../../../model/ids.ts'
+import { isIsolated } from '../../../model/isolation.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Timer } from '../../../std/clock.ts'
+import { asJsonText, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { StreamAddress } from '../../calls/stateless.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
+import { latestSessionRevision } from '../../protocol/revisions.ts'
+import { ownIdentity } from '../connection/mcp-connection.ts'
+import { timeOf } from '../server/supervised-upstream.ts'
+import type { ClientSession } from '../server/upstream.ts'
+import type { BridgeOptions } from './era-bridge.ts'
+import { unpacedFlow } from './input-rounds.ts'
+import { SessionPool, type PooledSession } from './session-pool.ts'
+import { StreamSubscriptions } from './stream-subscriptions.ts'
+
+/** Runs stateless clients' calls in legacy sessions that exist only on this node, pooled by principal and envelope. */
+export class PooledCalls {
+  readonly #options: BridgeOptions
+  readonly #profiles = new Map<string, Profile>()
+  readonly #sessions = new Map<SessionId, { session: PooledSession; subscriptions: StreamSubscriptions }>()
+  #sweeper: Timer | null = null
+  #isStopped = false
+
+  constructor(options: BridgeOptions) {
+    this.#options = options
+  }
+
+  call(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { clients, isolation, perform } = this.#options
+    const needsSession =
+      call.stream !== undefined || client.logLevel !== undefined || isolation() === 'session' || clients.asks(client)
+    return needsSession && !this.#isStopped
+      ? this.#callPooled(call, client, listener, cancelled)
+      : perform(call, listener, cancelled)
+  }
+
+  /** Takes a message that the server sent outside of any call. Returns false if the session is not a pooled one. */
+  receive(id: SessionId, message: JsonText): boolean {
+    const known = this.#sessions.get(id)
+    if (known === undefined) return false
+    const { session, subscriptions } = known
+    const question = jsonScalarAt(message, 'id')
+    if (jsonScalarAt(message, 'method') === 'notifications/resources/updated')
+      for (const stream of subscriptions.streamsFor(String(jsonScalarAt(message, 'params', 'uri'))))
+        this.#options.notifyStream?.(stream, message)
+    else if (session.holder !== null) session.holder.hear(message, unpacedFlow)
+    else if (typeof question === 'string')
+      this.#options.questions.answer(id, question as QuestionId, { error: noCaller })
+    return true
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#sweeper?.cancel()
+    for (const profile of this.#profiles.values()) this.#end(profile)
+  }
+
+  async #callPooled(call: Call, client: ClientEnvelope, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { server, isolation, perform, clock } = this.#options
+    const profile = this.#profileOf(call, client)
+    if (profile === undefined)
+      return overloaded(`server ${server.name} already serves ${profilesMax} kinds of stateless clients`)
+    const { pool, asks } = profile
+    let leased: PooledSession | null = null
+    profile.calls += 1
+    try {
+      if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
+      if ((asks || client.logLevel !== undefined) && isIsolated(isolation(), { asks })) {
+        leased = await pool.lease(listener, timeOf(call, server), cancelled)
+        if (cancelled.aborted) return { kind: 'cancelled' }
+        if (leased === null)
+          return overloaded(`all connections to server ${server.name} are busy; retry later or raise isolatedMax`)
+      }
+      return await perform(inSession(call, leased ?? pool.sessions[0]), listener, cancelled)
+    } finally {
+      if (leased !== null) pool.release(leased)
+      profile.calls -= 1
+      profile.usedAtMs = clock.monotonic()
+    }
+  }
+
+  async #subscribe(profile: Profile, call: Call, stream: StreamAddress): Promise<Outcome> {
+    const { subscriptions } = profile
+    const uri = String(jsonScalarAt(call.params, 'uri'))
+    return this.#inTurn(profile, async (send) => {
+      if (call.method === 'resources/unsubscribe') return subscriptions.remove(uri, stream) ? send(call) : done
+      const outcome = subscriptions.has(uri) ? done : await send(call)
+      if (outcome.kind === 'result') subscriptions.renew(uri, stream, this.#options.clock.monotonic())
+      return outcome
+    })
+  }
+
+  /** Serializes changes, so that a closing stream's unsubscription cannot overtake its successor's subscription. */
+  #inTurn(profile: Profile, change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>): Promise<Outcome> {
+    const listener = { hear: () => undefined, hasCaller: false }
+    const run = (): Promise<Outcome> =>
+      change((call) => this.#options.perform(inSession(call, profile.pool.sessions[0]), listener, new LightSignal()))
+    return (profile.turn = profile.turn.then(run, run))
+  }
+
+  #profileOf({ context }: Call, client: ClientEnvelope): Profile | undefined {
+    const key = `${client.capabilities}${client.clientInfo}${client.logLevel} ${context?.principal?.id ?? ''}`
+    const known = this.#profiles.get(key)
+    if (known !== undefined) return known
+    if (this.#profiles.size >= profilesMax) {
+      const idle = [...this.#profiles.values()].find((each) => isIdle(each))
+      if (idle === undefined) return undefined
+      this.#end(idle)
+    }
+    const { server, clients, clock } = this.#options
+    const subscriptions = new StreamSubscriptions()
+    let unassigned = subscriptions
+    const pool = new SessionPool({
+      clock,
+      sizeMax: server.isolatedMax,
+      growthMs: server.link.kind === 'stdio' ? processGrowthMs : 0,
+      created: (session) => {
+        this.#sessions.set(session.id, { session, subscriptions: unassigned })
+        clients.pooled.set(session.id, this.#record(client, unassigned))
+        // Only the first session subscribes.
+        unassigned = new StreamSubscriptions()
+      },
+    })
+    const asks = clients.asks(client)
+    const profile = { key, pool, subscriptions, asks, calls: 0, usedAtMs: 0, turn: Promise.resolve(done) }
+    this.#profiles.set(key, profile)
+    this.#sweeper ??= clock.after(sweepMs, () => this.#sweep())
+    return profile
+  }
+
+  #record({ capabilities, clientInfo, logLevel }: ClientEnvelope, subscriptions: StreamSubscriptions): ClientSession {
+    const { server, node, version } = this.#options
+    return {
+      path: '',
+      protocolVersion: latestSessionRevision,
+      capabilities: patched(capabilities, { tasks: undefined }),
+      clientInfo: clientInfo ?? ownIdentity(version).clientInfo,
+      level: logLevel ?? null,
+      idleMs,
+      usedAt: -Infinity,
+      pins: new Map([[server.name, node]]),
+      get subscriptions() {
+        return subscriptions.uris.map((uri) => ({ server: server.name, uri }))
+      },
+    }
+  }
+
+  #sweep(): void {
+    const { clock, server } = this.#options
+    const nowMs = clock.monotonic()
+    for (const profile of this.#profiles.values()) {
+      for (const uri of profile.subscriptions.expire(nowMs)) {
+        const call = {
+          id: 'expiry' as CallId,
+          server: server.name,
+          method: 'resources/unsubscribe',
+          params: toJsonText({ uri }),
+          timeoutMs: null,
+          origin: null,
+        }
+        void this.#inTurn(profile, (send) => (profile.subscriptions.has(uri) ? Promise.resolve(done) : send(call)))
+      }
+      if (isIdle(profile) && nowMs - profile.usedAtMs >= idleMs) this.#end(profile)
+    }
+    this.#sweeper = this.#profiles.size === 0 ? null : clock.after(sweepMs, () => this.#sweep())
+  }
+
+  #end({ key, pool }: Profile): void {
+    const { clients, questions, sessionsEnded } = this.#options
+    const ids = new Set(pool.sessions.map(({ id }) => id))
+    this.#profiles.delete(key)
+    pool.close()
+    questions.sessionsEnded(ids)
+    sessionsEnded(ids)
+    for (const id of ids) {
+      this.#sessions.delete(id)
+      clients.pooled.delete(id)
+    }
+  }
+}
+
+/** The clients that have one principal and one envelope. */
+type Profile = {
+  readonly key: string
+  readonly pool: SessionPool
+  readonly subscriptions: StreamSubscriptions
+  readonly asks: boolean
+  calls: number
+  usedAtMs: number
+  turn: Promise<Outcome>
+}
+
+const profilesMax = 4096
+const idleMs = 600_000
+const sweepMs = 60_000
+const processGrowthMs = 200
+const done: Outcome = { kind: 'result', result: emptyObject }
+const noCaller = rpcError(rpcCodes.invalidRequest, 'a stateless client can provide input only during a request')
+
+function isIdle({ calls, subscriptions }: Profile): boolean {
+  return calls === 0 && subscriptions.uris.length === 0
+}
+
+function inSession(call: Call, { id }: PooledSession): Call {
+  return { ...call, origin: { session: id, requestId: asJsonText('0'), isKept: false, isContinued: false } }
+}
+
+function overloaded(message: string): Outcome {
+  return { kind: 'rejected', error: new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: 1000 }) }
+}

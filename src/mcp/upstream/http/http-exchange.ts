@@ -1,0 +1,309 @@
+import type { IncomingHttpHeaders } from 'node:http'
+import type { Dispatcher } from 'undici'
+import { Pieces } from '../../../std/pieces.ts'
+import { TurnBudget } from '../connection/turn-budget.ts'
+import { firstValue, makeBody, mediaType, textOf, type Body } from './http-body.ts'
+import type { SessionCookies } from './http-cookies.ts'
+import { Decompressor } from './http-decompressor.ts'
+import { redirectsMax, type Redirect } from './http-redirect.ts'
+import type { TokenSource } from './token-source.ts'
+import { describeError } from '../../../model/operating-error.ts'
+import { redacted } from '../../../model/secrets.ts'
+
+/**
+ * One HTTP request and its answer, read as the messages in it: one JSON body, or the events of a stream. Says exactly once
+ * how it ended, and whether any byte of the request can have left this node. What a broken stream can be resumed from is
+ * kept; doing so is left to others.
+ */
+export type ExchangeRequest = {
+  readonly target: ExchangeTarget
+  readonly method: 'POST' | 'GET' | 'DELETE'
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string | null
+  readonly messageBytesMax: number
+  /** How much of an error response is read, if it is JSON or has a known length. */
+  readonly refusalBytesMax: number
+  readonly cookies?: SessionCookies
+  readonly tokens?: TokenSource | undefined
+  /** Returns the target of a redirect that is to be followed. */
+  readonly follow?: (from: ExchangeTarget, redirect: Redirect) => ExchangeTarget | null
+}
+
+export type ExchangeTarget = { readonly pool: Dispatcher; readonly origin: string; readonly path: string }
+
+/** A response other than 2xx, including a redirect that was not followed. */
+export type HttpRefusal = {
+  readonly kind: 'refused'
+  readonly status: number
+  readonly body: string
+  readonly isJson: boolean
+}
+
+export type ExchangeEvents = {
+  /** The head of a 2xx answer is here. */
+  accepted(headers: IncomingHttpHeaders): void
+  message(text: string): void
+  /** An event of another kind than `message`. */
+  other?(kind: string, data: string): void
+  ended(end: ExchangeEnd): void
+}
+
+export type ExchangeEnd =
+  | { readonly kind: 'done' }
+  | HttpRefusal
+  /** One clause without secrets. */
+  | { readonly kind: 'not-sent' | 'broken' | 'too-large'; readonly reason: string }
+
+type Controller = Parameters<NonNullable<Dispatcher.DispatchHandler['onRequestStart']>>[0]
+
+export class HttpExchange {
+  readonly #request: ExchangeRequest
+  readonly #events: ExchangeEvents
+  #controller: Controller | null = null
+  #body: Body | null = null
+  #refusal: Refusal | null = null
+  #lastEventId: string | null = null
+  #retryMs: number | null = null
+  #decompressor: Decompressor | null = null
+  #status: number | null = null
+  #token: string | null = null
+  #hasReplacedToken = false
+  #isHeld = false
+  readonly #turnBudget = new TurnBudget()
+  #isWhole = false
+  #hasEnded = false
+
+  constructor(request: ExchangeRequest, events: ExchangeEvents) {
+    this.#request = request
+    this.#events = events
+  }
+
+  /** Bytes of it may have left; before that it can still be taken back. */
+  get isSent(): boolean {
+    return this.#controller !== null
+  }
+
+  get hasHead(): boolean {
+    return this.#status !== null
+  }
+
+  get status(): number | null {
+    return this.#status
+  }
+
+  /** Nothing more comes; where its body is one message, it is told now. */
+  get isWhole(): boolean {
+    return this.#isWhole
+  }
+
+  /** Of the last event that had an id: what the stream can be resumed from. */
+  get lastEventId(): string | null {
+    return this.#lastEventId
+  }
+
+  /** The server's own word about when to come back. */
+  get retryMs(): number | null {
+    return this.#retryMs
+  }
+
+  start(): void {
+    const token = this.#request.tokens?.current() ?? null
+    if (token instanceof Promise)
+      token.then((ready) => this.#startWith(ready)).catch((error) => this.#lacksToken(error))
+    else this.#startWith(token)
+  }
+
+  #startWith(token: string | null): void {
+    this.#token = token
+    this.#dispatch(this.#request.target, 0)
+  }
+
+  #lacksToken(error: unknown): void {
+    this.#end({ kind: 'not-sent', reason: `no OAuth token: ${describeError(error)}` })
+  }
+
+  /**
+   * Replaces the token after a 401, and returns whether the request is sent again. A 401 without a challenge may come from
+   * a tool that has already run, so only later requests get the new token.
+   */
+  #retriesWithNewToken(headers: IncomingHttpHeaders): boolean {
+    const { tokens } = this.#request
+    if (tokens === undefined || this.#token === null || this.#hasReplacedToken) return false
+    this.#hasReplacedToken = true
+    const replaced = tokens.replace(this.#token).catch(() => null)
+    if (headers['www-authenticate'] === undefined) return false
+    this.#controller = null
+    void replaced.then((token) =>
+      token === null ? this.#end({ kind: 'refused', status: 401, isJson: false, body: '' }) : this.#startWith(token),
+    )
+    return true
+  }
+
+  #dispatch(target: ExchangeTarget, redirects: number): void {
+    const { method, body, cookies, follow } = this.#request
+    if (this.#hasEnded) return
+    if (cookies?.loading) return void cookies.loading.then(() => this.#dispatch(target, redirects))
+    let headers = cookies?.addTo(this.#request.headers, urlOf(target)) ?? this.#request.headers
+    if (this.#token !== null) headers = { ...headers, authorization: `Bearer ${this.#token}` }
+    let hasMoved = false
+    target.pool.dispatch(
+      { origin: target.origin, path: target.path, method, headers, body },
+      {
+        onRequestStart: (controller) => {
+          if (this.#hasEnded) return controller.abort(new Error('aborted'))
+          this.#controller = controller
+          if (this.#isHeld) controller.pause()
+        },
+        onResponseStart: (controller, status, responseHeaders) => {
+          const setCookie = responseHeaders['set-cookie']
+          if (setCookie !== undefined) cookies?.store(urlOf(target), setCookie)
+          hasMoved = status === 401 && this.#retriesWithNewToken(responseHeaders)
+          if (hasMoved) return controller.abort(new Error('unauthorized'))
+          const location = redirects < redirectsMax ? firstValue(responseHeaders['location']) : undefined
+          const next = location === undefined ? null : follow?.(target, { method, status, location })
+          if (!next) return this.#onHead(status, responseHeaders)
+          hasMoved = true
+          controller.abort(new Error('redirected'))
+          this.#dispatch(next, redirects + 1)
+        },
+        onResponseData: (controller, chunk) => {
+          if (hasMoved) return
+          if (this.#decompressor === null) this.#onData(chunk)
+          else if (!this.#decompressor.write(chunk)) return controller.pause()
+          if (!this.#turnBudget.take(chunk)) return
+          controller.pause()
+          setImmediate(() => this.#isHeld || controller.resume())
+        },
+        onResponseEnd: () => {
+          if (hasMoved) return
+          if (this.#decompressor === null) this.#onEnd()
+          else this.#decompressor.end(() => this.#onEnd())
+        },
+        onResponseError: (_controller, error) => {
+          if (hasMoved || this.#hasEnded) return
+          if (this.#decompressor === null) this.#onError(error)
+          else this.#decompressor.end(() => this.#onError(error))
+        },
+      },
+    )
+  }
+
+  #onError(error: Error): void {
+    if (this.#refusal !== null) return this.#refuse(this.#refusal)
+    const proxyStatus = proxyStatusOf(error)
+    if (proxyStatus === undefined) this.#end({ kind: this.isSent ? 'broken' : 'not-sent', reason: nameOf(error) })
+    else this.#end({ kind: 'not-sent', reason: `the proxy returned HTTP status ${proxyStatus}` })
+  }
+
+  /** Reads no more of the answer until told otherwise, but for what has come already. */
+  setHeld(isHeld: boolean): void {
+    this.#isHeld = isHeld
+    if (isHeld) this.#controller?.pause()
+    // Not within the turn of another answer: undici has one parser for all.
+    else queueMicrotask(() => this.#isHeld || this.#controller?.resume())
+  }
+
+  /** Closes our side. No event follows. */
+  abort(): void {
+    this.#hasEnded = true
+    this.#decompressor?.destroy()
+    this.#controller?.abort(new Error('aborted'))
+  }
+
+  #onHead(status: number, headers: IncomingHttpHeaders): void {
+    if (this.#hasEnded || status < 200) return
+    this.#status = status
+    const encoding = headers['content-encoding']
+    if (encoding !== undefined)
+      this.#decompressor = Decompressor.of(encoding, {
+        data: (chunk) => this.#onData(chunk),
+        drained: () => this.#isHeld || this.#controller?.resume(),
+        failed: () => this.#breakOff({ kind: 'broken', reason: 'invalid compressed data' }),
+      })
+    if (status >= 300) {
+      const isJson = mediaType(headers) === 'application/json'
+      const isRead = this.#request.refusalBytesMax > 0 && (isJson || headers['content-length'] !== undefined)
+      if (isRead) this.#refusal = { status, isJson, body: new Pieces() }
+      else this.#breakOff({ kind: 'refused', status, isJson, body: '' })
+      return
+    }
+    this.#body = makeBody(this.#request.method, mediaType(headers), {
+      bytesMax: this.#request.messageBytesMax,
+      message: (text) => {
+        if (!this.#hasEnded) this.#events.message(text)
+      },
+      other: (kind, data) => {
+        if (!this.#hasEnded) this.#events.other?.(kind, data)
+      },
+      id: (id) => {
+        if (!this.#hasEnded) this.#lastEventId = id
+      },
+      retry: (ms) => (this.#retryMs = ms),
+    })
+    this.#events.accepted(headers)
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.#hasEnded) return
+    if (this.#refusal !== null) this.#onRefusalData(this.#refusal, chunk)
+    if (this.#body === null) return
+    if (!this.#body.feed(chunk))
+      this.#breakOff({ kind: 'too-large', reason: `a message of more than ${this.#request.messageBytesMax} bytes` })
+  }
+
+  #onEnd(): void {
+    if (this.#hasEnded) return
+    this.#isWhole = true
+    if (this.#refusal !== null) this.#refuse(this.#refusal)
+    this.#body?.finish()
+    this.#end({ kind: 'done' })
+  }
+
+  #onRefusalData(refusal: Refusal, chunk: Buffer): void {
+    const { refusalBytesMax } = this.#request
+    refusal.body.add(chunk.subarray(0, refusalBytesMax - refusal.body.length))
+    if (refusal.body.length < refusalBytesMax) return
+    this.#refuse(refusal)
+    this.#controller?.abort(new Error('aborted'))
+  }
+
+  #refuse({ status, isJson, body }: Refusal): void {
+    const text = textOf(body)
+    this.#end({
+      kind: 'refused',
+      status,
+      isJson,
+      body: this.#token === null ? text : text.replaceAll(this.#token, redacted),
+    })
+  }
+
+  #breakOff(end: ExchangeEnd): void {
+    this.#end(end)
+    this.#controller?.abort(new Error('aborted'))
+  }
+
+  #end(end: ExchangeEnd): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    this.#decompressor?.destroy()
+    this.#events.ended(end)
+  }
+}
+
+/** An error response whose body is still being read. */
+type Refusal = { readonly status: number; readonly isJson: boolean; readonly body: Pieces }
+
+function urlOf({ origin, path }: ExchangeTarget): string {
+  return origin + path
+}
+
+/** undici reports a proxy's refusal only in the text of an error. */
+function proxyStatusOf({ message }: Error): string | undefined {
+  return /^Proxy [\w ]+ \((\d{3})\)/.exec(message)?.[1]
+}
+
+/** The cause by its code: messages of network errors name addresses, and those may hold credentials. */
+function nameOf(error: Error): string {
+  const code = (error as NodeJS.ErrnoException).code
+  return typeof code === 'string' ? code : error.name
+}

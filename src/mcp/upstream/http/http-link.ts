@@ -1,0 +1,385 @@
+import { unreachable } from '../../../std/assert.ts'
+import { Backoff } from '../../../std/backoff.ts'
+import { ChurningMap } from '../../../std/churning-map.ts'
+import type { Timer } from '../../../std/clock.ts'
+import { deferred } from '../../../std/deferred.ts'
+import type { ExchangeEnd, ExchangeEvents, HttpExchange, HttpRefusal } from './http-exchange.ts'
+import { HttpRequest, isPassing, type RequestEnd } from './http-request.ts'
+import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
+import { HttpTells } from './http-notifications.ts'
+import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
+import { notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
+import { SessionCookies } from './http-cookies.ts'
+import { firstValue } from './http-body.ts'
+import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
+
+/**
+ * One Streamable HTTP session: every message is a POST of its own, every request has a stream of its own, and one GET
+ * stream brings what belongs to no request. A stream that ends without its answer fails its request at once, unless the
+ * server said from what it can be resumed. Configured headers and URLs are never logged.
+ */
+const sessionIdPattern = /^[\x20-\x7e]{1,1024}$/
+
+export class HttpLink implements Link {
+  readonly hasStreams = true
+  readonly #options: HttpServerOptions
+  readonly #server: HttpServer
+  readonly #events: LinkEvents
+  readonly #requests = new ChurningMap<number, HttpRequest>()
+  /** All that is no awaited request, with what its end settles. */
+  readonly #others = new Map<HttpExchange | HttpRequest, () => void>()
+  /** Answered requests whose stream is still open. */
+  readonly #lingering = new Map<number, Timer>()
+  readonly #timers = new Set<Timer>()
+  readonly #listenBackoff: Backoff
+  readonly #tells: HttpTells
+  readonly #cookies = new SessionCookies()
+  #sessionId: string | null = null
+  #protocolVersion: string | null = null
+  #cancels = 0
+  #hasListened = false
+  /** What the GET stream can be resumed from. */
+  #heardId: string | null = null
+  #hasEnded = false
+  #isForgotten = false
+  #lacksStream = false
+  /** The running session check, or the one that found the session lost. */
+  #check: Promise<HttpRefusal | null> | null = null
+  #isClosed = false
+
+  constructor(options: HttpServerOptions, server: HttpServer, events: LinkEvents) {
+    this.#options = options
+    this.#server = server
+    this.#events = events
+    const { listenDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
+    this.#listenBackoff = new Backoff({ minMs, maxMs }, options.random)
+    this.#tells = new HttpTells({
+      ...options,
+      post: (text) => this.#perform({ method: 'POST', body: text }),
+      pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
+      failed: (reason) => this.#end({ kind: 'unreachable', reason }),
+    })
+  }
+
+  get hasSession(): boolean {
+    return this.#sessionId !== null
+  }
+
+  request(id: number, text: string): void {
+    const { clock, limits } = this.#options
+    const exchange = (after: string | null, events: ExchangeEvents): HttpExchange =>
+      this.#exchange(after === null ? { method: 'POST', body: text } : { method: 'GET', after, pool: 'calls' }, events)
+    const request = new HttpRequest(
+      { exchange, clock, limits },
+      {
+        message: (message) => this.#events.message(message, id),
+        ended: (end) => {
+          const mayFollow = request.isDeferred && this.#protocolVersion !== null && !this.#lacksStream
+          if (end.kind === 'done' && mayFollow && !request.isAnswered) return
+          this.#forget(id)
+          if (!request.isAnswered) void this.#fail(id, end)
+        },
+      },
+    )
+    this.#requests.set(id, request)
+    request.start()
+  }
+
+  tell(text: string): Promise<void> {
+    return this.#tells.tell(text)
+  }
+
+  answer(text: string): void {
+    this.#tells.answer(text)
+  }
+
+  abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
+    const request = this.#requests.get(id)
+    if (request === undefined) return 'sent'
+    this.#requests.delete(id)
+    if (!request.isSent) {
+      request.abort()
+      return 'withdrawn'
+    }
+    if (this.#cancels >= this.#options.limits.callsInFlightMax) {
+      this.#options.log.warn('upstream-message-dropped', { reason: 'too many messages are in flight' })
+      request.abort()
+      return 'sent'
+    }
+    this.#cancels += 1
+    request.ignore()
+    this.#others.set(request, () => undefined)
+    const cancel = async (): Promise<void> => {
+      if (this.#isClosed) return
+      await this.#perform({ method: 'POST', body: cancelText })
+      this.#cancels -= 1
+      this.#others.delete(request)
+      request.abort()
+    }
+    // Requests and cancels travel on different connections: the cancel must not overtake its request.
+    if (request.hasHead) void cancel()
+    else this.#after(this.#options.limits.cancelDelayMs, () => void cancel())
+    return 'sent'
+  }
+
+  setHeld(id: number, isHeld: boolean): void {
+    this.#requests.get(id)?.setHeld(isHeld)
+  }
+
+  release(id: number): void {
+    const request = this.#requests.get(id)
+    if (request === undefined) return
+    request.answered()
+    if (request.isWhole) return this.#forget(id)
+    // Servers close the stream after the answer; one that does not is not waited for.
+    const timer = this.#options.clock.after(this.#options.limits.lingerMs, () => {
+      request.abort()
+      this.#forget(id)
+    })
+    this.#lingering.set(id, timer)
+  }
+
+  negotiated(protocolVersion: string): void {
+    this.#protocolVersion = protocolVersion
+  }
+
+  listen(): Promise<void> {
+    if (this.#isClosed || this.#hasEnded) return Promise.resolve()
+    const { clock, limits } = this.#options
+    const after = this.#heardId
+    let openedAt = Infinity
+    const known = deferred<void>()
+    const settle = (): void => {
+      timer.cancel()
+      known.resolve()
+    }
+    const timer = clock.after(limits.listenWaitMs, settle)
+    const exchange: HttpExchange = this.#exchange(
+      { method: 'GET', pool: 'streams', ...(after === null ? {} : { after }) },
+      {
+        accepted: () => {
+          openedAt = clock.monotonic()
+          // Not all that give ids keep what is behind them.
+          if (this.#hasListened) this.#events.missed()
+          this.#hasListened = true
+          settle()
+        },
+        message: (text) => {
+          this.#listenBackoff.reset()
+          this.#events.message(text, null)
+        },
+        ended: (end) => {
+          this.#others.delete(exchange)
+          settle()
+          // Some servers end it as soon as it is there, every time.
+          if (clock.monotonic() - openedAt >= limits.restartDelayMaxMs) this.#listenBackoff.reset()
+          this.#heardId = end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
+          this.#listenAgain(end, { retryMs: exchange.retryMs, wasResumed: after !== null })
+        },
+      },
+    )
+    this.#others.set(exchange, settle)
+    exchange.start()
+    return known.promise
+  }
+
+  async close(): Promise<void> {
+    const endsSession = this.#sessionId !== null && !this.#isForgotten
+    this.#hasEnded = true
+    this.#isClosed = true
+    this.#tells.close()
+    for (const timer of [...this.#timers, ...this.#lingering.values()]) timer.cancel()
+    this.#timers.clear()
+    this.#lingering.clear()
+    for (const [id, request] of this.#requests.entries()) {
+      const { isSent } = request
+      request.abort()
+      if (!isSent) this.#events.failed(id, notSent(this.#options.server.name, 'was stopped'))
+    }
+    this.#requests.clear()
+    for (const [exchange, settle] of this.#others) {
+      exchange.abort()
+      settle()
+    }
+    this.#others.clear()
+    if (endsSession) await this.#perform({ method: 'DELETE', timeoutMs: this.#options.limits.exitGraceMs })
+  }
+
+  #listenAgain(end: ExchangeEnd, { retryMs, wasResumed }: { retryMs: number | null; wasResumed: boolean }): void {
+    if (end.kind === 'not-sent') {
+      this.#end({ kind: 'unreachable', reason: `is unreachable (${end.reason})` })
+      return
+    }
+    if (end.kind === 'refused') {
+      // Servers without such a stream may say 404 to every GET.
+      if (this.#isDoubtful(end)) void this.#checkSession()
+      // 405 and the like: the server has no such stream, unless it only could not go on with the one before.
+      this.#lacksStream = !isPassing(end.status) && !wasResumed
+      if (this.#lacksStream) return
+    }
+    const { resumeDelayMinMs, resumeDelayMaxMs } = this.#options.limits
+    const asked = retryMs === null ? 0 : Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, retryMs))
+    this.#after(asked || this.#listenBackoff.next(), () => void this.listen())
+  }
+
+  /** One message that nobody waits for an answer to; ends in any case within its time (null). */
+  #perform(request: { method: 'POST' | 'DELETE'; body?: string; timeoutMs?: number }): Promise<ExchangeEnd | null> {
+    return new Promise((resolve) => {
+      const settle = (end: ExchangeEnd | null): void => {
+        timer.cancel()
+        this.#others.delete(exchange)
+        resolve(end)
+      }
+      const exchange = this.#exchange(request, {
+        accepted: () => undefined,
+        message: () => undefined,
+        ended: (end) => {
+          if (request.method === 'POST' && request.body !== sessionCheck && this.#isSessionLost(end))
+            this.#end(sessionLost)
+          settle(end)
+        },
+      })
+      const timer = this.#options.clock.after(request.timeoutMs ?? this.#options.limits.tellTimeoutMs, () => {
+        exchange.abort()
+        settle(null)
+      })
+      this.#others.set(exchange, () => settle(null))
+      exchange.start()
+    })
+  }
+
+  #exchange({ method, body, after, pool }: Message, events: ExchangeEvents): HttpExchange {
+    const headers: Record<string, string> = {}
+    // In UTF-8, as event streams are; a header's characters are bytes.
+    if (after !== undefined) headers['last-event-id'] = Buffer.from(after).toString('latin1')
+    if (this.#sessionId !== null) headers['mcp-session-id'] = this.#sessionId
+    if (this.#protocolVersion !== null) headers['mcp-protocol-version'] = this.#protocolVersion
+    return this.#server.exchange(
+      { method, body: body ?? null, headers, pool: pool ?? 'calls', cookies: this.#cookies },
+      method === 'POST' ? this.#trackingSessionId(events) : events,
+    )
+  }
+
+  /** Like the official client, adopts a session id from any POST response. An echo of an older id changes nothing. */
+  #trackingSessionId(events: ExchangeEvents): ExchangeEvents {
+    const sent = this.#sessionId
+    return {
+      ...events,
+      accepted: (headers) => {
+        const given = firstValue(headers['mcp-session-id'])
+        if (given !== undefined && given !== sent && sessionIdPattern.test(given)) this.#sessionId = given
+        events.accepted(headers)
+      },
+    }
+  }
+
+  async #fail(id: number, end: RequestEnd): Promise<void> {
+    if (end.kind !== 'refused') return this.#events.failed(id, this.#failure(end))
+    const isResponse = isErrorFor(id, end)
+    const needsCheck = this.#isDoubtful(end) && (isResponse || !this.#isSessionLost(end))
+    const ping = needsCheck ? await this.#checkSession() : null
+    if (ping !== null && wasRejectedUnread(id, end, ping)) this.#events.failed(id, { kind: 'session-lost' })
+    else if (isResponse) this.#events.message(end.body, id)
+    else this.#events.failed(id, this.#failure(end))
+  }
+
+  #isDoubtful(end: HttpRefusal): boolean {
+    return this.#sessionId !== null && suggestsLostSession(end)
+  }
+
+  /** Pings the server. If the session is lost, ends the link and returns the response that proves it. */
+  #checkSession(): Promise<HttpRefusal | null> {
+    if (this.#isClosed) return Promise.resolve(null)
+    this.#check ??= this.#perform({ method: 'POST', body: sessionCheck }).then((end) => {
+      if (end?.kind === 'refused' && confirmsLostSession(end)) {
+        this.#end(sessionLost)
+        return end
+      }
+      this.#check = null
+      return null
+    })
+    return this.#check
+  }
+
+  #failure(end: RequestEnd): LinkFailure {
+    const { name } = this.#options.server
+    switch (end.kind) {
+      case 'done':
+        return unknownOutcome(name, 'ended its response without a result')
+      case 'too-large':
+        return oversized(name, `exceeded messageBytesMax (${end.reason})`)
+      case 'broken':
+        return unknownOutcome(name, `disconnected before responding (${end.reason})`)
+      case 'not-sent': {
+        const reason = `is unreachable (${end.reason})`
+        this.#end({ kind: 'unreachable', reason })
+        return notSent(name, reason)
+      }
+      case 'refused':
+        return this.#refusal(end)
+      case 'not-resumed':
+        if (this.#isSessionLost(end.why)) this.#end(sessionLost)
+        return unknownOutcome(name, `disconnected before responding, and ${whyNot(end.why)}`)
+      default:
+        return unreachable(end)
+    }
+  }
+
+  #refusal(end: HttpRefusal): LinkFailure {
+    if (this.#isSessionLost(end)) {
+      this.#end(sessionLost)
+      return { kind: 'session-lost' }
+    }
+    // A 5xx may come after the work, from the server or from what stands before it; so may a redirect that does not ask
+    // for the same request again.
+    if ((end.status >= 400 && end.status < 500) || end.status === 307 || end.status === 308)
+      return this.#server.refusal(end)
+    return unknownOutcome(this.#options.server.name, `answered with ${describeStatus(end.status)}`)
+  }
+
+  #isSessionLost(end: RequestEnd): boolean {
+    return end.kind === 'refused' && end.status === 404 && this.#sessionId !== null
+  }
+
+  #end(end: LinkEnd): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    this.#isForgotten = end === sessionLost
+    this.#events.ended(end)
+  }
+
+  #forget(id: number): void {
+    this.#requests.delete(id)
+    const lingering = this.#lingering.get(id)
+    if (lingering === undefined) return
+    lingering.cancel()
+    this.#lingering.delete(id)
+  }
+
+  #after(ms: number, run: () => void): void {
+    if (this.#isClosed) return
+    const timer = this.#options.clock.after(ms, () => {
+      this.#timers.delete(timer)
+      run()
+    })
+    this.#timers.add(timer)
+  }
+}
+
+type Message = {
+  readonly method: 'POST' | 'GET' | 'DELETE'
+  readonly body?: string
+  /** The id of the event behind which a stream goes on. */
+  readonly after?: string
+  readonly pool?: 'calls' | 'streams'
+}
+
+function whyNot(end: ExchangeEnd): string {
+  if (end.kind === 'done') return 'was not resumed'
+  return `could not be resumed (${end.kind === 'refused' ? `HTTP status ${end.status}` : end.reason})`
+}
+
+/** Its id is no number, so that it is none of a request. */
+const sessionCheck = `{"jsonrpc":"2.0","id":"session-check","method":"ping"}`
+
+const sessionLost: LinkEnd = { kind: 'session-lost', reason: 'no longer recognizes the session' }

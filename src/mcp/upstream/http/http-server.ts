@@ -1,0 +1,189 @@
+import type { LookupFunction } from 'node:net'
+import type { Dispatcher } from 'undici'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import type { Random } from '../../../std/random.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { sharedLookup } from '../../../std/shared-lookup.ts'
+import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusal } from './http-exchange.ts'
+import { errorOfNobody } from '../../protocol/server-messages.ts'
+import type { UpstreamLimits } from '../limits.ts'
+import type { LinkFailure } from '../connection/link.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { SessionCookies } from './http-cookies.ts'
+import { openPool } from '../../../net/http-client/http-pool.ts'
+import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.ts'
+import type { TokenSource } from './token-source.ts'
+
+/**
+ * How one server is reached over HTTP, by all links to it: its pools of connections and its configured headers, which are
+ * never logged. Streams that stay open have a pool of their own, so that they take no call's place.
+ */
+export type HttpServerOptions = {
+  readonly server: ConfiguredServer
+  readonly link: Extract<ConfiguredServer['link'], { kind: 'http' }>
+  readonly log: Log
+  readonly clock: Clock
+  readonly random: Random
+  readonly limits: UpstreamLimits
+  /** Quorate's version, for the User-Agent header. */
+  readonly version: string
+  /** A DNS lookup that may refuse a host, also behind a proxy. */
+  readonly lookup?: LookupFunction | undefined
+  readonly tokens?: TokenSource | undefined
+}
+
+export type HttpRequestHead = {
+  readonly method: 'POST' | 'GET' | 'DELETE'
+  readonly body: string | null
+  readonly headers: Readonly<Record<string, string>>
+  /** Path and query, where it is not the configured URL's. */
+  readonly path?: string
+  readonly pool: PoolName
+  readonly cookies: SessionCookies
+}
+
+type PoolName = 'calls' | 'streams'
+
+export class HttpServer {
+  readonly url: URL
+  readonly #options: HttpServerOptions
+  readonly #headers: Readonly<Record<string, string>>
+  #path: string
+  readonly #origin: string
+  /** By origin. There is a second origin only after a redirect to HTTPS. */
+  readonly #pools = { calls: new Map<string, Dispatcher>(), streams: new Map<string, Dispatcher>() }
+
+  constructor(options: HttpServerOptions) {
+    this.#options = options
+    this.url = new URL(options.link.url)
+    this.#path = `${this.url.pathname}${this.url.search}`
+    this.#origin = this.url.origin
+    this.#headers = Object.fromEntries(
+      [['user-agent', `quorate/${options.version}`] as const, ...Object.entries(options.link.headers)]
+        .map(([name, value]): [string, string] => [name.toLowerCase(), value])
+        .filter(([name]) => !ownHeaders.has(name)),
+    )
+  }
+
+  exchange({ method, body, headers, path, pool, cookies }: HttpRequestHead, events: ExchangeEvents): HttpExchange {
+    const accept = method === 'GET' ? 'text/event-stream' : 'application/json, text/event-stream'
+    return new HttpExchange(
+      {
+        target: { pool: this.#pool(pool, this.#origin), origin: this.#origin, path: path ?? this.#path },
+        method,
+        body,
+        headers: {
+          // A leading spread would give every request a new hidden class in Node 20.
+          accept,
+          ...this.#headers,
+          ...(body === null ? {} : { 'content-type': 'application/json' }),
+          ...headers,
+        },
+        messageBytesMax: this.#options.limits.messageBytesMax,
+        refusalBytesMax: method === 'POST' ? this.#options.limits.refusalBytesMax : 0,
+        cookies,
+        tokens: this.#options.tokens,
+        follow: (from, redirect) => this.#follow(pool, from, redirect),
+      },
+      events,
+    )
+  }
+
+  /** The failure of a request that was rejected before any work, with the server's JSON-RPC error if it sent one. */
+  refusal({ status, body, isJson }: HttpRefusal): LinkFailure {
+    const { server, link, tokens } = this.#options
+    const mayLogIn =
+      tokens !== undefined && !('authorization' in this.#headers) && link.oauth?.grant !== 'client_credentials'
+    const hint = status === 401 && mayLogIn ? `; if it uses OAuth, run "quorate server login ${server.name}"` : ''
+    const message = `server ${server.name} refused with ${describeStatus(status)}${hint}`
+    const said = isJson ? errorOfNobody(body) : undefined
+    return {
+      kind: 'rejected',
+      error: new OperatingError('server-failed', message, { retry: 'elsewhere', said }),
+      status,
+    }
+  }
+
+  /** Requests a health path. As in Kubernetes, any status below 400 passes. Resolves with the cause of a failure, or null. */
+  async check(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null> {
+    const abort = new AbortController()
+    const origin = this.#origin
+    const request = async (): Promise<string | null> => {
+      const token = await this.#options.tokens?.current()
+      const { statusCode, body } = await this.#pool('calls', origin).request({
+        origin,
+        path,
+        method: 'GET',
+        headers: { ...this.#headers, ...(token && { authorization: `Bearer ${token}` }) },
+        signal: abort.signal,
+      })
+      await body.dump()
+      return statusCode < 400 ? null : `the health path returned HTTP status ${statusCode}`
+    }
+    const failure = await within(
+      request().catch(() => 'cannot reach the health path'),
+      { clock: this.#options.clock, ms: timeoutMs, cancelled },
+    )
+    if (failure !== 'late') return failure
+    abort.abort()
+    return `no response from the health path within ${timeoutMs} ms`
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#pools.calls.values(), ...this.#pools.streams.values()].map((pool) => pool.destroy()))
+  }
+
+  #follow(pool: PoolName, from: ExchangeTarget, redirect: Redirect): ExchangeTarget | null {
+    const url = new URL(from.origin + from.path)
+    const to = redirectTarget(url, redirect)
+    if (to === null) return null
+    const path = to.pathname + to.search
+    // Remembering a trailing slash saves a round trip on every call.
+    if (from.path === this.#path && differsBySlash(url, to)) this.#path = path
+    return { pool: this.#pool(pool, to.origin), origin: to.origin, path }
+  }
+
+  #pool(name: PoolName, origin: string): Dispatcher {
+    let pool = this.#pools[name].get(origin)
+    if (pool === undefined) {
+      const { limits, server, lookup = sharedLookup } = this.#options
+      const calls = 2 * limits.callsInFlightMax + limits.tellsInFlightMax
+      // Every per-session connection may overlap with one that is closing.
+      const connections = name === 'calls' ? calls : 2 * server.isolatedMax + sparesMax
+      const connect = { timeout: limits.connectTimeoutMs, lookup }
+      pool = openPool(
+        origin,
+        { connections, connect, headersTimeout: 0, bodyTimeout: 0 },
+        process.env,
+        this.#options.lookup,
+      )
+      this.#pools[name].set(origin, pool)
+    }
+    return pool
+  }
+}
+
+export function describeStatus(status: number): string {
+  return `HTTP status ${status}${status < 400 ? ' (redirect not followed; set "url" to the final address)' : ''}`
+}
+
+/** Streams beside those of single sessions: the shared one, and those of links that are being replaced. */
+const sparesMax = 16
+
+/** What this side of the protocol says itself, or leaves to the HTTP client. */
+const ownHeaders = new Set([
+  'accept',
+  'connection',
+  'content-length',
+  'content-type',
+  'expect',
+  'keep-alive',
+  'last-event-id',
+  'mcp-protocol-version',
+  'mcp-session-id',
+  'transfer-encoding',
+  'upgrade',
+])

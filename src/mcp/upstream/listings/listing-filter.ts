@@ -1,0 +1,195 @@
+import type { Call, Outcome } from '../../calls/call.ts'
+import { isObject } from '../../../std/is-object.ts'
+import {
+  asJsonText,
+  editJson,
+  isUnambiguous,
+  jsonElements,
+  jsonMember,
+  jsonScalarAt,
+  sliceJson,
+  toJsonText,
+} from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { Offer } from '../../../model/offer.ts'
+import { rpcError } from '../../protocol/json-rpc.ts'
+import { allLists, listAskedBy, namingOf, type ListKind } from './listings.ts'
+import type { OfferedNames } from '../../../model/configured-server.ts'
+import type { PinFilter } from './pin-filter.ts'
+
+/**
+ * What of a server this node lets clients see, by the operator's lists of names and patterns. What is not seen is not in the
+ * published offer, and a call that names it all the same gets the answer of a server that has no such thing.
+ */
+type Kind = keyof OfferedNames
+
+export class Allowance {
+  readonly #rules: Readonly<Record<Kind, Rules>>
+  readonly #isEverything: boolean
+  readonly #pins: PinFilter | undefined
+
+  constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: PinFilter) {
+    this.#pins = pins
+    const matchers = (kind: Kind, patterns: readonly string[]): Matcher[] =>
+      patterns.flatMap((pattern) => readingsOf(kind, pattern)).map(matcherOf)
+    const rules = (kind: Kind): Rules => ({
+      allow: matchers(kind, allow[kind]),
+      deny: matchers(kind, deny[kind]),
+    })
+    this.#rules = { tools: rules('tools'), resources: rules('resources'), prompts: rules('prompts') }
+    this.#isEverything =
+      pins === undefined && Object.values(this.#rules).every((each) => each.allow.length + each.deny.length === 0)
+  }
+
+  allows(kind: Kind, name: string): boolean {
+    const { allow, deny } = this.#rules[kind]
+    if (allow.length + deny.length === 0) return true
+    return readingsOf(kind, name).every((reading) => {
+      // A URL parser encodes what stands in patterns as it is: `{id}`, `é`.
+      const spellings = kind === 'resources' ? [reading, decoded(reading)] : [reading]
+      const isIn = (rules: readonly Matcher[]): boolean =>
+        rules.some((matches) => spellings.some((spelling) => matches(spelling)))
+      return (allow.length === 0 || isIn(allow)) && !isIn(deny)
+    })
+  }
+
+  isListed(list: ListKind, name: string): boolean {
+    return this.allows(kindOf(list), name)
+  }
+
+  offered(offer: Offer): Offer {
+    if (this.#isEverything) return offer
+    const seen = { ...offer }
+    for (const list of allLists) seen[list] = this.#filtered(offer[list], kindOf(list), namingOf(list))
+    return { ...seen, tools: this.#pins?.filter(seen.tools) ?? seen.tools }
+  }
+
+  /** Filters a list that was fetched for one client. */
+  listed(list: ListKind, items: JsonText): JsonText {
+    if (this.#isEverything) return items
+    const allowed = this.#filtered(items, kindOf(list), namingOf(list))
+    if (list !== 'tools' || this.#pins === undefined) return allowed
+    this.#pins.observeSession(allowed)
+    return this.#pins.filter(allowed)
+  }
+
+  /** A request for a list, or for a page of it, as what is seen of its answer. Others stay what they are. */
+  answered(method: string, outcome: Promise<Outcome>): Promise<Outcome> {
+    const list = this.#isEverything ? undefined : listAskedBy(method)
+    return list === undefined ? outcome : this.#answeredList(list, outcome)
+  }
+
+  /** Null: the call may go. A name that the server could read as another one than is judged here is none. */
+  refusal({ method, params }: Pick<Call, 'method' | 'params'>): Outcome | null {
+    const named = this.#isEverything ? undefined : namedBy.get(method)?.(params)
+    if (named === undefined) return null
+    const { kind, path, beside = path } = named
+    const isClear = isUnambiguous(params, path) && isUnambiguous(params, beside)
+    const name = jsonScalarAt(params, ...path)
+    // The server has its own words for who names nothing.
+    if (isClear && name === undefined) return null
+    if (!isClear || typeof name !== 'string')
+      return { kind: 'error', error: rpcError(invalidParams, `params.${path.join('.')} must be a single string`) }
+    const isWithheld = kind === 'tools' && this.#pins?.mayCall(name) === false
+    return this.allows(kind, name) && !isWithheld ? null : { kind: 'error', error: unknownError(kind, name) }
+  }
+
+  async #answeredList(list: ListKind, asked: Promise<Outcome>): Promise<Outcome> {
+    const outcome = await asked
+    const range = outcome.kind === 'result' ? jsonMember(outcome.result, list) : undefined
+    if (outcome.kind !== 'result' || range === undefined) return outcome
+    const text = this.listed(list, sliceJson(outcome.result, range))
+    return { kind: 'result', result: editJson(outcome.result, [{ ...range, text }]) }
+  }
+
+  #filtered(list: JsonText, kind: Kind, naming: string): JsonText {
+    const items: unknown = JSON.parse(list)
+    if (!Array.isArray(items)) return list
+    const isSeen = (item: unknown): boolean => {
+      const name = isObject(item) ? item[naming] : undefined
+      return typeof name === 'string' && this.allows(kind, name)
+    }
+    if (items.every(isSeen)) return list
+    const seen = jsonElements(list).filter((_, at) => isSeen(items[at]))
+    return asJsonText(`[${seen.map((range) => sliceJson(list, range)).join(',')}]`)
+  }
+}
+
+/**
+ * A name, or a pattern, as servers may read it. Many take a URI for what a URL parser makes of it, the official SDK too, and
+ * those with files decode it: `x:/a/../b`, `X:/b` and `x:/%62` may all be `x:/b`.
+ */
+function readingsOf(kind: Kind, name: string): readonly string[] {
+  return kind === 'resources' ? [...new Set([name, hrefOf(name), hrefOf(decoded(name))])] : [name]
+}
+
+function kindOf(list: ListKind): Kind {
+  return list === 'resourceTemplates' ? 'resources' : list
+}
+
+function hrefOf(uri: string): string {
+  return URL.canParse(uri) ? new URL(uri).href : uri
+}
+
+/** But for `*`, which in a pattern would stand for anything. */
+function decoded(uri: string): string {
+  if (!uri.includes('%')) return uri
+  try {
+    return decodeURIComponent(uri.replaceAll(/%2a/gi, '%252A'))
+  } catch {
+    return uri
+  }
+}
+
+type Rules = { readonly allow: readonly Matcher[]; readonly deny: readonly Matcher[] }
+type Matcher = (name: string) => boolean
+
+/** `*` stands for any characters, also none. Takes no longer than name times pattern, whatever stands in them. */
+function matcherOf(pattern: string): Matcher {
+  const [first = '', ...rest] = pattern.split('*')
+  const last = rest.pop()
+  if (last === undefined) return (name) => name === pattern
+  return (name) => {
+    if (!name.startsWith(first)) return false
+    let at = first.length
+    for (const part of rest) {
+      const found = name.indexOf(part, at)
+      if (found === -1) return false
+      at = found + part.length
+    }
+    return name.length - last.length >= at && name.endsWith(last)
+  }
+}
+
+/** Where the params name something. `beside`: what else decides of what kind that is. */
+type Named = { readonly kind: Kind; readonly path: readonly string[]; readonly beside?: readonly string[] }
+
+const tool: Named = { kind: 'tools', path: ['name'] }
+const prompt: Named = { kind: 'prompts', path: ['name'] }
+const resource: Named = { kind: 'resources', path: ['uri'] }
+
+/** The methods that name something of an offer. */
+const namedBy = new Map<string, (params: JsonText) => Named>([
+  ['tools/call', () => tool],
+  ['prompts/get', () => prompt],
+  ['resources/read', () => resource],
+  ['resources/subscribe', () => resource],
+  ['resources/unsubscribe', () => resource],
+  [
+    'completion/complete',
+    (params) => completed(jsonScalarAt(params, 'ref', 'type') === 'ref/prompt' ? prompt : resource),
+  ],
+])
+
+function completed({ kind, path }: Named): Named {
+  return { kind, path: ['ref', ...path], beside: ['ref', 'type'] }
+}
+
+const invalidParams = -32_602
+const nameShownMax = 200
+
+function unknownError(kind: Kind, name: string): JsonText {
+  const shown = name.slice(0, nameShownMax)
+  if (kind === 'resources') return toJsonText({ code: -32_002, message: 'Resource not found', data: { uri: shown } })
+  return rpcError(invalidParams, `Unknown ${kind === 'tools' ? 'tool' : 'prompt'}: ${shown}`)
+}

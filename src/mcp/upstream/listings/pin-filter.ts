@@ -1,0 +1,125 @@
+import { canonicalize } from 'json-canonicalize'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { sha256Hex } from '../../../std/hash.ts'
+import { asJsonText, detachJson, jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { exceedsDepth } from '../../protocol/json-depth.ts'
+
+/**
+ * Compares the tools of one replica with the approved definitions. It runs beside the connection to the server, which every
+ * listing and call passes, whichever node or API it came through.
+ */
+export class PinFilter {
+  readonly server: ConfiguredServer
+  readonly #pins: ToolPins
+  readonly #changed: () => void
+  #shared: readonly ToolDefinition[] | null = null
+  /** Definitions that only per-session connections have listed, by digest. */
+  readonly #perSession = new Map<string, ToolDefinition>()
+  /** For each listed name, whether all its definitions are approved. */
+  readonly #verdicts = new Map<string, boolean>()
+
+  /** `changed` is called when the replica's listing has to be published again. */
+  constructor(server: ConfiguredServer, pins: ToolPins, changed: () => void) {
+    this.server = server
+    this.#pins = pins
+    this.#changed = changed
+  }
+
+  /** Null until the server has listed its tools. */
+  get observed(): readonly ToolDefinition[] | null {
+    return this.#shared && [...this.#shared, ...this.#perSession.values()]
+  }
+
+  /** Whether calls must wait for the first listing to be fetched and pinned. */
+  get isWaiting(): boolean {
+    return this.#withholds && (this.#shared === null || !this.#pins.hasBaseline(this.server.name))
+  }
+
+  observeShared(list: JsonText): void {
+    const before = new Set(this.#shared?.map(({ digest }) => digest))
+    this.#shared = definitionsOf(list)
+    const redefined = new Set(this.#shared.filter(({ digest }) => !before.has(digest)).map(({ name }) => name))
+    for (const [digest, { name }] of this.#perSession) if (redefined.has(name)) this.#perSession.delete(digest)
+    this.#judge()
+    this.#pins.observed(this)
+  }
+
+  observeSession(list: JsonText): void {
+    const known = new Set(this.observed?.map(({ digest }) => digest))
+    let room = perSessionCharactersMax
+    for (const { text } of this.#perSession.values()) room -= text.length
+    const added = definitionsOf(list).filter(({ digest, text }) => !known.has(digest) && (room -= text.length) >= 0)
+    if (added.length === 0) return
+    for (const tool of added) this.#perSession.set(tool.digest, tool)
+    this.refresh()
+    this.#pins.observed(this)
+  }
+
+  /** Applies changed approvals. */
+  refresh(): void {
+    this.#judge()
+    this.#changed()
+  }
+
+  /** A tool that the server does not list has no approved definition. */
+  mayCall(name: string): boolean {
+    return !this.#withholds || this.#verdicts.get(name) === true
+  }
+
+  filter(list: JsonText): JsonText {
+    if (!this.#withholds) return list
+    const shown = definitionsOf(list).filter(
+      ({ name, digest }) => this.#verdicts.get(name) !== false && this.#pins.isApproved(this.server.name, digest),
+    )
+    return asJsonText(`[${shown.map(({ text }) => text).join(',')}]`)
+  }
+
+  get #withholds(): boolean {
+    return this.server.pinning === 'withhold'
+  }
+
+  #judge(): void {
+    this.#verdicts.clear()
+    for (const { name, digest } of this.observed ?? [])
+      this.#verdicts.set(name, this.#verdicts.get(name) !== false && this.#pins.isApproved(this.server.name, digest))
+  }
+}
+
+/** The cluster's approvals. */
+export type ToolPins = {
+  hasBaseline(server: string): boolean
+  isApproved(server: string, digest: string): boolean
+  /** The filter is refreshed on every approval from `attach` until `detach`. */
+  attach(filter: PinFilter): void
+  detach(filter: PinFilter): void
+  observed(filter: PinFilter): void
+}
+
+export type ToolDefinition = { readonly name: string; readonly digest: string; readonly text: string }
+
+const perSessionCharactersMax = 1024 * 1024
+
+function definitionsOf(list: JsonText): ToolDefinition[] {
+  if (!list.trimStart().startsWith('[')) return []
+  return jsonElements(list).flatMap((range) => {
+    const text = detachJson(sliceJson(list, range))
+    const name = jsonScalarAt(text, 'name')
+    return typeof name === 'string' ? [{ name, digest: sha256Hex(canonicalText(text)), text }] : []
+  })
+}
+
+function quotesIn(json: string): number {
+  return json.replaceAll(/\\.|[^"\\]+/g, '').length
+}
+
+/** Ignores key order and white space. A definition without a canonical form is compared as written. */
+function canonicalText(text: string): string {
+  try {
+    const value: unknown = JSON.parse(text)
+    const canonical = exceedsDepth(value) ? text : canonicalize(value)
+    // Parsing drops a repeated key, whose value would still reach clients.
+    return quotesIn(canonical) === quotesIn(text) ? canonical : text
+  } catch {
+    return text
+  }
+}

@@ -1,0 +1,291 @@
+import { endpointTiers, type EndpointTier, type ServerEndpoint } from '../../../model/configured-server.ts'
+import type { CallId, SessionId } from '../../../model/ids.ts'
+import { isIsolated } from '../../../model/isolation.ts'
+import type { Offer } from '../../../model/offer.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { assert } from '../../../std/assert.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { Signal } from '../../../std/signal.ts'
+import { isBound } from '../../calls/affinity.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { verdictOf } from '../../calls/verdict.ts'
+import type { BreakerState } from '../../routing/breaker.ts'
+import { breakerOpenError } from '../../routing/choose.ts'
+import { healthOf, healthStates, type Health } from '../../routing/health.ts'
+import { Pool, Target } from '../../routing/pool.ts'
+import { refreshListMethod } from '../listings/listings.ts'
+import { httpLinks } from '../http/http-links.ts'
+import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
+import { timeOf } from './supervised-upstream.ts'
+import type { UpstreamStatus } from './upstream.ts'
+import { withContinuationPart } from '../../calls/stateless.ts'
+
+/**
+ * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
+ * breaker. Calls go to the best tier that has a usable endpoint, and a session with state stays on the endpoint that holds it.
+ */
+export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams> {
+  readonly #options: ServerOptions
+  /** In tier order. */
+  readonly #endpoints: readonly Endpoint[]
+  readonly #pool: Pool<Endpoint>
+  readonly #pins = new Map<SessionId, Endpoint>()
+  /** Where recent calls got no answer, so that a retry by the calling node goes elsewhere. */
+  readonly #unanswered = new Map<CallId, Endpoint[]>()
+  #published: UpstreamStatus | null = null
+
+  constructor(options: ServerOptions) {
+    this.#options = options
+    this.#endpoints = options.server.endpoints
+      .map((each, index) => this.#connect(each, index))
+      .sort((a, b) => a.tierRank - b.tierRank)
+    this.#pool = new Pool({
+      ready: () => this.#ready(),
+      isInRotation: ({ status }) => status.reason === '',
+      breakerChanged: (endpoint) => this.#announce(endpoint),
+      random: options.random,
+    })
+  }
+
+  get listProblems(): readonly string[] {
+    return this.#best().upstream.listProblems
+  }
+
+  get status(): UpstreamStatus {
+    return this.#best().status
+  }
+
+  get ownCount(): number {
+    return this.#endpoints.reduce((count, { upstream }) => count + upstream.ownCount, 0)
+  }
+
+  states(): readonly EndpointState[] {
+    const nowMs = this.#options.clock.monotonic()
+    return this.#endpoints.map((endpoint) => endpoint.state(nowMs)).sort((a, b) => a.index - b.index)
+  }
+
+  allowed(offer: Offer): Offer {
+    return this.#best().upstream.allowed(offer)
+  }
+
+  start(): void {
+    for (const { upstream } of this.#endpoints) upstream.start()
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#endpoints.map(({ upstream }) => upstream.stop()))
+  }
+
+  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    if (call.method === refreshListMethod) return this.#best().upstream.call(call, listener, cancelled)
+    const { server, clock } = this.#options
+    const startedAt = clock.monotonic()
+    const avoided = this.#unanswered.get(call.id) ?? []
+    const refused: Endpoint[] = []
+    const session = this.#stickySession(call)
+    const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
+    let attempt = call
+    let outcome: Outcome | undefined
+    while (refused.length < server.retry.maxAttempts) {
+      const endpoint = (outcome === undefined ? holder : undefined) ?? this.#choose(session, [...avoided, ...refused])
+      if (endpoint === undefined || refused.includes(endpoint)) break
+      if (session !== null) this.#pin(session, endpoint)
+      const ticket = this.#pool.begin(endpoint, endpoint !== holder)
+      const begunAt = clock.monotonic()
+      outcome = await endpoint.upstream.call(attempt, listener, cancelled)
+      if (call.client !== undefined) outcome = withContinuationPart(outcome, 'endpoint', endpoint.index)
+      const nowMs = clock.monotonic()
+      const durationMs = nowMs - begunAt
+      const verdict = verdictOf(attempt, outcome, durationMs, timeOf({ ...call, timeoutMs: null }, server))
+      this.#pool.end(endpoint, server.circuitBreaker, { ticket, verdict, durationMs, nowMs })
+      if (outcome.kind === 'unknown') this.#remember(call.id, [...avoided, endpoint])
+      if (outcome.kind !== 'not-sent' && (outcome.kind !== 'rejected' || endpoint === holder)) break
+      refused.push(endpoint)
+      if (call.timeoutMs === null) continue
+      const timeoutMs = Math.floor(call.timeoutMs - (nowMs - startedAt))
+      if (timeoutMs <= 0) break
+      attempt = { ...call, timeoutMs }
+    }
+    return outcome ?? { kind: 'not-sent', error: this.#unavailable() }
+  }
+
+  adopt(session: SessionId): void {
+    const pinned = this.#pins.get(session)
+    const endpoint = pinned?.isReady === true ? pinned : this.#choose(session, [])
+    if (endpoint === undefined) return
+    this.#pin(session, endpoint)
+    endpoint.upstream.adopt(session)
+  }
+
+  release(session: SessionId): void {
+    this.#pins.get(session)?.upstream.release(session)
+    this.#pins.delete(session)
+  }
+
+  tell(...notification: Parameters<ServerUpstreams['tell']>): void {
+    for (const { upstream } of this.#endpoints) upstream.tell(...notification)
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>): void {
+    for (const session of ended) this.#pins.delete(session)
+    for (const { upstream } of this.#endpoints) upstream.sessionsEnded(ended)
+  }
+
+  #connect(definition: ServerEndpoint, index: number): Endpoint {
+    const { server, log, onStartFailed } = this.#options
+    assert(server.link.kind === 'http', 'only HTTP servers have endpoints')
+    const link = { ...server.link, url: definition.url }
+    const options = { ...this.#options, server: { ...server, link }, log: log.child({ endpoint: index }) }
+    const upstream = new ServerUpstreams({
+      ...options,
+      links: httpLinks({ ...options, link }),
+      isEndpoint: true,
+      onStatus: (status) => this.#onStatus(endpoint, status),
+      onStartFailed: () => {
+        if (index === 0 && this.status.status === 'failed') onStartFailed?.()
+      },
+    })
+    const endpoint: Endpoint = new Endpoint(definition, index, upstream)
+    return endpoint
+  }
+
+  #onStatus(endpoint: Endpoint, status: UpstreamStatus): void {
+    const { clients, server, node } = this.#options
+    const health = healthOf(status, 'closed')
+    const hasChanged = health !== healthOf(endpoint.status, 'closed')
+    endpoint.status = status
+    if (hasChanged) {
+      if (health === 'healthy') endpoint.breaker.close()
+      this.#announce(endpoint)
+      for (const session of clients.subscribers(server.name, node)) this.adopt(session)
+    }
+    if (sameValue(this.#published, this.status)) return
+    this.#published = this.status
+    this.#options.onStatus(this.#published)
+  }
+
+  #announce(endpoint: Endpoint): void {
+    this.#options.onEndpoint?.(endpoint.state(this.#options.clock.monotonic()))
+  }
+
+  /** The endpoint whose status and listings stand for the server. */
+  #best(): Endpoint {
+    const rankOf = ({ status }: Endpoint): number => healthStates.indexOf(healthOf(status, 'closed'))
+    return this.#endpoints.reduce((best, each) => (rankOf(each) < rankOf(best) ? each : best))
+  }
+
+  #ready(): Endpoint[] {
+    return this.#endpoints.filter(({ isReady }) => isReady)
+  }
+
+  #choose(session: SessionId | null, failed: readonly Endpoint[]): Endpoint | undefined {
+    const { server, clock } = this.#options
+    const pinned = session === null ? undefined : this.#pins.get(session)
+    const rankOf = (each: Endpoint): number =>
+      (failed.includes(each) ? 16 : 0) +
+      (each.status.reason === '' ? 0 : 8) +
+      2 * each.tierRank +
+      (each === pinned ? 0 : 1)
+    const { strategy } = server.loadBalancing
+    // Endpoints gossip no gauges, so calls in flight are the only measure of their load.
+    const usable = strategy === 'resource_aware' ? 'least_connections' : strategy
+    const admitted = this.#pool.admitted(this.#ready(), server.circuitBreaker, clock.monotonic())
+    return this.#pool.pick(admitted, rankOf, failed.length === 0 ? usable : null)
+  }
+
+  /** The call's session, if its calls should stay on one endpoint. */
+  #stickySession(call: Call): SessionId | null {
+    if (call.origin === null) return null
+    const { clients } = this.#options
+    const client = clients.find(call.origin.session)
+    const asks = client === undefined || clients.asks(client)
+    return isBound(call) || isIsolated(this.status.isolation, { asks }) ? call.origin.session : null
+  }
+
+  /** The endpoint that holds state which this call needs. It outranks tiers, health and breakers. */
+  #holderOf(session: SessionId, call: Call): Endpoint | undefined {
+    const pinned = this.#pins.get(session)
+    return pinned?.isReady === true && (pinned.status.isolation === 'session' || isBound(call)) ? pinned : undefined
+  }
+
+  /** The endpoint on which a stateless client's request began. Listen streams all use the same one. */
+  #issuerOf({ continuation, stream }: Call): Endpoint | undefined {
+    if (continuation === undefined) return undefined
+    return this.#ready().find(({ index }) => stream !== undefined || index === continuation.endpoint)
+  }
+
+  #pin(session: SessionId, endpoint: Endpoint): void {
+    const previous = this.#pins.get(session)
+    this.#pins.set(session, endpoint)
+    if (previous === undefined || previous === endpoint) return
+    previous.upstream.release(session)
+    endpoint.upstream.adopt(session)
+  }
+
+  #remember(id: CallId, failed: Endpoint[]): void {
+    const [oldest] = this.#unanswered.keys()
+    if (oldest !== undefined && this.#unanswered.size >= unansweredMax) this.#unanswered.delete(oldest)
+    this.#unanswered.set(id, failed)
+  }
+
+  #unavailable(): OperatingError {
+    const { server, clock } = this.#options
+    const ready = this.#ready()
+    if (ready.length > 0) return breakerOpenError(server.name, ready, clock.monotonic())
+    const message = `no endpoint of server ${server.name} is connected: ${this.status.reason}`
+    return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
+  }
+}
+
+/** Identifies an endpoint by its position in the definition, because URLs can hold secrets. */
+export type EndpointState = {
+  readonly index: number
+  readonly tier: EndpointTier
+  readonly weight: number
+  readonly health: Health
+  readonly reason: string
+  readonly breaker: BreakerState
+  readonly active: number
+  readonly attempts: number
+  readonly latencyMs: number | null
+}
+
+const unansweredMax = 1024
+
+class Endpoint extends Target {
+  readonly upstream: ServerUpstreams
+  readonly tierRank: number
+  readonly #identity: Pick<EndpointState, 'index' | 'tier' | 'weight'>
+  status: UpstreamStatus
+
+  constructor({ weight, tier }: ServerEndpoint, index: number, upstream: ServerUpstreams) {
+    super()
+    this.weight = weight
+    this.tierRank = endpointTiers.indexOf(tier)
+    this.upstream = upstream
+    this.status = upstream.status
+    this.#identity = { index, tier, weight }
+  }
+
+  get index(): number {
+    return this.#identity.index
+  }
+
+  get isReady(): boolean {
+    return this.status.status === 'ready'
+  }
+
+  state(nowMs: number): EndpointState {
+    const { status, active, attempts, latencyMs } = this
+    const breaker = this.breaker.state(nowMs)
+    return {
+      ...this.#identity,
+      health: healthOf(status, breaker),
+      reason: status.reason,
+      breaker,
+      active,
+      attempts,
+      latencyMs,
+    }
+  }
+}

@@ -1,0 +1,103 @@
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { Timer } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { LightSignal } from '../../../std/signal.ts'
+import { HealthProbe, type ProbeFailure, type ProbeOptions } from './health-probe.ts'
+import type { McpConnection } from '../connection/mcp-connection.ts'
+
+/**
+ * Checks one connection periodically and closes it if its server is frozen. A frozen server looks like one that is blocked by a
+ * long call. Both leave rotation, but the connection closes only once the calls in flight at that moment have ended.
+ */
+export class HealthMonitor {
+  readonly #options: MonitorOptions
+  readonly #probe: HealthProbe
+  readonly #stopped = new LightSignal()
+  /** Null while a check runs. */
+  #timer: Timer | null = null
+  #failures = 0
+  /** The connection's response count at the end of the previous check. */
+  #responses = 0
+  /** Later calls do not count, or steady traffic would keep a frozen server alive. */
+  #excuses: readonly PendingCall[] | null = null
+  #reason = ''
+
+  constructor(options: MonitorOptions) {
+    const { healthCheck: policy, link } = options.server
+    this.#options = options
+    this.#probe = new HealthProbe({ ...options, policy, stopped: this.#stopped })
+    if (policy.enabled && link.kind !== 'in-process') this.#schedule(policy.intervalMs)
+  }
+
+  /** Why the server is unhealthy; empty while it is healthy. */
+  get reason(): string {
+    return this.#reason
+  }
+
+  /** A call got no answer: check now instead of at the next interval. */
+  suspect(): void {
+    if (this.#timer === null || this.#failures > 0) return
+    this.#timer.cancel()
+    this.#schedule(0)
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+    this.#timer = null
+    this.#stopped.abort()
+  }
+
+  #schedule(ms: number): void {
+    if (!this.#stopped.aborted) this.#timer = this.#options.clock.after(ms, () => void this.#check())
+  }
+
+  async #check(): Promise<void> {
+    const { server, connection, clock, log } = this.#options
+    const { intervalMs, logLevel } = server.healthCheck
+    this.#timer = null
+    const startedAt = clock.monotonic()
+    if (this.#failures === 0) this.#responses = connection.responses
+    let failure = await this.#probe.check()
+    if (this.#stopped.aborted) return
+    // A server that works through a backlog answers the check late, but it answers something.
+    if (failure?.isSilent === true && connection.responses !== this.#responses) failure = null
+    this.#responses = connection.responses
+    const durationMs = Math.round(clock.monotonic() - startedAt)
+    log[logLevel]('health-check', { passed: failure === null, reason: failure?.reason, durationMs })
+    this.#record(failure)
+    this.#schedule(Math.max(0, intervalMs - durationMs))
+  }
+
+  #record(failure: ProbeFailure | null): void {
+    const { server, connection, otherCalls } = this.#options
+    this.#failures = failure === null ? 0 : this.#failures + 1
+    if (failure?.isSilent !== true) this.#excuses = null
+    if (failure === null) return this.#report('')
+    if (this.#failures < server.healthCheck.failureThreshold) return
+    this.#report(`health check failed: ${failure.reason}`)
+    if (!failure.isSilent) return
+    // Closing takes one more failed check, which also gives the cluster time to learn that the replica is unhealthy.
+    if (this.#excuses === null) this.#excuses = [...connection.callsUnderWay(), ...(otherCalls ?? [])]
+    else if (this.#excuses.every(({ isOver }) => isOver)) void connection.close('stopped responding to health checks')
+  }
+
+  #report(reason: string): void {
+    if ((reason === '') === (this.#reason === '')) return
+    const { log, changed } = this.#options
+    this.#reason = reason
+    if (reason === '') log.info('upstream-healthy', {})
+    else log.warn('upstream-unhealthy', { reason })
+    changed?.(reason)
+  }
+}
+
+export type PendingCall = { readonly isOver: boolean }
+
+export type MonitorOptions = Pick<ProbeOptions, 'links' | 'ping' | 'clock'> & {
+  readonly server: Pick<ConfiguredServer, 'healthCheck' | 'link'>
+  readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'callsUnderWay' | 'close'>
+  /** Calls that reach the same process over other connections. */
+  readonly otherCalls?: ReadonlySet<PendingCall>
+  readonly changed?: (reason: string) => void
+  readonly log: Log
+}

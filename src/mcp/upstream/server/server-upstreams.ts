@@ -1,0 +1,210 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import { isIsolated } from '../../../model/isolation.ts'
+import type { SessionId } from '../../../model/ids.ts'
+import { asJsonText } from '../../../std/json-text.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Offer } from '../../../model/offer.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
+import type { EndpointState } from './endpoint-set.ts'
+import type { PendingCall } from './health-monitor.ts'
+import { Allowance } from '../listings/listing-filter.ts'
+import { OwnUpstreams, type OwnOptions } from './session-upstreams.ts'
+import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
+import type { ClientSession, UpstreamStatus } from './upstream.ts'
+import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
+import type { StreamAddress } from '../../calls/stateless.ts'
+import { EraBridge } from '../eras/era-bridge.ts'
+import { EraLinks } from '../eras/era-links.ts'
+
+/**
+ * One server on this node: the upstream that is shared, and those of sessions that have one to themselves. Which of them
+ * a call takes follows from the server and the client alone, so that the calls of a session always meet the same one.
+ */
+export type ServerOptions = Omit<
+  SharedOptions & OwnOptions,
+  'keepsState' | 'listsChanged' | 'offered' | 'allowed' | 'ping'
+> & {
+  /** It is one of several endpoints, and their set decides which one holds a session's subscriptions. */
+  readonly isEndpoint?: boolean
+  readonly pins?: ToolPins | undefined
+  /** Sends a resource update to a stateless client's listen stream. */
+  readonly notifyStream?: (stream: StreamAddress, message: JsonText) => void
+  /** An endpoint's health or breaker has changed. */
+  readonly onEndpoint?: (state: EndpointState) => void
+}
+
+export class ServerUpstreams {
+  readonly #options: ServerOptions
+  readonly #shared: SharedUpstream
+  readonly #own: OwnUpstreams
+  readonly #bridge: EraBridge
+  readonly #allowance: Allowance
+  readonly #pinFilter: PinFilter | undefined
+  /** The last listings, including withheld tools. */
+  #listed: Offer | null = null
+  /** What it once offered stays known while it is not ready. */
+  #offer: Offer | null = null
+  #wasReady = false
+  /** Calls on per-session connections to an HTTP server, which can block its health checks. */
+  readonly #sessionCalls = new Set<PendingCall>()
+
+  constructor(given: ServerOptions) {
+    const mail: ServerOptions['mail'] = (session, message) => {
+      if (!this.#bridge.pooled.receive(session, message)) given.mail(session, message)
+    }
+    const options = { ...given, links: new EraLinks(given.links, given), mail }
+    this.#bridge = new EraBridge({
+      ...options,
+      isolation: () => this.#shared.isolation,
+      perform: (call, listener, cancelled) => this.#perform(call, listener, cancelled),
+      seek: (session) => this.#seek(session),
+      sessionsEnded: (ended) => this.sessionsEnded(ended),
+    })
+    this.#options = options
+    const { server, pins } = options
+    if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
+      this.#pinFilter = new PinFilter(server, pins, () => this.#publish())
+    this.#allowance = new Allowance(server, this.#pinFilter)
+    const ping = { isSupported: null }
+    this.#shared = new SharedUpstream({
+      ping,
+      otherCalls: this.#sessionCalls,
+      ...options,
+      onStatus: (status) => this.#onStatus(status),
+    })
+    this.#own = new OwnUpstreams({
+      ...options,
+      ping,
+      keepsState: () => this.#shared.isolation === 'session' && options.server.link.kind === 'stdio',
+      listsChanged: (kinds) => this.#shared.markStale(kinds),
+      offered: () => this.#shared.settled().then(() => this.#offer),
+      allowed: (kind, list) => this.#allowance.listed(kind, list),
+    })
+  }
+
+  get listProblems(): readonly string[] {
+    return this.#shared.listProblems
+  }
+
+  get status(): UpstreamStatus {
+    const { status } = this.#shared
+    if (status.status !== 'ready' || !this.#pinFilter?.isWaiting) return status
+    const reason = `server ${this.#options.server.name} waits for its tools to be pinned, which needs a quorum and feature level 2`
+    return { ...status, status: 'starting', reason }
+  }
+
+  /** Sessions that have an upstream to themselves now. */
+  get ownCount(): number {
+    return this.#own.count
+  }
+
+  /** What clients may see of an offer of this server. */
+  allowed(offer: Offer): Offer {
+    return this.#allowance.offered(offer)
+  }
+
+  start(): void {
+    if (this.#pinFilter) this.#options.pins?.attach(this.#pinFilter)
+    this.#shared.start()
+  }
+
+  async stop(): Promise<void> {
+    if (this.#pinFilter) this.#options.pins?.detach(this.#pinFilter)
+    this.#bridge.pooled.stop()
+    await this.#own.stop()
+    await this.#shared.stop()
+  }
+
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    if (this.#pinFilter?.isWaiting) {
+      const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
+      return Promise.resolve({ kind: 'not-sent', error })
+    }
+    const refusal = this.#allowance.refusal(call)
+    if (refusal !== null) return Promise.resolve(refusal)
+    return this.#allowance.answered(call.method, this.#bridge.call(call, listener, cancelled))
+  }
+
+  async #perform(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { origin } = call
+    const asksForNone = this.#shared.isolation === 'shared' && !keptOfSession.has(call.method)
+    if (origin === null || asksForNone) return this.#shared.call(call, listener, cancelled)
+    const { session } = origin
+    const client = this.#options.clients.find(session) ?? (await this.#seek(session))
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    if (client instanceof OperatingError) return { kind: 'rejected', error: client }
+    if (!this.#isIsolated(client)) return this.#shared.call(call, listener, cancelled)
+    const pending = { isOver: false }
+    if (this.#options.server.link.kind === 'http') this.#sessionCalls.add(pending)
+    try {
+      return await this.#own.call(call, { session, client, party: { origin, listener }, cancelled })
+    } finally {
+      pending.isOver = true
+      this.#sessionCalls.delete(pending)
+    }
+  }
+
+  /** This node keeps what the server keeps for the session. Which upstream does is not known before the server was ready. */
+  adopt(session: SessionId): void {
+    const client = this.#options.clients.find(session)
+    if (client === undefined || !this.#wasReady) return
+    if (this.#isIsolated(client)) this.#own.adopt(session)
+    else this.#shared.adopt(session)
+  }
+
+  /** Another node keeps it. */
+  release(session: SessionId): void {
+    this.#own.release(session)
+    this.#shared.release(session)
+  }
+
+  /** A notification of the client. Servers may perform by its method alone what has no id, so it is judged as a call is. */
+  tell(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
+    if (this.#allowance.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
+    this.#own.tell(session, notificationText(method, params ?? undefined))
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>): void {
+    this.#shared.sessionsEnded(ended)
+    this.#own.sessionsEnded(ended)
+  }
+
+  #onStatus(status: UpstreamStatus): void {
+    if (status.offer !== null) this.#pinFilter?.observeShared(status.offer.tools)
+    this.#listed = status.offer ?? this.#listed
+    if (status.offer !== null) this.#bridge.setTools(status.offer.tools)
+    const isFirstReady = status.status === 'ready' && !this.#wasReady
+    this.#wasReady ||= isFirstReady
+    this.#publish()
+    if (!isFirstReady || this.#options.isEndpoint === true) return
+    // What an earlier life of this node kept, and what it was told to keep since.
+    const { clients, server, node } = this.#options
+    for (const session of clients.subscribers(server.name, node)) this.adopt(session)
+  }
+
+  #publish(): void {
+    this.#offer = this.#listed && this.#allowance.offered(this.#listed)
+    this.#options.onStatus({ ...this.status, offer: this.#offer })
+  }
+
+  async #seek(session: SessionId): Promise<ClientSession | OperatingError> {
+    const { clients, server } = this.#options
+    try {
+      const client = await clients.seek(session)
+      if (client !== undefined) return client
+      return new OperatingError('not-found', `cannot call server ${server.name}: the client session has ended`)
+    } catch (error) {
+      if (error instanceof OperatingError) return error
+      throw error
+    }
+  }
+
+  #isIsolated(client: ClientSession): boolean {
+    return isIsolated(this.#shared.isolation, { asks: this.#options.clients.asks(client) })
+  }
+}
+
+/** Of what a session says by these something stays until it ends: one that has ended already would leave it for ever. */
+const keptOfSession: ReadonlySet<string> = new Set(['logging/setLevel', 'resources/subscribe', 'resources/unsubscribe'])

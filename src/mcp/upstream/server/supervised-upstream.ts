@@ -1,0 +1,362 @@
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
+import type { Offer } from '../../../model/offer.ts'
+import { Backoff } from '../../../std/backoff.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { deferred, type Deferred } from '../../../std/deferred.ts'
+import { pause } from '../../../std/pause.ts'
+import type { Random } from '../../../std/random.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import type { Isolation } from '../../../model/isolation.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Log } from '../../../std/log/log.ts'
+import { toolNameOf } from '../../routing/demand.ts'
+import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
+import { isolationOf } from './isolation-of.ts'
+import type { UpstreamLimits } from '../limits.ts'
+import type { LinkEnd, LinkSource } from '../connection/link.ts'
+import { McpConnection, ownIdentity, type Audience } from '../connection/mcp-connection.ts'
+import { ListingTracker } from '../listings/listing-tracker.ts'
+import { refreshListMethod, type ListKind } from '../listings/listings.ts'
+import type { CallTime } from '../connection/requests.ts'
+import type { UpstreamStatus } from './upstream.ts'
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { Allowance } from '../listings/listing-filter.ts'
+import type { RootsSource } from '../connection/roots.ts'
+
+/**
+ * One server kept running and connected: connects, waits with back-off after each end, and longer for a child process that
+ * ends too often. A session that the server forgot is renewed at once, and the calls that met it are made once more.
+ */
+export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
+  readonly server: ConfiguredServer
+  readonly links: LinkSource
+  readonly roots?: RootsSource | undefined
+  readonly mask: (text: string) => string
+  readonly log: Log
+  readonly clock: Clock
+  readonly random: Random
+  readonly version: string
+  readonly limits: UpstreamLimits
+  readonly audience: Audience
+  onStatus(status: UpstreamStatus): void
+  /** A connection ended before it became ready. */
+  readonly onStartFailed?: () => void
+  /** A connection takes calls from now on. */
+  ready(connection: McpConnection): void
+  /** It takes none any more. */
+  lost(): void
+  /** The server answered the call with an error. */
+  refused(call: Call, error: JsonText): void
+}
+
+export class SupervisedUpstream {
+  readonly #options: SupervisedOptions
+  readonly #backoff: Backoff
+  readonly #stopping = new LightSignal()
+  /** Connections that take no new call and whose last calls have not ended. */
+  readonly #retired = new Set<McpConnection>()
+  /** When children were started again, monotonic ms; only those within the window count. */
+  #restarts: number[] = []
+  #connection: McpConnection | null = null
+  /** Of the connection. */
+  #tracker: ListingTracker | null = null
+  #monitor: HealthMonitor | null = null
+  #isolation: Isolation
+  #isReady = false
+  /** Set while a forgotten session is being renewed: calls wait for it. */
+  #renewal: Deferred<void> | null = null
+  #status: UpstreamStatus
+  #running: Promise<void> | null = null
+
+  constructor(options: SupervisedOptions) {
+    this.#options = options
+    const { restartDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
+    this.#backoff = new Backoff({ minMs, maxMs }, options.random)
+    this.#isolation = isolationOf(options.server, null)
+    this.#status = {
+      status: 'starting',
+      reason: `server ${options.server.name} is starting`,
+      offer: null,
+      isolation: this.#isolation,
+    }
+  }
+
+  get listProblems(): readonly string[] {
+    return this.#tracker?.listProblems.map(this.#options.mask) ?? []
+  }
+
+  get status(): UpstreamStatus {
+    return this.#status
+  }
+
+  /** As far as is known by now. */
+  get isolation(): Isolation {
+    return this.#isolation
+  }
+
+  /** The connection that takes calls; null: none does. */
+  get connection(): McpConnection | null {
+    return this.#isReady ? this.#connection : null
+  }
+
+  markStale(kinds: readonly ListKind[]): void {
+    this.#tracker?.markStale(kinds)
+  }
+
+  /** Settles when the offer is what the server has said by now. */
+  settled(): Promise<void> {
+    return this.#tracker?.settled() ?? Promise.resolve()
+  }
+
+  start(): void {
+    this.#options.onStatus(this.#status)
+    this.#running = this.#run()
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort()
+    this.#monitor?.stop()
+    this.#endRenewal()
+    await Promise.all([...this.#retired].map((connection) => connection.close()))
+    await this.#connection?.close()
+    await this.#running
+    await this.#options.links.close()
+  }
+
+  async call(call: Call, listener: CallListener, signal: Signal): Promise<Outcome> {
+    if (call.origin === null && call.method === refreshListMethod) return this.#refreshList(call)
+    const { clock, server } = this.#options
+    const timeoutMs = timeOf(call, server)
+    const deadline = clock.monotonic() + timeoutMs
+    for (let attempt = 1; attempt <= 2; attempt += 1) {
+      if (this.#renewal !== null)
+        await within(this.#renewal.promise, { clock, ms: deadline - clock.monotonic(), cancelled: signal })
+      if (signal.aborted) return { kind: 'cancelled' }
+      const { connection } = this
+      if (connection === null) return { kind: 'not-sent', error: this.#unavailable(this.#whyNotReady()) }
+      const time = callTime(call, server, deadline - clock.monotonic())
+      const outcome = await connection.call(call, time, { origin: call.origin, listener }, signal)
+      if (outcome.kind === 'error') this.#options.refused(call, outcome.error)
+      if (outcome.kind === 'unknown') this.#monitor?.suspect()
+      if (outcome.kind !== 'session-lost') return outcome
+    }
+    return { kind: 'rejected', error: this.#unavailable(`server ${server.name} lost two sessions in a row`) }
+  }
+
+  async #refreshList({ params }: Call): Promise<Outcome> {
+    const list = jsonScalarAt(params, 'list') === 'prompts' ? 'prompts' : 'tools'
+    await this.#tracker?.refresh(list)
+    // A redeployed server has forgotten the session, and its lists arrive with the new one.
+    await this.#renewal?.promise
+    return { kind: 'result', result: toJsonText({}) }
+  }
+
+  async #run(): Promise<void> {
+    while (!this.#isStopping) {
+      await this.#live()
+      if (this.#isStopping) return
+      const isRenewal = this.#renewal !== null
+      const isFirst = this.#backoff.attempt === 0
+      const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#restMs())
+      // A forgotten session is renewed without a wait, but not again and again.
+      if (!(isRenewal && isFirst)) await pause(delayMs, { signal: this.#stopping, clock: this.#options.clock })
+    }
+  }
+
+  /** One connection from its opening to its end. */
+  async #live(): Promise<void> {
+    const ended = deferred<LinkEnd>()
+    const connection = this.#connect((end) => ended.resolve(end))
+    this.#connection = connection
+    let readyAt = Infinity
+    try {
+      const tracker = this.#track(connection)
+      const initialize = await connection.start()
+      void connection.listen()
+      const offer = await tracker.start(initialize)
+      if (this.#connection === connection) this.#becomeReady(connection, offer)
+      readyAt = this.#options.clock.monotonic()
+    } catch (error) {
+      // When the link has ended, that has been told already and says more than the handshake that it broke.
+      this.#lose('dead', describeError(error))
+      ended.resolve({ kind: 'dead', reason: '' })
+    }
+    const end = await ended.promise
+    const { clock, server, limits } = this.#options
+    if (clock.monotonic() - readyAt >= healthyAfter(server, limits, { isForgotten: end.kind === 'session-lost' })) {
+      this.#backoff.reset()
+      this.#restarts = []
+    }
+    if (end.kind === 'dead' || this.#isStopping) await connection.close()
+    else this.#retire(connection)
+  }
+
+  #track(connection: McpConnection): ListingTracker {
+    const { server, log, clock, limits } = this.#options
+    const allowance = new Allowance(server)
+    this.#tracker = new ListingTracker({
+      server: server.name,
+      log,
+      clock,
+      limits,
+      isRemote: server.link.kind === 'http',
+      isListed: (kind, name) => allowance.isListed(kind, name),
+      ask: (method, params) => connection.ask(method, params),
+      changed: (offer) => this.#publish({ status: 'ready', reason: this.#monitor?.reason ?? '', offer }),
+    })
+    return this.#tracker
+  }
+
+  #connect(ended: (end: LinkEnd) => void): McpConnection {
+    const { server, version, log, clock, random, limits, links, mask, audience } = this.#options
+    return new McpConnection({
+      server: server.name,
+      identity: ownIdentity(version),
+      roots: this.#options.roots,
+      log,
+      clock,
+      random,
+      limits,
+      mask,
+      audience,
+      openLink: (events) => links.open(events),
+      ended: (_, end) => {
+        this.#options.lost()
+        this.#lose(end.kind, `server ${server.name} ${end.reason}`)
+        ended(end)
+      },
+    })
+  }
+
+  #becomeReady(connection: McpConnection, offer: Offer): void {
+    const { initialize } = offer
+    this.#isolation = isolationOf(this.#options.server, { initialize, hasSession: connection.hasSession })
+    this.#isReady = true
+    const changed = (reason: string): void => this.#publish({ ...this.#status, reason })
+    this.#monitor = new HealthMonitor({ ...this.#options, connection, changed })
+    this.#options.ready(connection)
+    this.#endRenewal()
+    this.#publish({ status: 'ready', reason: '', offer })
+  }
+
+  /** The current connection takes no call any more. Later reasons for the same end are not heard. */
+  #lose(kind: LinkEnd['kind'], sentence: string): void {
+    const connection = this.#connection
+    if (connection === null) return
+    const wasReady = this.#isReady
+    this.#monitor?.stop()
+    this.#monitor = null
+    this.#connection = null
+    // What the handshake still asks for would be waited for.
+    if (!wasReady) void connection.close()
+    this.#tracker?.end()
+    this.#tracker = null
+    this.#isReady = false
+    if (this.#isStopping) return
+    this.#options.log.warn('upstream-ended', { reason: sentence })
+    if (!wasReady) this.#options.onStartFailed?.()
+    if (kind === 'session-lost' && wasReady) {
+      this.#renewal = deferred()
+      return
+    }
+    this.#endRenewal()
+    this.#publish({ status: 'failed', reason: sentence, offer: null })
+  }
+
+  #retire(connection: McpConnection): void {
+    this.#retired.add(connection)
+    void connection.drained().then(async () => {
+      await connection.close()
+      this.#retired.delete(connection)
+    })
+  }
+
+  /**
+   * How long it rests before the back-off begins. Of child processes there is a limit within the window; to ask
+   * whether a server listens again costs nothing.
+   */
+  #restMs(): number {
+    const { server, clock, limits, log } = this.#options
+    const { restartsMax, restartsWindowMs } = limits
+    if (server.link.kind !== 'stdio') return 0
+    const now = clock.monotonic()
+    this.#restarts = this.#restarts.filter((at) => now - at < restartsWindowMs)
+    const oldest = this.#restarts.length < restartsMax ? undefined : this.#restarts[0]
+    const restMs = oldest === undefined ? 0 : oldest + restartsWindowMs - now
+    this.#restarts.push(now + restMs)
+    if (oldest === undefined) return 0
+    const limit = `${restartsMax} restarts within ${restartsWindowMs / 60_000} minutes`
+    const reason = `${this.#status.reason}; restarts are paused after ${limit} and resume automatically`
+    log.error('upstream-resting', { reason })
+    this.#publish({ status: 'failed', reason, offer: null })
+    return restMs
+  }
+
+  #publish(known: Omit<UpstreamStatus, 'isolation'>): void {
+    const status = { ...known, isolation: this.#isolation }
+    if (this.#isStopping || isSameStatus(this.#status, status)) return
+    this.#status = status
+    this.#options.onStatus(status)
+  }
+
+  #whyNotReady(): string {
+    if (this.#isStopping) return `server ${this.#options.server.name} is being stopped`
+    return this.#status.reason || `server ${this.#options.server.name} is renewing its session`
+  }
+
+  #unavailable(message: string): OperatingError {
+    return new OperatingError('server-unavailable', message, { retry: 'elsewhere' })
+  }
+
+  #endRenewal(): void {
+    this.#renewal?.resolve()
+    this.#renewal = null
+  }
+
+  get #isStopping(): boolean {
+    return this.#stopping.aborted
+  }
+}
+
+/** So long one has to have worked until its back-off begins anew, ms; who forgets sessions at once would be asked for new ones without end. */
+export function healthyAfter(
+  { link }: Pick<ConfiguredServer, 'link'>,
+  { healthyAfterMs, httpHealthyAfterMs }: UpstreamLimits,
+  { isForgotten }: { readonly isForgotten: boolean },
+): number {
+  return link.kind === 'http' && !isForgotten ? httpHealthyAfterMs : healthyAfterMs
+}
+
+/** So long a call may take, ms: what waits for the end of a task is not late because that takes long. */
+export function timeOf(call: TimedCall, server: ServerTimes): number {
+  return (
+    call.timeoutMs ??
+    (call.method === 'tasks/result' ? server.timeoutMaxMs : (toolTimeoutOf(call, server) ?? server.timeoutMs))
+  )
+}
+
+function toolTimeoutOf(call: TimedCall, { tools }: ServerTimes): number | null {
+  // The loop body runs at most once. It spares servers without tool settings a scan of the params.
+  for (const _ in tools) return tools[toolNameOf(call) ?? '']?.timeoutMs ?? null
+  return null
+}
+
+type TimedCall = Pick<Call, 'method' | 'params' | 'timeoutMs'>
+
+type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools'>
+
+/** The time that a call has left. One with a time of its own has that and no more. */
+export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): CallTime {
+  const timeoutMs = timeOf(call, server)
+  const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0
+  return { leftMs: Math.max(0, leftMs), timeoutMs, leftMaxMs: Math.max(0, leftMs) + extensionMs }
+}
+
+function isSameStatus(a: UpstreamStatus, b: UpstreamStatus): boolean {
+  if (a.status !== b.status || a.reason !== b.reason || a.isolation !== b.isolation) return false
+  const [one, other] = [a.offer, b.offer]
+  if (one === null || other === null) return one === other
+  return (Object.keys(one) as (keyof Offer)[]).every((part) => one[part] === other[part])
+}

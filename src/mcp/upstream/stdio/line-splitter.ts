@@ -1,0 +1,64 @@
+import { Pieces } from '../../../std/pieces.ts'
+
+/**
+ * Cuts a stream of bytes into lines. Holds at most `bytesMax`: of a longer line the beginning is reported once through
+ * `tooLong`, the rest is dropped up to its end.
+ */
+export type LineEvents = {
+  line(text: string): void
+  tooLong(beginning: string): void
+  /** Receives the rest of a line that is too long, then null at its end. */
+  dropped?(piece: Buffer | null): void
+}
+
+export class LineSplitter {
+  readonly #bytesMax: number
+  readonly #events: LineEvents
+  readonly #parts = new Pieces()
+  #skipping = false
+
+  constructor(bytesMax: number, events: LineEvents) {
+    this.#bytesMax = bytesMax
+    this.#events = events
+  }
+
+  push(chunk: Buffer): void {
+    let at = 0
+    while (at < chunk.length) {
+      const end = chunk.indexOf(0x0a, at)
+      if (end === -1) return this.#add(chunk.subarray(at))
+      if (this.#parts.length > 0 || this.#skipping || end - at > this.#bytesMax) {
+        this.#add(chunk.subarray(at, end))
+        this.finish()
+      } else this.#tell(chunk.toString('utf8', at, end))
+      at = end + 1
+    }
+  }
+
+  /** Ends the line at hand; for the end of the stream. */
+  finish(): void {
+    const text = this.#take()
+    if (this.#skipping) this.#events.dropped?.(null)
+    else this.#tell(text)
+    this.#skipping = false
+  }
+
+  #tell(text: string): void {
+    if (text !== '') this.#events.line(text.endsWith('\r') ? text.slice(0, -1) : text)
+  }
+
+  #add(piece: Buffer): void {
+    if (piece.length === 0) return
+    if (this.#skipping) return this.#events.dropped?.(piece)
+    const room = this.#bytesMax - this.#parts.length
+    this.#parts.add(piece.length > room ? piece.subarray(0, room) : piece)
+    if (piece.length <= room) return
+    this.#skipping = true
+    this.#events.tooLong(this.#take())
+    this.#events.dropped?.(piece.subarray(room))
+  }
+
+  #take(): string {
+    return this.#parts.take().toString('utf8')
+  }
+}

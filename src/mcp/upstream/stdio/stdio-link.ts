@@ -1,0 +1,225 @@
+import { jsonLine } from '../../../std/json-text.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { MessageOutline } from '../../protocol/message-outline.ts'
+import { readServerMessages } from '../../protocol/server-messages.ts'
+import { Child, type ChildOptions } from './child-process.ts'
+import { LineSplitter } from './line-splitter.ts'
+import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
+import type { StartTurns } from '../server/start-queue.ts'
+import { notSent, oversized } from '../connection/unanswered.ts'
+import { describeSpawnFailure } from './spawn-failure.ts'
+
+/**
+ * JSON-RPC over a child's pipes, one message a line. Messages wait here, not in the stream, while the child does not
+ * read: so those that wait have provably not been sent. Nothing tells which request a notification belongs to.
+ */
+export function stdioLinks(options: StdioOptions): LinkSource {
+  return {
+    open: (events) => new StdioLink(options, events),
+    close: () => Promise.resolve(),
+  }
+}
+
+/** `turns`: of all servers of this node. */
+type StdioOptions = ChildOptions & { readonly turns: StartTurns }
+
+/** `id` null: a notification or an answer. */
+type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
+
+class StdioLink implements Link {
+  readonly hasSession = false
+  readonly hasStreams = false
+  readonly #options: StdioOptions
+  readonly #events: LinkEvents
+  /** Null until its turn to start. */
+  #child: Child | null = null
+  readonly #takeBack: () => void
+  #queue: Message[] = []
+  #queueBytes = 0
+  /** The child does not read, or not yet: nothing is written until it does. */
+  #isBlocked = true
+  #flushing: NodeJS.Immediate | null = null
+  #hasEnded = false
+
+  constructor(options: StdioOptions, events: LinkEvents) {
+    this.#options = options
+    this.#events = events
+    this.#takeBack = options.turns.take(() => this.#start())
+  }
+
+  /** A line over the size limit is skipped, so that only the call it belongs to fails. */
+  #splitLines(): LineSplitter {
+    const { messageBytesMax, skippedBytesMax } = this.#options.limits
+    let outline = new MessageOutline()
+    let skippedBytes = 0
+    return new LineSplitter(messageBytesMax, {
+      line: (text) => {
+        if (!this.#hasEnded && text.trim() !== '') this.#events.message(text, null)
+      },
+      tooLong: (beginning) => {
+        outline = new MessageOutline()
+        outline.push(Buffer.from(beginning))
+        skippedBytes = messageBytesMax
+      },
+      dropped: (piece) => {
+        if (this.#hasEnded) return
+        if (piece === null) return this.#onOversized(outline.text, skippedBytes)
+        outline.push(piece)
+        skippedBytes += piece.length
+        if (skippedBytes > skippedBytesMax) this.#end(`wrote a line of more than ${skippedBytesMax} bytes`)
+      },
+    })
+  }
+
+  #onOversized(outline: string, bytes: number): void {
+    const { server, limits, log } = this.#options
+    const reason = `sent a message of ${bytes} bytes, which exceeds messageBytesMax (${limits.messageBytesMax})`
+    log.warn('upstream-message-dropped', { reason })
+    for (const message of readServerMessages(outline))
+      if (message.kind === 'request')
+        this.answer(errorText(message.id, rpcError(rpcCodes.invalidRequest, 'Request too large')))
+      else if ('id' in message) this.#events.failed(message.id, oversized(server.name, reason))
+  }
+
+  #start(): void {
+    const lines = this.#splitLines()
+    const drained = (): void => {
+      this.#isBlocked = false
+      this.#flush()
+    }
+    try {
+      this.#child = new Child(this.#options, {
+        output: (chunk) => lines.push(chunk),
+        drained,
+        ended: (reason) => this.#end(reason),
+      })
+    } catch (error) {
+      return this.#end(this.#options.mask(describeSpawnFailure(error, this.#options.link)))
+    }
+    return drained()
+  }
+
+  request(id: number, text: string): void {
+    const refusal = this.#hasEnded
+      ? notSent(this.#options.server.name, 'stopped before the call was sent')
+      : this.#enqueue(id, text)
+    if (refusal !== null) this.#events.failed(id, refusal)
+  }
+
+  tell(text: string): Promise<void> {
+    if (!this.#hasEnded && this.#enqueue(null, text) !== null)
+      this.#options.log.warn('upstream-message-dropped', { reason: 'its stdin queue is full' })
+    return Promise.resolve()
+  }
+
+  answer(text: string): void {
+    if (this.#hasEnded) return
+    const { stdinQueueBytesMax, answersWaitingBytesMax } = this.#options.limits
+    const isStuck = this.#isBlocked && this.#queueBytes >= stdinQueueBytesMax + answersWaitingBytesMax
+    if (isStuck) this.#end('does not read the responses to its requests')
+    else this.#push(null, text)
+  }
+
+  abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
+    const waiting = this.#queue.findIndex((message) => message.id === id)
+    if (waiting === -1) {
+      // Never refused for want of room: it is small, and one at most follows each request that has left.
+      if (!this.#hasEnded) this.#push(null, cancelText)
+      return 'sent'
+    }
+    const [message] = this.#queue.splice(waiting, 1)
+    this.#queueBytes -= message?.bytes ?? 0
+    return 'withdrawn'
+  }
+
+  setHeld(): void {
+    // Others may wait for what is on the same pipe.
+  }
+
+  release(): void {
+    // An answered request leaves nothing behind on a pipe.
+  }
+
+  negotiated(): void {
+    // The version is said in initialize only.
+  }
+
+  listen(): Promise<void> {
+    // The pipe carries everything.
+    return Promise.resolve()
+  }
+
+  async close(): Promise<void> {
+    const { exitGraceMs } = this.#options.limits
+    const graceMs = this.#hasEnded ? 0 : exitGraceMs
+    this.#flush()
+    this.#end('was stopped')
+    this.#takeBack()
+    await this.#child?.end(graceMs)
+  }
+
+  #enqueue(id: number | null, text: string): LinkFailure | null {
+    const { limits, server } = this.#options
+    const isWaiting = this.#isBlocked && this.#queue.length > 0
+    if (isWaiting && this.#queueBytes + Buffer.byteLength(text) >= limits.stdinQueueBytesMax)
+      return overloaded(server.name)
+    this.#push(id, text)
+    return null
+  }
+
+  #push(id: number | null, text: string): void {
+    const line = `${jsonLine(text)}\n`
+    const bytes = Buffer.byteLength(line)
+    this.#queue.push({ id, text: line, bytes })
+    this.#queueBytes += bytes
+    if (this.#queueBytes >= writeBytesMax) this.#flush()
+    else if (!this.#isBlocked) this.#flushing ??= setImmediate(() => this.#flush())
+  }
+
+  /** What is said in one turn of the event loop, mostly by several callers, goes in one write. */
+  #flush(): void {
+    if (this.#flushing !== null) clearImmediate(this.#flushing)
+    this.#flushing = null
+    while (!this.#isBlocked && !this.#hasEnded && this.#queue.length > 0)
+      this.#isBlocked = this.#child?.write(this.#takeLines()) === false
+  }
+
+  /** Not more than `writeBytesMax`, but for one that is longer alone: what is in a write counts as sent. */
+  #takeLines(): string {
+    let lines = ''
+    let bytes = 0
+    let taken = 0
+    for (const message of this.#queue) {
+      if (taken > 0 && bytes + message.bytes > writeBytesMax) break
+      lines += message.text
+      bytes += message.bytes
+      taken += 1
+    }
+    this.#queue.splice(0, taken)
+    this.#queueBytes -= bytes
+    return lines
+  }
+
+  #end(reason: string): void {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+    if (this.#flushing !== null) clearImmediate(this.#flushing)
+    const waiting = this.#queue
+    this.#queue = []
+    this.#queueBytes = 0
+    for (const { id } of waiting)
+      if (id !== null) this.#events.failed(id, notSent(this.#options.server.name, 'stopped before the call was sent'))
+    this.#events.ended({ kind: 'dead', reason })
+  }
+}
+
+/** As much as a pipe's stream takes at once. */
+const writeBytesMax = 16 * 1024
+
+function overloaded(server: string): LinkFailure {
+  const error = new OperatingError('overloaded', `server ${server} is not reading stdin, and its queue is full`, {
+    retry: 'after',
+  })
+  return { kind: 'rejected', error }
+}

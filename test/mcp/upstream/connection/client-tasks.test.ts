@@ -1,0 +1,65 @@
+import { expect, it } from 'vitest'
+import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
+import { ClientTasks } from '../../../../src/mcp/upstream/connection/client-tasks.ts'
+import type { Asker } from '../../../../src/mcp/upstream/connection/server-requests.ts'
+import type { QuestionId, SessionId } from '../../../../src/model/ids.ts'
+
+const [a, b] = ['a' as SessionId, 'b' as SessionId]
+
+function make() {
+  let now = 0
+  const tasks = new ClientTasks({ clock: { monotonic: () => now }, max: 3, keptMs: 1000 })
+  const connect = (): Asker & { readonly told: string[] } => {
+    const told: string[] = []
+    return { open: new Map(), told, answer: () => undefined, tell: (text) => void told.push(text) }
+  }
+  let questions = 0
+  return {
+    tasks,
+    connect,
+    wait: (ms: number) => (now += ms),
+    begin: (asker: Asker, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): QuestionId => {
+      const id = `q${(questions += 1)}` as QuestionId
+      tasks.answered(id, { asker, session, serverToken }, toJsonText({ task: { taskId } }))
+      return id
+    },
+    /** How many words about it reach the connection. */
+    toldOf: ({ told }: { readonly told: string[] }, session: SessionId, taskId: string): number => {
+      const before = told.length
+      tasks.tellStatus(session, toJsonText({ taskId }))
+      return told.length - before
+    },
+  }
+}
+
+it('a task of a client is forgotten with its session, with the connection that asked for it, and after a while', () => {
+  const { tasks, connect, begin, toldOf, wait } = make()
+  const [one, two] = [connect(), connect()]
+  const question = begin(one, a, '1')
+  begin(two, a, '2')
+  begin(two, b, '1')
+  expect([toldOf(one, a, '1'), toldOf(two, a, '2'), toldOf(two, b, '1')]).toEqual([1, 1, 1])
+  tasks.lost(one)
+  expect([toldOf(one, a, '1'), tasks.get(question), toldOf(two, a, '2')]).toEqual([0, undefined, 1])
+  tasks.sessionsEnded(new Set([a]))
+  expect([toldOf(two, a, '2'), toldOf(two, b, '1')]).toEqual([0, 1])
+  wait(1000)
+  expect(toldOf(two, b, '1')).toBe(0)
+})
+
+it('of more tasks of clients than may be remembered the oldest is forgotten; one without an id, or with a huge one, is none', () => {
+  const { tasks, connect, begin, toldOf } = make()
+  const one = connect()
+  const odd = [begin(one, a, 7), begin(one, a, 'x'.repeat(2000)), begin(one, a, 'y', toJsonText('t'.repeat(2000)))]
+  expect(odd.map((id) => tasks.get(id))).toEqual([undefined, undefined, undefined])
+  for (const id of ['1', '2', '3', '4']) begin(one, a, id)
+  expect(['1', '2', '3', '4'].map((id) => toldOf(one, a, id))).toEqual([0, 1, 1, 1])
+})
+
+it('a client that begins another task under an id that it has used is told of by the newer one', () => {
+  const { connect, begin, toldOf } = make()
+  const [one, two] = [connect(), connect()]
+  begin(one, a, '1')
+  begin(two, a, '1')
+  expect([toldOf(two, a, '1'), one.told.length]).toEqual([1, 0])
+})

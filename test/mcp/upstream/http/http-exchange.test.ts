@@ -1,0 +1,47 @@
+import { once } from 'node:events'
+import { Pool } from 'undici'
+import { expect, it } from 'vitest'
+import { HttpExchange } from '../../../../src/mcp/upstream/http/http-exchange.ts'
+import { listen } from '../raw-http-server.ts'
+
+it('an answer without end leaves the event loop its turns', async () => {
+  const events = 'data: y\n\n'.repeat(8000)
+  const server = await listen((_request, response) => {
+    void (async () => {
+      response.writeHead(200, { 'content-type': 'text/event-stream' })
+      while (!response.destroyed)
+        if (!response.write(events)) await Promise.race([once(response, 'drain'), once(response, 'close')])
+    })()
+  })
+  const pool = new Pool(new URL(server.url).origin)
+  const heard = { all: 0, inTurn: 0, mostInTurn: 0 }
+  const exchange = new HttpExchange(
+    {
+      target: { pool, origin: new URL(server.url).origin, path: '/' },
+      method: 'GET',
+      headers: {},
+      body: null,
+      messageBytesMax: 1000,
+      refusalBytesMax: 0,
+    },
+    {
+      accepted: () => undefined,
+      message() {
+        heard.all += 1
+        heard.inTurn += 1
+        heard.mostInTurn = Math.max(heard.mostInTurn, heard.inTurn)
+      },
+      ended: () => undefined,
+    },
+  )
+  exchange.start()
+  while (heard.all < 500_000) {
+    heard.inTurn = 0
+    await new Promise(setImmediate)
+  }
+  exchange.abort()
+  await pool.destroy()
+  await server.close()
+  // Of 9 bytes each: 256 KiB.
+  expect(heard.mostInTurn).toBeLessThan(30_000)
+})

@@ -1,0 +1,61 @@
+import { afterEach, describe, expect, it } from 'vitest'
+import type { Flow } from '../../../../src/mcp/calls/call.ts'
+import { waitFor } from '../../../wait.ts'
+import { floodEvents, serveFlood, type Flood } from '../flood-server.ts'
+import { httpServer, startUpstreams, type Heard, type UnderTest } from '../upstreams-under-test.ts'
+
+const ends: (() => Promise<void>)[] = []
+
+afterEach(async () => {
+  for (const end of ends.splice(0).toReversed()) await end()
+})
+
+async function start(headers?: Record<string, string>): Promise<{ flood: Flood; test: UnderTest }> {
+  const flood = await serveFlood(headers)
+  ends.push(() => flood.close())
+  const test = await startUpstreams([httpServer('http', flood.url)])
+  ends.push(() => test.stop())
+  await test.ready('http')
+  return { flood, test }
+}
+
+describe('a call over HTTP that is held', () => {
+  it.each([
+    ['', {}],
+    [', also on a connection that ends with it', { connection: 'close' }],
+  ])('makes its server wait, and no other call; released, it goes on without a loss%s', async (_, headers) => {
+    const { flood, test } = await start(headers)
+    const heard: Heard[] = []
+    let flow: Flow | null = null
+    const outcome = test.call(
+      'http',
+      'flood',
+      {},
+      {
+        heard,
+        flows(each) {
+          if (flow === null) each.hold()
+          flow = each
+        },
+      },
+    )
+    await waitFor('the server to wait', () => flood.isStuck())
+    expect(flood.said).toBeLessThan(floodEvents)
+    expect(heard.length).toBeLessThan(5)
+    expect((await test.call('http', 'other')).kind).toBe('result')
+    ;(flow as Flow | null)?.release()
+    expect((await outcome).kind).toBe('result')
+    expect(heard.map(({ params }) => params?.['at'])).toEqual(Array.from({ length: floodEvents }, (_, at) => at + 1))
+  })
+
+  it('ends when it is cancelled, and its server, which may have to end what it says first, waits no more', async () => {
+    const { flood, test } = await start()
+    const cancelling = new AbortController()
+    const outcome = test.call('http', 'flood', {}, { signal: cancelling.signal, flows: (flow) => flow.hold() })
+    await waitFor('the server to wait', () => flood.isStuck())
+    cancelling.abort()
+    expect((await outcome).kind).toBe('cancelled')
+    await waitFor('its stream to be closed', () => flood.response?.destroyed)
+    expect(flood.said).toBe(floodEvents)
+  })
+})
