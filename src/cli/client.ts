@@ -2,7 +2,7 @@
 import { isObject } from '../std/is-object.ts'
 import { jsonMember, sliceJson } from '../std/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
-import type { Terminal } from './terminal.ts'
+import type { Terminal } from './printers/terminal.ts'
 import { readCertificates } from '../config/certificates.ts'
 
 export const defaultUrl = 'http://127.0.0.1:6270'

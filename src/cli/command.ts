@@ -5,7 +5,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { ApiClient } from '../api/client/client.ts'
 import { defaultUrl, makeClient } from './client.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
-import { shellWord, unlessInterrupted, type Terminal } from './terminal.ts'
+import { shellWord, unlessInterrupted, type Terminal } from './printers/terminal.ts'
 
 /** Does the work of one command. What it returns is the exit code; an OperatingError becomes one by the table. */
 export type Work = () => Promise<ExitCode>

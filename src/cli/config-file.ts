@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { loadConfig, type LoadedConfig } from '../config/load.ts'
 import type { FlagOverride } from '../config/override.ts'
-import { warn, type Terminal } from './terminal.ts'
+import { warn, type Terminal } from './printers/terminal.ts'
 
 export const usualFile = 'cluster.yaml'
 

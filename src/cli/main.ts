@@ -5,7 +5,7 @@ import path from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { exitCodes } from './exit-codes.ts'
 import { runProgram } from './program.ts'
-import type { Terminal } from './terminal.ts'
+import type { Terminal } from './printers/terminal.ts'
 
 const interrupt = new AbortController()
 const insistence = new AbortController()

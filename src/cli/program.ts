@@ -8,8 +8,8 @@ import { describeError, OperatingError } from '../model/operating-error.ts'
 import { objectOf } from './client.ts'
 import { jsonOption, urlOption, type CommandContext, type Work } from './command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from './exit-codes.ts'
-import { addStart, type StartNode } from './start.ts'
-import { hasColour, harmless, type Terminal } from './terminal.ts'
+import { addStart, type StartNode } from './commands/start.ts'
+import { hasColour, harmless, type Terminal } from './printers/terminal.ts'
 
 export type ProgramOptions = {
   /** Arguments behind the program's name. */

@@ -1,5 +1,5 @@
 /** Wires authentication, authorization and rate limits. */
-import type { AuthenticationOptions } from '../api/authentication.ts'
+import type { AuthenticationOptions } from '../api/http/authentication.ts'
 import { Authenticator } from '../features/security/access/authenticator.ts'
 import { Authorizer } from '../features/security/access/authorizer.ts'
 import { authorizeCalls, authorizeOperations, chargedDenial } from '../features/security/access/enforcement.ts'

@@ -1,10 +1,10 @@
 import type { InvariantError } from '../std/assert.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { makeAdmin } from '../api/admin.ts'
-import { makeHttpFront } from '../api/http-front.ts'
+import { makeAdmin } from '../api/http/admin.ts'
+import { makeHttpFront } from '../api/http/http-front.ts'
 import type { NodeParts } from './parts.ts'
 import type { RequestListener } from 'node:http'
-import { contextOf, type AuthenticationOptions } from '../api/authentication.ts'
+import { contextOf, type AuthenticationOptions } from '../api/http/authentication.ts'
 
 /** Builds the listener for all HTTP requests. */
 export function wireApi(parts: NodeParts, authentication: AuthenticationOptions): RequestListener {

@@ -1,5 +1,5 @@
 import { Gauge } from 'prom-client'
-import type { HttpListener } from '../api/http-listener.ts'
+import type { HttpListener } from '../api/http/http-listener.ts'
 import type { ServerCertificate } from '../config/certificates.ts'
 import { CertificateWatcher } from '../features/security/tls/certificate-watcher.ts'
 import type { NodeBase } from './parts.ts'

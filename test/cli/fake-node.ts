@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { runProgram } from '../../src/cli/program.ts'
-import type { StartNode } from '../../src/cli/start.ts'
+import type { StartNode } from '../../src/cli/commands/start.ts'
 
 /** `stream`: parts of an event stream, written one by one; then it ends, is cut, or is held open. */
 export type Answer = {

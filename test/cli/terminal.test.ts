@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
-import { shellWord } from '../../src/cli/terminal.ts'
+import { shellWord } from '../../src/cli/printers/terminal.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
 const node = new FakeNode()

@@ -11,7 +11,7 @@ import { localBackend } from '../../src/library/node/local-backend.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import { deferred } from '../../src/std/deferred.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
-import { memoryState } from '../state/memory-state.ts'
+import { memoryState } from '../doubles/memory-state.ts'
 import { waitFor } from '../wait.ts'
 
 const expiresAt = 90 * 86_400_000 + 7

@@ -3,7 +3,7 @@ import { ClusterSecret } from '../../src/net/identity/secret.ts'
 import { defineModule, table } from '../../src/state/machine/module.ts'
 import { OrderedSet } from '../../src/state/machine/ordered-set.ts'
 import { Sealer } from '../../src/state/sealer.ts'
-import { memoryState } from './memory-state.ts'
+import { memoryState } from '../doubles/memory-state.ts'
 
 const jobs = defineModule({
   name: 'jobs',

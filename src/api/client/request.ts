@@ -3,7 +3,7 @@ import { isObject } from '../../std/is-object.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { stringifyJson } from '../../operations/raw-json.ts'
-import { hasBody, locationOf, pathParameter } from '../field-location.ts'
+import { hasBody, locationOf, pathParameter } from '../http/field-location.ts'
 
 export type EncodedRequest = {
   readonly method: Operation['method']

@@ -1,5 +1,5 @@
 import { realClock } from '../../../src/std/clock.ts'
-import { MemoryNetwork } from '../../../src/net/transport/memory-transport.ts'
+import { MemoryNetwork } from '../../doubles/memory-transport.ts'
 import type { AdmitPeer, PeerHello, Transport, TransportEvents } from '../../../src/net/transport/transport.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { raftLanes } from '../../../src/net/wire/limits.ts'

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { PeerLinks } from '../../../src/cluster/consensus/peer-links.ts'
 import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
-import { MemoryNetwork } from '../../../src/net/transport/memory-transport.ts'
+import { MemoryNetwork } from '../../doubles/memory-transport.ts'
 import { raftLanes } from '../../../src/net/wire/limits.ts'
 import { helloOf } from '../../net/transport/rig.ts'
 import { ManualClock } from './manual-clock.ts'

@@ -4,7 +4,7 @@ import { decideRecovery } from '../../../src/cluster/consensus/recovery.ts'
 import type { FoundSnapshots, Recovery } from '../../../src/cluster/consensus/recovery.ts'
 import type { Entry, HardState } from '../../../src/cluster/raft/entry.ts'
 import type { StoredNode } from '../../../src/cluster/storage/log-store.ts'
-import { MemorySnapshotStore } from '../../../src/cluster/storage/memory-snapshot-store.ts'
+import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
 import { entry, n1, n2, snapshotOf } from '../../fixtures/log-batches.ts'
 

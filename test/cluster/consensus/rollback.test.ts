@@ -1,7 +1,7 @@
 import { afterEach, expect, it } from 'vitest'
 import { RollbackDetector } from '../../../src/cluster/consensus/rollback-detector.ts'
 import { decodeWatermarks, encodeWatermarks } from '../../../src/cluster/consensus/watermark-codec.ts'
-import { MemoryDisk } from '../../../src/cluster/storage/memory-log-store.ts'
+import { MemoryDisk } from '../../doubles/memory-log-store.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { pack } from '../../../src/net/wire/pack.ts'
 import { waitFor } from '../../wait.ts'

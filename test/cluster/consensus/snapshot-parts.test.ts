@@ -5,7 +5,7 @@ import { SnapshotSending } from '../../../src/cluster/consensus/snapshot-sending
 import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
 import { StateFeed } from '../../../src/cluster/consensus/state-feed.ts'
 import type { MemberProgress, SnapshotMeta } from '../../../src/cluster/raft/effects.ts'
-import { MemorySnapshotStore } from '../../../src/cluster/storage/memory-snapshot-store.ts'
+import { MemorySnapshotStore } from '../../doubles/memory-snapshot-store.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'

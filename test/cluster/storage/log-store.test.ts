@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { LevelLogStore } from '../../../src/cluster/storage/level-log-store.ts'
-import { MemoryDisk, MemoryLogStore } from '../../../src/cluster/storage/memory-log-store.ts'
+import { MemoryDisk, MemoryLogStore } from '../../doubles/memory-log-store.ts'
 import { logStoreConformance } from '../../conformance/log-store.ts'
 
 logStoreConformance('on LevelDB', async () => {

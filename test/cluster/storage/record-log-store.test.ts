@@ -5,7 +5,7 @@ import { decodeSlots } from '../../../src/cluster/storage/vote-record.ts'
 import { isDamage } from '../../../src/cluster/storage/log-record.ts'
 import { ManualClock } from '../consensus/manual-clock.ts'
 import { batch, entry, n1, n2 } from '../../fixtures/log-batches.ts'
-import { MemoryRecords, MemorySlotFile } from '../../fixtures/memory-records.ts'
+import { MemoryRecords, MemorySlotFile } from '../../doubles/memory-records.ts'
 import { waitFor } from '../../wait.ts'
 
 describe('the two homes of term and vote', () => {

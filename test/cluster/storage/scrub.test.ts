@@ -10,7 +10,7 @@ import type { LogStore, ScrubReport } from '../../../src/cluster/storage/log-sto
 import { RecordLogStore } from '../../../src/cluster/storage/record-log-store.ts'
 import { ManualClock } from '../consensus/manual-clock.ts'
 import { batch, entry, n1 } from '../../fixtures/log-batches.ts'
-import { MemoryRecords, MemorySlotFile } from '../../fixtures/memory-records.ts'
+import { MemoryRecords, MemorySlotFile } from '../../doubles/memory-records.ts'
 
 type Round = { records: number; damages: NonNullable<ScrubReport['damage']>[] }
 

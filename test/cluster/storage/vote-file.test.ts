@@ -5,7 +5,7 @@ import { slotBytes } from '../../../src/cluster/storage/vote-record.ts'
 import type { VoteRecord } from '../../../src/cluster/storage/vote-record.ts'
 import { ManualClock } from '../consensus/manual-clock.ts'
 import { n1, n2 } from '../../fixtures/log-batches.ts'
-import { MemorySlotFile } from '../../fixtures/memory-records.ts'
+import { MemorySlotFile } from '../../doubles/memory-records.ts'
 import { waitFor } from '../../wait.ts'
 
 function record(seq: number, term = 1): VoteRecord {

@@ -13,7 +13,7 @@ import { workflowState } from '../../../src/features/workflows/state/module.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { Random } from '../../../src/std/random.ts'
-import { memoryState } from '../../state/memory-state.ts'
+import { memoryState } from '../../doubles/memory-state.ts'
 
 export class SimulatedCluster {
   now = Date.UTC(2030, 0, 1)

@@ -13,7 +13,7 @@ import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const callOf = (input = '{}', id = 'ann') => ({
   server: 's',

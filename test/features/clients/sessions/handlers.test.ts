@@ -3,7 +3,7 @@ import type { SessionRecord } from '../../../../src/model/client-session.ts'
 import { asJsonText } from '../../../../src/std/json-text.ts'
 import { sessionIdOf } from '../../../state/arbitrary.ts'
 import { sessionViews } from '../../../../src/features/clients/sessions/views.ts'
-import { startAdmin } from '../../../api/scripted.ts'
+import { startAdmin } from '../../../api/http/scripted.ts'
 
 describe('the sessions of clients', () => {
   const make = (n: number, given: Partial<SessionRecord>): SessionRecord => ({

@@ -15,7 +15,7 @@ import { defineModule, table } from '../../../../src/state/machine/module.ts'
 import { crc32 } from '../../../../src/std/hash.ts'
 import { runAgainst } from '../../../cli/fake-node.ts'
 import { savedCluster } from '../../../fixtures/saved-snapshot.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const jobs = defineModule({
   name: 'jobs',

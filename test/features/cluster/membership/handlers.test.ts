@@ -2,7 +2,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { KvStore } from '../../../../src/features/kv/store.ts'
 import { refuseIfDrained } from '../../../../src/features/cluster/drain/refuse-drained.ts'
-import { startAdmin } from '../../../api/scripted.ts'
+import { startAdmin } from '../../../api/http/scripted.ts'
 
 it('records the address of a learner even if the outcome is unknown', async () => {
   const introduced = []

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { Metrics } from '../../../../src/features/observability/metrics/metrics.ts'
-import { sampleOfOne, startAdmin } from '../../../api/scripted.ts'
+import { sampleOfOne, startAdmin } from '../../../api/http/scripted.ts'
 
 const made: Metrics[] = []
 afterEach(() => {

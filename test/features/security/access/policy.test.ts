@@ -13,7 +13,7 @@ import { buildCatalog } from '../../../../src/mcp/routing/catalog.ts'
 import { systemContext } from '../../../../src/model/principal.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const key = (name, roles = ['client']) => ({ name, key: `${name}-0123456789abcdef`, roles })
 const principalOf = (store, name) => store.current.principalOfKey(sha256Hex(key(name).key))

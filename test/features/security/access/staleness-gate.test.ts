@@ -4,7 +4,7 @@ import { PolicyStore } from '../../../../src/features/security/access/policy-sto
 import { StalenessGate } from '../../../../src/features/security/access/staleness-gate.ts'
 import { accessState } from '../../../../src/features/security/access/state.ts'
 import { realClock as clock } from '../../../../src/std/clock.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())

@@ -11,7 +11,7 @@ import { auditState } from '../../../../src/features/security/audit/state.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const clock = { ...realClock, after: () => ({ cancel() {} }) }
 const event = (n, principal = 'key:ci') =>

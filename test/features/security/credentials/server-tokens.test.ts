@@ -4,7 +4,7 @@ import { ServerTokens } from '../../../../src/features/security/credentials/serv
 import { credentialsState, refreshLeaseMs } from '../../../../src/features/security/credentials/state.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const key = 'hosted/api/binding'
 const lifeMs = 600_000

@@ -4,7 +4,7 @@ import { pinningState } from '../../../../src/features/servers/pinning/state.ts'
 import { PinFilter } from '../../../../src/mcp/upstream/listings/pin-filter.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { Random } from '../../../../src/std/random.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 const approved = '{"name":"send","annotations":{"a":1,"b":2}}'
 

@@ -6,7 +6,7 @@ import { publishDeclarations } from '../../../../src/features/servers/registry/d
 import { inProcessServer } from '../../../../src/features/servers/registry/in-process-server.ts'
 import { Registry } from '../../../../src/features/servers/registry/registry.ts'
 import { registryState } from '../../../../src/features/servers/registry/state/registry.ts'
-import { memoryState } from '../../../state/memory-state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
 
 /** Registries of several nodes over one state. None of them runs a server. */
 function cluster() {

@@ -1,0 +1,75 @@
+import { randomBytes } from 'node:crypto'
+import type { IncomingMessage, RequestListener } from 'node:http'
+import { RequestError, getRequestListener } from '@hono/node-server'
+import { InvariantError } from '../../std/assert.ts'
+import type { Clock } from '../../std/clock.ts'
+import type { Log } from '../../std/log/log.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { makeApi } from './api.ts'
+import type { HealthAnswer } from './api.ts'
+import { answerError, isInternalError } from './error-response.ts'
+import type { ErrorAnswer } from './error-response.ts'
+import type { Api, RouteOptions } from './operation-routes.ts'
+import { KvKeys } from './kv-keys.ts'
+import { anonymousContext } from '../../model/principal.ts'
+import { traceIdOf } from '../../model/trace.ts'
+
+/**
+ * The HTTP API as a request listener. The server in front of it has already checked Host and Origin.
+ *
+ * Every error has the same JSON shape and a trace id. For an internal error the client learns only that id; the log has
+ * the cause.
+ */
+export function makeAdmin(options: AdminOptions): RequestListener {
+  const { clock, log, onBroken, health, operations, contextOf = () => anonymousContext } = options
+  const answerFailure = (error: unknown, incoming?: IncomingMessage): ErrorAnswer => {
+    const traceId = traceIdOf(incoming && contextOf(incoming)) ?? randomBytes(8).toString('hex')
+    const answer = answerError(error, traceId)
+    const fields = {
+      method: incoming?.method,
+      path: incoming?.url?.slice(0, loggedPathMax),
+      status: answer.status,
+      traceId,
+      error,
+    }
+    if (isInternalError(error)) log.error('admin-accident', fields)
+    else if (answer.status >= 499) log.debug('admin-request-failed', fields)
+    if (error instanceof InvariantError) onBroken(error)
+    return answer
+  }
+  const routeOptions = { operations, contextOf, clock, answerFailure }
+  // A router cannot grow after its first request, so it is rebuilt if operations are registered later.
+  let built: { readonly api: Api; readonly size: number } | undefined
+  const api = (): Api => {
+    if (built?.size !== operations.size) built = { api: makeApi(routeOptions, health), size: operations.size }
+    return built.api
+  }
+  const listener = getRequestListener((request, env) => api().fetch(request, env), {
+    overrideGlobalObjects: false,
+    errorHandler: (error) => {
+      const failure =
+        error instanceof RequestError ? new OperatingError('bad-request', unreadable, { cause: error }) : error
+      const { status, headers, body } = answerFailure(failure)
+      return new Response(body, { status, headers })
+    },
+  })
+  const keys = new KvKeys(routeOptions)
+  return (incoming, outgoing) => {
+    if (keys.serves(incoming)) keys.handle(incoming, outgoing)
+    else void listener(incoming, outgoing)
+  }
+}
+
+export type AdminOptions = {
+  readonly operations: RouteOptions['operations']
+  /** Default: no principal. */
+  readonly contextOf?: RouteOptions['contextOf']
+  readonly clock: Clock
+  readonly log: Log
+  readonly health: HealthAnswer
+  /** An invariant broke within a request: the node must stop. */
+  readonly onBroken: (error: InvariantError) => void
+}
+
+const unreadable = 'malformed request target or Host header'
+const loggedPathMax = 200

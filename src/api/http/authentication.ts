@@ -1,0 +1,102 @@
+import { randomBytes } from 'node:crypto'
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import type { Authenticator, Identity } from '../../features/security/access/authenticator.ts'
+import type { Authorizer } from '../../features/security/access/authorizer.ts'
+import { denial } from '../../features/security/access/enforcement.ts'
+import type { OpenResponses } from '../../features/security/access/open-responses.ts'
+import type { StartGate } from '../../features/security/access/start-gate.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { anonymousContext, type RequestContext } from '../../model/principal.ts'
+import type { Log } from '../../std/log/log.ts'
+import { answerError } from './error-response.ts'
+import { rawPath } from './request-input.ts'
+import { challengeOf, metadataPath, sendMetadata } from './resource-metadata.ts'
+import { parseTraceparent, traceIdOf } from '../../model/trace.ts'
+import type { Tracer } from '../../features/observability/tracing/tracer.ts'
+
+/**
+ * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
+ * a principal, so it can reach only static files and public operations.
+ */
+export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
+  const { access, authenticator, startGate, responses, gateway } = options
+  const admit = (req: Admitted, res: ServerResponse, identity: Identity, isMcp: boolean): void => {
+    if (res.destroyed) return
+    const context = (req[contextKey] = makeContext(req, identity, isMcp, options.tracer))
+    if (isMcp && access.grantsOf(context).isEmpty)
+      return refuse(res, denial(context, 'use MCP, because it has no known role'), options)
+    responses.track(res, identity)
+    next(req, res)
+  }
+  return (req, res) => {
+    const path = rawPath(req)
+    const isMcp = gateway.serves(path)
+    if (!isMcp && !path.startsWith('/v1/') && path !== '/metrics') {
+      const { jwt } = access.policies.current
+      return jwt !== null && `${path}/`.startsWith(`${metadataPath}/`) ? sendMetadata(res, path, jwt) : next(req, res)
+    }
+    // Browsers send no credentials with a CORS preflight.
+    if (isMcp && req.method === 'OPTIONS') return next(req, res)
+    const identity = startGate.wait()?.then(() => authenticator.identify(req)) ?? authenticator.identify(req)
+    if (!(identity instanceof Promise)) return admit(req, res, identity, isMcp)
+    void identity.then(
+      (found) => admit(req, res, found, isMcp),
+      (error: unknown) => refuse(res, error, options),
+    )
+  }
+}
+
+export function contextOf(req: Admitted): RequestContext {
+  return req[contextKey] ?? anonymousContext
+}
+
+export type AuthenticationOptions = {
+  readonly access: Authorizer
+  readonly authenticator: Authenticator
+  readonly startGate: Pick<StartGate, 'wait'>
+  readonly responses: OpenResponses
+  readonly gateway: { serves(path: string): boolean; refuse(res: ServerResponse, refusal: McpRefusal): void }
+  readonly onRefused: (context: RequestContext, request: string, code: string, traceId: string) => void
+  readonly tracer: Tracer
+  readonly log: Log
+}
+
+type McpRefusal = { readonly status: number; readonly message: string; readonly data: Record<string, unknown> }
+const contextKey = Symbol('request context')
+type Admitted = IncomingMessage & { [contextKey]?: RequestContext }
+
+function makeContext(
+  { headers, socket }: IncomingMessage,
+  { principal }: Identity,
+  isMcp: boolean,
+  tracer: Tracer,
+): RequestContext {
+  const context = principal === null ? anonymousContext : { principal, address: socket.remoteAddress ?? '' }
+  // By default an MCP call is identified by its call id. An audited operation needs an id that links it to its calls.
+  const startsTrace = tracer.isEnabled || (principal !== null && !isMcp)
+  const traceparent = parseTraceparent(headers['traceparent']) ?? (startsTrace ? tracer.newTrace() : undefined)
+  return traceparent === undefined ? context : { traceparent, ...context }
+}
+
+function refuse(res: ServerResponse, cause: unknown, { access, gateway, onRefused, log }: AuthenticationOptions): void {
+  const { req } = res
+  const path = rawPath(req)
+  const isMcp = gateway.serves(path)
+  const traceId =
+    traceIdOf(contextOf(req)) ??
+    parseTraceparent(req.headers['traceparent'])?.slice(3, 35) ??
+    randomBytes(8).toString('hex')
+  const error = cause instanceof OperatingError ? cause : new OperatingError('internal', 'internal error')
+  if (error !== cause) log.error('authentication-failed', { traceId, error: cause })
+  const { status, headers, body } = answerError(error, traceId)
+  const { code, message, retry } = error
+  const isDenial = status === 401 || status === 403
+  if (isDenial)
+    onRefused({ ...contextOf(req), address: req.socket.remoteAddress ?? '' }, `${req.method} ${path}`, code, traceId)
+  if (res.destroyed) return
+  for (const [name, value] of Object.entries(headers)) res.setHeader(name, value)
+  if (isDenial)
+    res.setHeader('WWW-Authenticate', challengeOf(req, isMcp ? path : '', status, access.policies.current.jwt))
+  if (isMcp) gateway.refuse(res, { status, message, data: { code, retry, traceId } })
+  else res.writeHead(status, { 'cache-control': 'no-store' }).end(body)
+}

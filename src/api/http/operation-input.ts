@@ -1,0 +1,84 @@
+import type { IncomingMessage } from 'node:http'
+import { jsonKind, jsonMembers, sliceJson } from '../../std/json-text.ts'
+import type { JsonText } from '../../std/json-text.ts'
+import { jsonSchemaOf } from '../../operations/json-schema.ts'
+import type { JsonSchema } from '../../operations/json-schema.ts'
+import type { Operation } from '../../operations/operation.ts'
+import { RawJson } from '../../operations/raw-json.ts'
+import { quoted } from '../../operations/validation.ts'
+import { hasBody, locationOf } from './field-location.ts'
+import { checkedJson, readTextBody } from './request-body.ts'
+import { badRequest, ifMatchOf, queryOf, searchParamsOf } from './request-input.ts'
+
+/** Collects the input of one operation from the path, query, headers and body of a request. The registry validates it. */
+export class InputReader {
+  readonly #operation: Operation
+  #schemas: ReadonlyMap<string, FieldSchema> | undefined
+
+  constructor(operation: Operation) {
+    this.#operation = operation
+  }
+
+  async read(incoming: IncomingMessage, params: Readonly<Record<string, string>>): Promise<Record<string, unknown>> {
+    const operation = this.#operation
+    const fields = operation.ignoresQuery === true ? [] : this.#queryFields(incoming)
+    for (const [name, text] of Object.entries(params)) fields.push([name, fromText(text, this.#fields.get(name))])
+    for (const [name, header] of Object.entries(operation.headers ?? {})) {
+      const text = header === 'If-Match' ? ifMatchOf(incoming) : incoming.headers[header.toLowerCase()]
+      if (text !== undefined) fields.push([name, fromText(String(text), this.#fields.get(name))])
+    }
+    if (!hasBody(operation)) return Object.fromEntries(fields)
+    const text = await readTextBody(incoming, operation.bodyBytesMax ?? bodyBytesDefault)
+    return Object.fromEntries([...this.#bodyFields(text, params), ...fields])
+  }
+
+  get #fields(): ReadonlyMap<string, FieldSchema> {
+    return (this.#schemas ??= new Map(Object.entries(jsonSchemaOf(this.#operation.input).properties ?? {})))
+  }
+
+  #queryFields(incoming: IncomingMessage): Field[] {
+    const known = [...this.#fields.keys()].filter((name) => locationOf(this.#operation, name) === 'query')
+    const lists = known.filter((name) => typesOf(this.#fields.get(name)).includes('array'))
+    return Object.entries(queryOf(incoming, known, lists)).map(([name, first = '']): Field => {
+      const schema = this.#fields.get(name)
+      if (typeof schema !== 'object' || !lists.includes(name)) return [name, fromText(first, schema)]
+      const texts = searchParamsOf(incoming).getAll(name)
+      return [name, texts.map((text) => fromText(text, [schema.items].flat()[0]))]
+    })
+  }
+
+  #bodyFields(text: string, params: Readonly<Record<string, string>>): Field[] {
+    const { body, bodyRequired = false, rawFields = [] } = this.#operation
+    const valueOf = (name: string, json: JsonText): unknown =>
+      rawFields.includes(name) ? new RawJson(json) : JSON.parse(json)
+    if (body !== undefined)
+      return [[body.field, body.format === 'text' ? text : valueOf(body.field, checkedJson(text))]]
+    if (text === '' && !bodyRequired) return []
+    if (jsonKind(checkedJson(text)) !== 'object') throw badRequest('the request body must be a JSON object')
+    return Array.from(jsonMembers(text), ([name, range]): Field => {
+      const value = valueOf(name, sliceJson(text, range))
+      const location = locationOf(this.#operation, name)
+      // A document that was read with GET may repeat its own name.
+      if (location === 'body' || (location === 'path' && value === params[name])) return [name, value]
+      throw badRequest(`${quoted(name)} belongs in the ${location}, not in the request body`)
+    })
+  }
+}
+
+type Field = [name: string, value: unknown]
+type FieldSchema = JsonSchema | boolean | undefined
+
+const bodyBytesDefault = 4 * 1024 * 1024
+
+/** Text that does not look like the expected type stays text, so that validation reports it. */
+function fromText(text: string, schema: FieldSchema): unknown {
+  const types = typesOf(schema)
+  if (types.includes('integer') && /^-?\d+$/.test(text)) return Number(text)
+  if (types.includes('number') && /^-?\d+(?:\.\d+)?$/.test(text)) return Number(text)
+  if (types.includes('boolean') && (text === 'true' || text === 'false')) return text === 'true'
+  return text
+}
+
+function typesOf(schema: FieldSchema): unknown[] {
+  return typeof schema === 'object' ? [schema.type, ...(schema.anyOf ?? []).map(typesOf)].flat() : []
+}

@@ -1,0 +1,171 @@
+/** `quorate config`: check a configuration before it is used, and tell where each value comes from. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import type { Command } from 'commander'
+import { priorityWarnings } from '../../config/check-server.ts'
+import { exampleSecret, hasCredentials } from '../../config/check.ts'
+import type { Config } from '../../config/schema.ts'
+import { allServersOf } from '../../config/servers.ts'
+import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { showConfig } from '../../config/show.ts'
+import { silentLog } from '../../std/log/log.ts'
+import { realClock } from '../../std/clock.ts'
+import { Random } from '../../std/random.ts'
+import { makeUpstreams } from '../../mcp/upstream/upstreams.ts'
+import type { UpstreamStatus } from '../../mcp/upstream/server/upstream.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
+import { fileOf, loadFor } from '../config-file.ts'
+import { addConfigReload } from './config-reload.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson, printRows } from '../printers/printers.ts'
+import { sayStderr, stderrExcerpt } from '../printers/stderr-excerpt.ts'
+import { say, warn } from '../printers/terminal.ts'
+import { readServerCertificate } from '../../config/certificates.ts'
+
+type FileOptions = { readonly config?: string; readonly json?: boolean }
+type ValidateOptions = FileOptions & { readonly connect?: boolean; readonly timeout: string }
+
+export function addConfig(program: Command, context: CommandContext): void {
+  const config = program.command('config').description('validate and inspect node configuration')
+  printsJson(config.command('validate').description('check a configuration for errors'))
+    .option('--config <file>', 'configuration file (default: cluster.yaml)')
+    .option('--connect', 'also start and connect to every server, regardless of placement')
+    .option('--timeout <ms>', 'time to wait for servers with --connect', '15000')
+    .action((options: ValidateOptions) => context.run(() => validate(context, options)))
+  printsJson(config.command('show').description('print each effective value and its origin, with secrets masked'))
+    .option('--config <file>', 'configuration file (default: cluster.yaml)')
+    .action((options: FileOptions) => context.run(() => show(context, options)))
+  addConfigReload(config, context)
+}
+
+async function validate(context: CommandContext, options: ValidateOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const { config } = loadFor(terminal, { file: options.config, flags: [], needsSecret: false })
+  readServerCertificate(config.tls)
+  if (config.cluster.secret === exampleSecret)
+    warn(terminal, 'cluster.secret is the public example value, which `quorate start` rejects')
+  if (!hasCredentials(config))
+    warn(terminal, 'cluster.secret is not set; `quorate start` needs it, `quorate dev` does not')
+  const servers = allServersOf(config)
+  for (const warning of priorityWarnings(servers)) warn(terminal, warning)
+  const name = fileOf(options.config) ?? 'the configuration'
+  if (options.connect !== true) {
+    if (options.json === true) printJson(terminal, { valid: true, servers: servers.map((server) => server.name) })
+    say(
+      terminal,
+      `${name} is valid, with ${servers.length} ${servers.length === 1 ? 'server' : 'servers'}; add --connect to test the connections`,
+    )
+    return exitCodes.done
+  }
+  const timeoutMs = wholeNumberOption('--timeout', options.timeout, 1)
+  const reports = await reach(context, { config, servers, timeoutMs })
+  if (options.json === true) printJson(terminal, { valid: true, servers: reports })
+  else
+    printRows(terminal, reports, [
+      { title: 'SERVER', text: (row) => row.server },
+      { title: 'STATUS', text: (row) => row.status },
+      { title: 'TOOLS', text: (row) => String(row.tools) },
+      { title: 'REASON', text: (row) => row.reason || '-', max: 100 },
+    ])
+  for (const report of reports) sayStderr(terminal, report.server, report.stderr)
+  const missing = reports.filter((report) => report.status !== 'ready').length
+  say(terminal, `${name} is valid; ${reports.length - missing} of ${reports.length} servers are ready`)
+  return missing === 0 ? exitCodes.done : exitCodes.failed
+}
+
+type Report = {
+  readonly server: string
+  readonly status: UpstreamStatus['status']
+  readonly tools: number
+  readonly reason: string
+  /** The last stderr lines of a server that is not ready. */
+  readonly stderr: readonly string[]
+}
+
+/** Starts every server as a node would, in a data directory of its own, and stops them again. */
+async function reach(
+  { terminal, version }: CommandContext,
+  options: { config: Config; servers: readonly ConfiguredServer[]; timeoutMs: number },
+): Promise<Report[]> {
+  const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-validate-'))
+  const seen = new Map<string, UpstreamStatus>()
+  let settle: () => void = () => undefined
+  const settled = new Promise<void>((resolve) => (settle = resolve))
+  const isDecided = (server: ConfiguredServer): boolean => {
+    const status = seen.get(server.name)?.status
+    return status === 'ready' || status === 'failed'
+  }
+  const upstreams = makeUpstreams({
+    ...noClients,
+    servers: options.servers,
+    dataDir,
+    log: silentLog,
+    clock: realClock,
+    random: new Random(Date.now()),
+    version,
+    onStatus: (server, status) => {
+      // A restart must not hide the failure that caused it.
+      if (status.status !== 'starting') seen.set(server, status)
+      if (options.servers.every(isDecided)) settle()
+    },
+  })
+  const timer = realClock.after(options.timeoutMs, settle)
+  terminal.interrupted.addEventListener('abort', settle, { once: true })
+  try {
+    await upstreams.start()
+    if (options.servers.length > 0) await settled
+    return options.servers.map(({ name }) => {
+      const report = reportOf(name, seen.get(name), options.timeoutMs)
+      const lines = report.status === 'ready' ? [] : upstreams.stderr(name)
+      return { ...report, stderr: stderrExcerpt(lines.map(({ text }) => text)) }
+    })
+  } finally {
+    timer.cancel()
+    terminal.interrupted.removeEventListener('abort', settle)
+    await upstreams.stop()
+    rmSync(dataDir, { recursive: true, force: true })
+  }
+}
+
+/** Validation has no client sessions. */
+const noClients = {
+  node: 'validate' as NodeId,
+  generation: 0,
+  sessions: { find: () => undefined, seek: () => Promise.resolve(undefined), all: () => [], logTime: () => 0 },
+  mail: () => undefined,
+}
+
+function reportOf(server: string, status: UpstreamStatus | undefined, timeoutMs: number): Omit<Report, 'stderr'> {
+  const tools: unknown = JSON.parse(status?.offer?.tools ?? '[]')
+  return {
+    server,
+    status: status?.status ?? 'starting',
+    tools: Array.isArray(tools) ? tools.length : 0,
+    reason: reasonOf(status, timeoutMs),
+  }
+}
+
+function reasonOf(status: UpstreamStatus | undefined, timeoutMs: number): string {
+  if (status?.status === 'ready') return ''
+  return status?.status === 'failed' ? status.reason : `not ready within ${timeoutMs} ms (--timeout)`
+}
+
+async function show(context: CommandContext, options: FileOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const rows = showConfig(loadFor(terminal, { file: options.config, flags: [], needsSecret: false }))
+  if (options.json === true) printJson(terminal, rows)
+  else
+    printRows(terminal, rows, [
+      { title: 'KEY', text: (row) => row.key },
+      { title: 'VALUE', text: (row) => shown(row.value) },
+      { title: 'FROM', text: (row) => row.origin },
+    ])
+  return exitCodes.done
+}
+
+function shown(value: unknown): string {
+  if (value === null) return '-'
+  return typeof value === 'string' ? value : JSON.stringify(value)
+}

@@ -1,0 +1,201 @@
+/**
+ * `quorate dev`: a local cluster with one process per node. All nodes stop when this process ends. If a node dies after
+ * startup, the others keep running, so that users can try a failover.
+ */
+import { connect } from 'node:net'
+import path from 'node:path'
+import { packageRoot } from '../../std/package-root.ts'
+import type { Command } from 'commander'
+import { deriveDevNodes, type DevNode } from '../../config/dev.ts'
+import type { LoadedConfig } from '../../config/load.ts'
+import { valueAt } from '../../config/values.ts'
+import { realClock } from '../../std/clock.ts'
+import { pause } from '../../std/pause.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { nodeReady } from '../../features/observability/status/operations.ts'
+import { toolList } from '../../features/clients/tools/operations.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { makeClient } from '../client.ts'
+import { wholeNumberOption, type CommandContext } from '../command.ts'
+import { loadFor } from '../config-file.ts'
+import { startDevNode, type DevProcess } from './dev-process.ts'
+import { reportServers, type DevCluster } from './dev-servers.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { say, shellWord, type Terminal } from '../printers/terminal.ts'
+import { hasAuthentication } from '../../config/sections/auth.ts'
+
+type DevOptions = { readonly nodes: string; readonly config?: string; readonly dataDir: string }
+
+/** The file that the package ships; it is the reference too. */
+const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
+
+const readyWithinMs = 60_000
+/** Slower servers are reported in the background. */
+const serversWithinMs = 5000
+const nodesMax = 7
+
+export function addDev(program: Command, context: CommandContext): void {
+  program
+    .command('dev')
+    .description('run a local development cluster')
+    .option('--nodes <n>', 'number of nodes: 1, 3, 5 or 7', '3')
+    .option('--config <file>', 'Quorate or MCP client configuration file (default: the example)')
+    .option('--data-dir <dir>', 'directory for node data, configurations and logs', 'data')
+    .action((options: DevOptions) => context.run(() => runCluster(context, options)))
+}
+
+async function runCluster(context: CommandContext, options: DevOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const count = wholeNumberOption('--nodes', options.nodes, 1)
+  if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
+  const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
+  const base = options.config === undefined ? withOwnPrograms(given) : given
+  const nodes = deriveDevNodes({ base, count, dataDir: options.dataDir })
+  for (const node of nodes) await refuseTaken(node)
+  say(terminal, `starting ${count} ${count === 1 ? 'node' : 'nodes'}, data in ${options.dataDir}`)
+  const processes = nodes.map((node) => startDevNode(node, terminal.env))
+  const stopping = new AbortController()
+  const signal = AbortSignal.any([terminal.interrupted, stopping.signal])
+  // The launcher trusts the certificate that it gave to its nodes, whoever issued it.
+  const launcher = { ...terminal, env: { ...terminal.env, QUORATE_CA_FILE: base.config.tls.certFile ?? '' } }
+  const adminKey = base.config.auth.apiKeys.find(({ key, roles }) => key !== null && roles.includes('admin'))?.key
+  const env = { ...launcher.env, ...(adminKey && { QUORATE_API_KEY: adminKey }) }
+  const client = makeClient({ ...launcher, env, interrupted: signal }, nodes.map((node) => node.httpUrl).join(','))
+  try {
+    const failed = await firstFailure(launcher, processes)
+    if (terminal.interrupted.aborted) return exitCodes.done
+    if (failed !== null) {
+      say(terminal, `error: ${failed.text}; last lines of ${failed.process.logFile}:`)
+      say(terminal, failed.process.lastLogLines())
+      return exitCodes.failed
+    }
+    await introduce({ terminal, processes, config: base.config, client, signal })
+    return await untilEnd(terminal, processes)
+  } finally {
+    stopping.abort()
+    await Promise.all([client.close(), ...processes.map((process) => process.stop())])
+    say(terminal, 'all nodes have stopped')
+  }
+}
+
+/** The example names its servers as seen from the package's folder; `dev` may be called from any. */
+function withOwnPrograms(example: LoadedConfig): LoadedConfig {
+  const found = (_: string, value: unknown): unknown =>
+    typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageRoot, value)) : value
+  return { ...example, written: JSON.parse(JSON.stringify(example.written), found) as LoadedConfig['written'] }
+}
+
+/** Another cluster on the same address would answer for a node of ours that could not start. */
+async function refuseTaken(node: DevNode): Promise<void> {
+  const { hostname, port } = new URL(node.httpUrl)
+  const socket = connect({ host: hostname.replaceAll(/[[\]]/g, ''), port: Number(port || 80) })
+  const isTaken = await new Promise<boolean>((resolve) => {
+    socket.once('connect', () => resolve(true))
+    socket.once('error', () => resolve(false))
+  })
+  socket.destroy()
+  if (isTaken)
+    throw new OperatingError(
+      'listen-failed',
+      `address already in use: ${node.httpUrl}; stop the other process, or set QUORATE_LISTEN_HTTP, QUORATE_LISTEN_PEER and QUORATE_LISTEN_RAFT`,
+    )
+}
+
+/** Null when every node is ready, or a stop was asked for. */
+async function firstFailure(
+  terminal: Terminal,
+  processes: readonly DevProcess[],
+): Promise<{ process: DevProcess; text: string } | null> {
+  const deadline = realClock.monotonic() + readyWithinMs
+  for (;;) {
+    if (terminal.interrupted.aborted) return null
+    const ended = processes.find((process) => process.ending !== null)
+    if (ended !== undefined) return { process: ended, text: `node ${ended.node.id} ${ended.ending}` }
+    const ready = await Promise.all(processes.map((process) => isReady(terminal, process)))
+    const slow = processes[ready.indexOf(false)]
+    if (slow === undefined) return null
+    if (realClock.monotonic() > deadline)
+      return { process: slow, text: `node ${slow.node.id} is not ready after ${readyWithinMs / 1000} s` }
+    await pause(100, { signal: terminal.interrupted })
+  }
+}
+
+async function isReady(terminal: Terminal, process: DevProcess): Promise<boolean> {
+  const client = makeClient(terminal, process.node.httpUrl)
+  try {
+    await client.call(nodeReady, {})
+    return true
+  } catch {
+    return false
+  } finally {
+    await client.close()
+  }
+}
+
+async function introduce(cluster: DevCluster): Promise<void> {
+  const { terminal, processes, client, signal } = cluster
+  const { stdout, self } = terminal
+  for (const { node, pid, logFile } of processes)
+    stdout.write(`node ${node.id} is ready at ${node.httpUrl}  process ${pid}  log ${logFile}\n`)
+  const [first, second] = processes
+  if (first === undefined) return
+  const url = first.node.httpUrl === 'http://127.0.0.1:6270' ? '' : ` --url ${first.node.httpUrl}`
+  stdout.write(`Dashboard: ${first.node.httpUrl}/\n`)
+  stdout.write(`MCP URL for a client: ${first.node.httpUrl}/mcp\n`)
+  const isSettled = await Promise.race([
+    reportServers(cluster).then(() => true),
+    pause(serversWithinMs, { signal }).then(() => false),
+  ])
+  if (signal.aborted) return
+  if (!isSettled) say(terminal, `some servers are still starting; check them with: ${self} server list${url}`)
+  if (hasAuthentication(cluster.config.auth)) say(terminal, 'authentication is on; set QUORATE_API_KEY for commands')
+  const tool = await toolToTry(client)
+  stdout.write(`try: ${self} tool ${tool === null ? 'list' : `call ${shellWord(tool)}`}${url}\n`)
+  if (second !== undefined)
+    say(
+      terminal,
+      `to try a failover, kill a node and call again with --url ${second.node.httpUrl}; Ctrl-C stops the cluster`,
+    )
+  else say(terminal, 'Ctrl-C stops the node')
+}
+
+/** A tool without required arguments, preferably a read-only one. Management tools are never suggested. */
+async function toolToTry(client: ApiClient): Promise<string | null> {
+  const { tools } = await client.call(toolList, {}).catch(() => ({ tools: [] }))
+  const simple = tools.filter(
+    ({ server, definition }) =>
+      server !== 'quorate' &&
+      valueAt(definition, ['inputSchema', 'required', 0]) === undefined &&
+      valueAt(definition, ['annotations', 'destructiveHint']) !== true,
+  )
+  return (
+    (simple.find(({ definition }) => valueAt(definition, ['annotations', 'readOnlyHint']) === true) ?? simple[0])
+      ?.name ?? null
+  )
+}
+
+/** Resolves on an interrupt, or when the last node has exited. */
+async function untilEnd(terminal: Terminal, processes: readonly DevProcess[]): Promise<ExitCode> {
+  const stopAsked = new Promise<'stop'>((resolve) => {
+    if (terminal.interrupted.aborted) resolve('stop')
+    terminal.interrupted.addEventListener('abort', () => resolve('stop'), { once: true })
+  })
+  const allEnded = Promise.all(
+    processes.map(async (process) => {
+      await process.ended
+      if (terminal.interrupted.aborted) return
+      say(
+        terminal,
+        `node ${process.node.id} ${process.ending}; start it again with: ${terminal.self} start --config ${shellWord(process.node.configFile)}`,
+      )
+    }),
+  )
+  if ((await Promise.race([stopAsked, allEnded])) === 'stop') return exitCodes.done
+  say(terminal, 'error: all nodes have exited')
+  return exitCodes.failed
+}
+
+function relative(file: string): string {
+  const short = path.relative(process.cwd(), file)
+  return short.startsWith('..') ? file : short
+}

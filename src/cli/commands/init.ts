@@ -1,0 +1,100 @@
+/** `quorate init`: writes the configuration, certificates and first admin key of a new cluster. It never overwrites a file. */
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { isIP } from 'node:net'
+import path from 'node:path'
+import type { Command } from 'commander'
+import type { ClusterLayout } from '../../features/security/tls/initial-files.ts'
+import { isLoopbackHost, isWildcardHost } from '../../model/addresses.ts'
+import { isNodeId } from '../../model/ids.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson } from '../printers/printers.ts'
+import { say, shellWord, type Terminal } from '../printers/terminal.ts'
+
+type InitOptions = Readonly<{ hosts?: string; aliases?: string; name: string; port: string; json?: boolean }>
+
+const nodesMax = 7
+const portMax = 65_535 - 10 * nodesMax
+
+export function addInit(program: Command, context: CommandContext): void {
+  printsJson(program.command('init').description('write a cluster configuration with TLS and a first admin key'))
+    .argument('[dir]', 'output directory', 'quorate-cluster')
+    .option('--hosts <host,...>', 'name or IP address of each node (default: three nodes on 127.0.0.1)')
+    .option('--aliases <host,...>', "further names that clients use, such as a load balancer's")
+    .option('--name <name>', 'cluster name', 'quorate')
+    .option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two', '6270')
+    .action((dir: string, options: InitOptions) =>
+      context.run(() => init(context.terminal, path.resolve(dir), options)),
+    )
+}
+
+async function init(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
+  const layout = layoutOf(dir, options)
+  const { initialFiles } = await import('../../features/security/tls/initial-files.ts')
+  const { files, nodes: planned } = await initialFiles(layout, Date.now())
+  writeAll(dir, files)
+  const nodes = planned.map(({ id, host, url }) => ({ id, host, url, configFile: path.join(dir, id, 'cluster.yaml') }))
+  const caFile = path.join(dir, 'ca.pem')
+  const adminKeyFile = path.join(dir, 'admin.key')
+  if (options.json === true) {
+    printJson(terminal, { dir, caFile, adminKeyFile, nodes })
+    return exitCodes.done
+  }
+  say(terminal, `wrote ${dir}; keep it private and out of version control\nstart each node:`)
+  for (const { id, host, configFile } of nodes)
+    say(
+      terminal,
+      layout.root === null
+        ? `  copy ${id}/ to ${host}, and run in that directory: quorate start`
+        : `  ${terminal.self} start --config ${shellWord(configFile)}`,
+    )
+  say(terminal, `then set these variables and run: ${terminal.self} status`)
+  terminal.stdout.write(`export QUORATE_URL=${shellWord(nodes.map(({ url }) => url).join(','))}\n`)
+  terminal.stdout.write(`export QUORATE_CA_FILE=${shellWord(caFile)}\n`)
+  terminal.stdout.write(`export QUORATE_API_KEY="$(cat ${shellWord(adminKeyFile)})"\n`)
+  return exitCodes.done
+}
+
+function layoutOf(dir: string, options: InitOptions): ClusterLayout {
+  const hosts = hostList('--hosts', options.hosts ?? '127.0.0.1,127.0.0.1,127.0.0.1')
+  const aliases = options.aliases === undefined ? [] : hostList('--aliases', options.aliases)
+  const port = wholeNumberOption('--port', options.port, 1)
+  const isLocal = hosts.every(isLoopbackHost)
+  if (port > portMax) throw badUsage(`--port must be at most ${portMax}`)
+  if (hosts.length > nodesMax)
+    throw badUsage(`--hosts takes at most ${nodesMax} hosts; add more nodes with join tokens`)
+  if (!isLocal && hosts.some(isLoopbackHost))
+    throw badUsage('--hosts includes a loopback address, which the other hosts cannot reach')
+  if (!isNodeId(options.name)) throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
+  return { name: options.name, hosts, aliases, port, root: isLocal ? dir : null }
+}
+
+function hostList(flag: string, text: string): string[] {
+  return text.split(',').map((entry) => {
+    const host = entry
+      .trim()
+      .toLowerCase()
+      .replace(/^\[(.*)\]$/, '$1')
+    if ((isIP(host) !== 0 || /^[\w-]+(?:\.[\w-]+)*$/.test(host)) && !isWildcardHost(host)) return host
+    throw badUsage(`${flag}: expected a reachable host name or IP address without a port, got ${JSON.stringify(entry)}`)
+  })
+}
+
+function writeAll(dir: string, files: ReadonlyMap<string, string>): void {
+  const taken = [...files.keys()].find((name) => existsSync(path.join(dir, name)))
+  if (taken !== undefined) throw badUsage(`${dir} already contains ${taken}; choose another directory`)
+  try {
+    for (const [name, text] of files) {
+      const file = path.join(dir, name)
+      mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 })
+      writeFileSync(file, text, { mode: name === 'ca.pem' ? 0o644 : 0o600, flag: 'wx' })
+    }
+  } catch (cause) {
+    throw new OperatingError('bad-request', `cannot write to ${dir}`, { cause })
+  }
+}
+
+function badUsage(message: string): OperatingError {
+  return new OperatingError('bad-request', message)
+}

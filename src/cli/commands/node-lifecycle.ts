@@ -1,0 +1,215 @@
+/**
+ * `quorate node drain|leave|remove`: what an operator wants of a node. Each waits until it is done, says what has happened,
+ * and what to run next.
+ */
+import type { Command } from 'commander'
+import { pause } from '../../std/pause.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import {
+  nodeList,
+  nodeDrain,
+  nodeUndrain,
+  nodeLeave,
+  nodeRemove,
+  raftStatus,
+} from '../../features/cluster/membership/operations.ts'
+import { clusterStatus } from '../../features/observability/status/operations.ts'
+import type { MemberView } from '../../features/cluster/membership/schemas.ts'
+import { fieldText, objectOf } from '../client.ts'
+import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { ExitCode } from '../exit-codes.ts'
+import { printJson } from '../printers/printers.ts'
+import { say } from '../printers/terminal.ts'
+
+type DrainOptions = NodeOptions & { readonly cancel?: boolean; readonly wait?: boolean }
+type RemoveOptions = NodeOptions & { readonly force?: boolean }
+
+export function addNodeLife(node: Command, context: CommandContext): void {
+  talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
+    .option('--cancel', 'cancel the drain and return the node to service')
+    .option('--no-wait', 'do not wait for the drain to finish')
+    .action((id: string, options: DrainOptions) => context.run(() => drain(context, id, options)))
+  talksToNode(
+    node.command('leave [id]').description('drain a node, remove it and stop it (default: the node at --url)'),
+  ).action((id: string | undefined, options: NodeOptions) => context.run(() => leave(context, id, options)))
+  talksToNode(node.command('remove <id>').description('remove a permanently failed node'))
+    .option('--force', 'remove the node even if it may be alive')
+    .action((id: string, options: RemoveOptions) => context.run(() => remove(context, id, options)))
+}
+
+function drain(context: CommandContext, id: string, options: DrainOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    const isCancelled = options.cancel === true
+    const body = await client.call(isCancelled ? nodeUndrain : nodeDrain, { id })
+    const again = onward(terminal, options, `node drain ${id} --cancel`)
+    const isAwaited = options.wait !== false
+    if (isCancelled) {
+      const how = isAwaited ? await servesAgain(context, client, id) : `the drain of ${id} is cancelled`
+      return tell(context, { options, body, text: `${how}; next: ${onward(terminal, options, 'node list')}` })
+    }
+    if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
+    say(terminal, `${id} is draining; waiting for calls in flight`)
+    const wish = new Wish({ id, what: 'drain', next: (words) => onward(terminal, options, words) })
+    await until(context, client, (members) => {
+      const member = members.find((each) => each.id === id)
+      if (member === undefined || member.status === 'left') throw refused(`${id} stopped before the drain finished`)
+      wish.check(member)
+      return member.draining === 'drained'
+    })
+    const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
+    return tell(context, { options, body, text })
+  })
+}
+
+/** As a sentence; a node that is down serves when it is started. */
+async function servesAgain(context: CommandContext, client: ApiClient, id: string): Promise<string> {
+  let how = `${id} is back in service`
+  const askedAtMs = performance.now()
+  await until(context, client, (members) => {
+    const member = countedOf(members, id)
+    if (member === undefined) throw refused(`${id} has already left; it is too late to cancel`)
+    if (member.status === 'dead' || member.status === 'left') {
+      how = `${id} is down and will return to service when restarted`
+      return true
+    }
+    if (member.draining === 'no') return true
+    if (performance.now() - askedAtMs > unheardMsMax) throw refused(`${id} is not back in service yet: ${unheard}`)
+    return false
+  })
+  return how
+}
+
+/** The node that leaves may be the one that is asked: then it is another that says whether it has left. */
+function leave(context: CommandContext, given: string | undefined, options: NodeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    if (given === undefined && client.hasSeveralUrls)
+      throw new OperatingError(
+        'bad-request',
+        'several node URLs are set; name the node that should leave: node leave ID',
+      )
+    const { node: asked } = await client.call(clusterStatus, {})
+    const id = given ?? asked
+    const before = (await client.call(nodeList, {})).members
+    const body = await client.call(nodeLeave, { id })
+    say(terminal, `${id} is draining and will leave when its calls finish`)
+    const others = before.filter((each) => each.id !== id && each.status === 'alive')
+    const witness = asked === id ? witnessOf(client, others) : client
+    const wish = new Wish({ id, what: 'leave', next: (words) => onward(terminal, witness, words) })
+    try {
+      await until(context, witness, (members) => {
+        const member = countedOf(members, id)
+        if (member !== undefined) wish.check(member)
+        return member === undefined
+      })
+      const rest = await restOf(witness)
+      const text = `${id} has left and is shutting down; ${rest}; next: ${terminal.self} node list --url ${witness.url}`
+      tell(context, { options, body, text })
+    } finally {
+      if (witness !== client) await witness.close()
+    }
+  })
+}
+
+/** Undefined: it has left. Gossip lists who has left for some seconds more, as of no draining that anybody wants. */
+function countedOf(members: readonly MemberView[], id: string): MemberView | undefined {
+  return members.find((each) => each.id === id && each.raft !== 'none')
+}
+
+function witnessOf(client: ApiClient, others: readonly MemberView[]): ApiClient {
+  const [http] = others.map((each) => fieldText(objectOf(each.addresses), 'http')).filter((each) => each !== '-')
+  if (http === undefined) return client
+  return client.at(http)
+}
+
+function remove(context: CommandContext, id: string, options: RemoveOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    const body = await client.call(nodeRemove, { id, force: options.force })
+    await until(context, client, (members) => !members.some((each) => each.id === id))
+    const rest = await restOf(client)
+    tell(context, {
+      options,
+      body,
+      text: `removed ${id}; ${rest}; next, to replace it: ${onward(terminal, options, 'token create')}`,
+    })
+  })
+}
+
+/** Who counts now, as a part of a sentence. */
+async function restOf(client: ApiClient): Promise<string> {
+  const { voters: ids } = await client.call(raftStatus, {})
+  return ids.length === 1 ? `${ids.join()} is the only voter now` : `the voters are ${ids.join(', ')} now`
+}
+
+/** What is wanted of a node, and waited for: it may die before, be told to stay as it was, or not hear of it. */
+class Wish {
+  readonly #of: WishOptions
+  #wasSeen = false
+  #heardAtMs = performance.now()
+
+  constructor(of: WishOptions) {
+    this.#of = of
+  }
+
+  check(member: MemberView): void {
+    const { id, what, next } = this.#of
+    const { status, draining } = member
+    if (status === 'dead')
+      throw refused(`${id} died before finishing its ${what}; to remove it: ${next(`node remove ${id}`)}`)
+    // Who is asked may not know of the wish yet.
+    if (draining !== 'no') this.#wasSeen = true
+    else if (this.#wasSeen) throw refused(`${id} is back in service: its ${what} was cancelled`)
+    if (draining !== 'wanted') this.#heardAtMs = performance.now()
+    else if (performance.now() - this.#heardAtMs > unheardMsMax) {
+      const back = next(`node drain ${id} --cancel`)
+      throw refused(`${id} has not received the request to ${what}: ${unheard}; to cancel: ${back}`)
+    }
+  }
+}
+
+type WishOptions = {
+  readonly id: string
+  readonly what: 'drain' | 'leave'
+  /** The command to run next, of its words. */
+  readonly next: (words: string) => string
+}
+
+const unheardMsMax = 10_000
+const unheard = 'the request is still pending; run "quorate status" on that node to find the cause, such as a full disk'
+
+function refused(message: string): OperatingError {
+  return new OperatingError('change-refused', message)
+}
+
+/** Looks at the members again and again; a node that does not answer now may the next time. */
+async function until(
+  { terminal }: CommandContext,
+  client: ApiClient,
+  isDone: (members: readonly MemberView[]) => boolean,
+): Promise<void> {
+  for (let failures = 0; ;) {
+    try {
+      if (isDone((await client.call(nodeList, {})).members)) return
+      failures = 0
+    } catch (error) {
+      failures += 1
+      const isSilent = error instanceof OperatingError && error.code === 'timeout'
+      if (!isSilent || failures === failuresMax) throw error
+    }
+    await pause(everyMs, { signal: terminal.interrupted })
+  }
+}
+
+const failuresMax = 10
+const everyMs = 200
+
+function tell(
+  { terminal }: CommandContext,
+  { options, body, text }: { readonly options: NodeOptions; readonly body: unknown; readonly text: string },
+): void {
+  if (options.json === true) printJson(terminal, body)
+  else say(terminal, text)
+}

@@ -1,0 +1,58 @@
+/** `quorate prompt`: list prompts and render one. */
+import type { Command } from 'commander'
+import { promptGet } from '../../features/clients/resources/operations.ts'
+import { promptList } from '../../features/clients/tools/operations.ts'
+import { parseObject } from '../../mcp/protocol/json-rpc.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { fieldText, listOf, objectOf } from '../client.ts'
+import { argumentText, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { ExitCode } from '../exit-codes.ts'
+import { printJson, printJsonText, printRows } from '../printers/printers.ts'
+import { harmless, say } from '../printers/terminal.ts'
+
+type GetOptions = NodeOptions & { readonly args: string }
+
+export function addPrompt(program: Command, context: CommandContext): void {
+  const prompt = program.command('prompt').description('list and render prompts')
+  talksToNode(prompt.command('list').description('list the prompts of all servers')).action((options: NodeOptions) =>
+    context.run(() => list(context, options)),
+  )
+  talksToNode(prompt.command('get <name>').description('render a prompt and print its messages'))
+    .option('--args <json>', 'arguments as a JSON object of strings (- reads stdin)', '{}')
+    .action((name: string, options: GetOptions) => context.run(() => get(context, name, options)))
+}
+
+function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const argumentsOf = (definition: unknown): string[] =>
+    listOf(definition, 'arguments').map((each) => fieldText(each, 'name') + (each['required'] === true ? '' : '?'))
+  return withClient(context, options, async (client) => {
+    const body = await client.call(promptList, {})
+    if (options.json === true) return printJson(terminal, body)
+    printRows(terminal, body.prompts, [
+      { title: 'PROMPT', text: (row) => row.name, max: 64 },
+      { title: 'SERVER', text: (row) => row.server },
+      { title: 'ARGUMENTS', text: (row) => argumentsOf(row.definition).join(',') || '-' },
+      { title: 'DESCRIPTION', text: (row) => fieldText(objectOf(row.definition), 'description') },
+    ])
+    if (body.prompts.length === 0) say(terminal, 'no server lists a prompt')
+  })
+}
+
+async function get(context: CommandContext, name: string, options: GetOptions): Promise<ExitCode> {
+  const { terminal } = context
+  // The node checks that the values are strings.
+  const args = parseObject(await argumentText(terminal, options.args)) as Record<string, string> | undefined
+  if (args === undefined)
+    throw new OperatingError('bad-request', `--args must be a JSON object, for example '{"name":"value"}'`)
+  return withClient(context, options, async (client) => {
+    const response = await client.callWithText(promptGet, { name, arguments: args }, { waitMs: 0 })
+    if (options.json === true) return printJsonText(terminal, response.text)
+    for (const message of listOf(response.body.result, 'messages')) {
+      const content = objectOf(message['content'])
+      const { text } = objectOf(content['resource'] ?? content)
+      const shown = typeof text === 'string' ? text : `[${fieldText(content, 'type')}; use --json for the content]`
+      terminal.stdout.write(harmless(terminal.stdout, `${fieldText(message, 'role')}: ${shown}\n`))
+    }
+  })
+}

@@ -1,0 +1,136 @@
+/** `quorate run`: inspect and control the runs of workflows. */
+import { Option, type Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import * as operations from '../../features/workflows/operations.ts'
+import type { RunView } from '../../features/workflows/schemas.ts'
+import { runStatuses, type RunStatus } from '../../features/workflows/state/records.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { isJson } from '../../std/json-syntax.ts'
+import { argumentText, onward, talksToNode, wholeNumberOption, withClient } from '../command.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson } from '../printers/printers.ts'
+import { nextCommands } from '../printers/run-hints.ts'
+import { printReport, printRun, printRuns } from '../printers/run-printers.ts'
+import { watchRun } from './run-watch.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
+
+type ListOptions = NodeOptions & { workflow?: string; status?: RunStatus; limit: string; after?: string }
+type DecideOptions = NodeOptions & { comment?: string }
+type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string }
+
+export function addRun(program: Command, context: CommandContext): void {
+  const { terminal } = context
+  const run = program.command('run').description('inspect and control the runs of workflows')
+  const command = (usage: string, { summary }: { summary: string }): Command =>
+    talksToNode(run.command(usage).description(summary.toLowerCase()))
+  function remote<Body>(
+    options: NodeOptions,
+    request: (client: ApiClient) => Promise<Body>,
+    print: (body: Body) => void,
+  ): void {
+    const show = options.json === true ? (body: Body): void => printJson(terminal, body) : print
+    context.run(() => withClient(context, options, (client) => request(client).then(show)))
+  }
+  const printChanged = (changed: RunView): void => printRuns(terminal, [changed])
+
+  command('list', operations.runList)
+    .option('--workflow <name>', 'only runs of this workflow')
+    .addOption(new Option('--status <status>', 'only runs with this status').choices(runStatuses))
+    .option('--limit <count>', 'the most runs to list', '100')
+    .option('--after <id>', 'continue after this run')
+    .action(({ workflow, status, limit, after, ...options }: ListOptions) =>
+      remote(
+        options,
+        (client) =>
+          client.call(operations.runList, { workflow, status, after, limit: wholeNumberOption('--limit', limit, 1) }),
+        ({ runs, next }) => {
+          if (runs.length === 0) say(terminal, 'no runs')
+          else printRuns(terminal, runs)
+          if (next !== undefined) say(terminal, `more runs follow; add --after ${next}`)
+        },
+      ),
+    )
+  command('show <id>', { summary: 'show a run and its steps' }).action((id: string, options: NodeOptions) =>
+    context.run(() =>
+      withClient(context, options, async (client) => {
+        const shown = await client.call(operations.runShow, { id })
+        if (options.json === true) return printJson(terminal, shown)
+        printRun(terminal, shown)
+        for (const next of await nextCommands(client, shown, terminal.interrupted))
+          say(terminal, `to continue: ${onward(terminal, options, next)}`)
+      }),
+    ),
+  )
+  command('step <id> <step>', operations.runStep).action((id: string, step: string, options: NodeOptions) =>
+    remote(
+      options,
+      (client) => client.call(operations.runStep, { id, step }),
+      (shown) => printJson(terminal, shown),
+    ),
+  )
+  command('watch <id>', { summary: 'show the progress of a run until it ends' }).action(
+    (id: string, options: NodeOptions) =>
+      context.run(async () => {
+        let exit: ExitCode = exitCodes.done
+        await withClient(
+          context,
+          options,
+          async (client) => void (exit = await watchRun(terminal, client, id, options)),
+        )
+        return exit
+      }),
+  )
+  command('report <id>', operations.runReport).action((id: string, options: NodeOptions) =>
+    remote(
+      options,
+      (client) => client.call(operations.runReport, { id }),
+      (report) => printReport(terminal, report),
+    ),
+  )
+
+  const { runPause: pause, runResume: resume, runCancel: cancel, runRetry: retry } = operations
+  for (const [verb, operation] of Object.entries({ pause, resume, cancel, retry }))
+    command(`${verb} <id>`, operation).action((id: string, options: NodeOptions) =>
+      remote(options, (client) => client.call(operation, { id }), printChanged),
+    )
+  for (const [verb, operation] of Object.entries({ approve: operations.runApprove, reject: operations.runReject }))
+    command(`${verb} <id> [step]`, operation)
+      .option('--comment <text>', 'recorded with the decision')
+      .action((id: string, step: string | undefined, { comment, ...options }: DecideOptions) =>
+        remote(options, (client) => client.call(operation, { id, step, comment }), printChanged),
+      )
+  command('resolve <id> [step]', operations.runResolve)
+    .addOption(
+      new Option('--outcome <outcome>', 'what became of the call')
+        .choices(['succeeded', 'failed', 'retry'])
+        .makeOptionMandatory(),
+    )
+    .option('--output <json>', 'the output that later steps see (- reads stdin)')
+    .action((id: string, step: string | undefined, { outcome, output = 'null', ...options }: ResolveOptions) =>
+      remote(
+        options,
+        async (client) =>
+          client.call(operations.runResolve, {
+            id,
+            step,
+            outcome,
+            output: await jsonArgument(terminal, '--output', output),
+          }),
+        printChanged,
+      ),
+    )
+  command('delete <id>', operations.runDelete).action((id: string, options: NodeOptions) =>
+    remote(
+      options,
+      (client) => client.call(operations.runDelete, { id }),
+      () => say(terminal, `deleted run ${id}`),
+    ),
+  )
+}
+
+export async function jsonArgument(terminal: Terminal, option: string, argument: string): Promise<unknown> {
+  const text = await argumentText(terminal, argument)
+  if (isJson(text)) return JSON.parse(text)
+  throw new OperatingError('bad-request', `${option} must be JSON, for example: ${option} '{"name":"value"}'`)
+}

@@ -1,0 +1,99 @@
+/** Builds an `mcpServers` entry, or a patch of one, from the arguments of `server add` and `server update`. */
+import { readFile } from 'node:fs/promises'
+import type { Command } from 'commander'
+import { formatOf, parseDocument, type Format } from '../../config/document/parse.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { decodeText } from '../../std/decode-text.ts'
+import { isObject } from '../../std/is-object.ts'
+import { argumentText, wholeNumberOption } from '../command.ts'
+import type { Terminal } from '../printers/terminal.ts'
+
+export type EntryOptions = Readonly<
+  Partial<
+    Record<'file' | 'replicas' | 'spread', string> & Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
+  >
+> & { readonly exclusive?: boolean }
+
+type Entry = Record<string, unknown>
+
+export function takesEntry(command: Command): Command {
+  const collect = (value: string, values: string[] = []): string[] => [...values, value]
+  return command
+    .argument('[target...]', "the server's URL, an entry as JSON, or -- followed by a command and its arguments")
+    .option('-f, --file <file>', 'read the entry from a YAML, JSON or TOML file; - for stdin')
+    .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
+    .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
+    .option('--replicas <n>', 'number of nodes that run the server (default: all eligible nodes)')
+    .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
+    .option('--spread <label>', 'node label to spread the replicas over')
+    .option('--exclusive', 'stop a replica before starting its replacement')
+    .option('--domain <name>', 'subject area, for discovery (repeatable)', collect)
+    .option('--set <key=value>', 'any other key, such as timeoutMs=5000; null removes it (repeatable)', collect)
+}
+
+/** Flags override the file. */
+export async function entryFrom(
+  terminal: Terminal,
+  name: string,
+  given: EntryOptions & { target: readonly string[] },
+): Promise<Entry> {
+  const entry = { ...(await fromFile(terminal, name, given.file)), ...fromTarget(given.target) }
+  const set = (path: readonly string[], value: unknown): void => {
+    if (value !== undefined) Object.assign(entry, withValue(entry, path, value))
+  }
+  for (const [key, value] of pairs('--env', given.env, /=/)) set(['env', key], value)
+  for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
+  for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
+  if (given.replicas !== undefined) set(['placement', 'replicas'], wholeNumberOption('--replicas', given.replicas, 1))
+  set(['placement', 'spread'], given.spread)
+  set(['placement', 'exclusive'], given.exclusive)
+  set(['domains'], given.domain)
+  for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
+  if (Object.keys(entry).length === 0)
+    throw new OperatingError('bad-request', 'give a URL, a command after --, --file or other options; see --help')
+  return entry
+}
+
+function fromTarget([first, ...args]: readonly string[]): Entry {
+  if (first === undefined) return {}
+  const isUrl = /^\w+:\/\//.test(first)
+  if (!isUrl && !first.trimStart().startsWith('{')) return { command: first, args }
+  if (args.length > 0) throw new OperatingError('bad-request', 'a URL or a JSON entry takes no further arguments')
+  return isUrl ? { url: first } : (parse('the entry', first, 'json') as Entry)
+}
+
+/** The file holds one entry, or a client's `mcpServers` or `servers` map with an entry of that name. */
+async function fromFile(terminal: Terminal, name: string, file: string | undefined): Promise<Entry> {
+  if (file === undefined) return {}
+  const unreadable = (cause: unknown): never => {
+    throw new OperatingError('bad-request', `cannot read ${file}`, { cause })
+  }
+  const text =
+    file === '-' ? await argumentText(terminal, file) : await readFile(file).then(decodeText).catch(unreadable)
+  const document = parse(file, text, formatOf(file))
+  const servers = isObject(document) ? (document['mcpServers'] ?? document['servers'] ?? document['mcp_servers']) : null
+  const entry = isObject(servers) ? servers[name] : document
+  if (!isObject(entry)) throw new OperatingError('bad-request', `${file} has no entry for server "${name}"`)
+  return entry
+}
+
+function parse(origin: string, text: string, format: Format): unknown {
+  const { value, problems } = parseDocument(text, { format })
+  if (problems.length === 0) return value
+  throw new OperatingError('bad-request', problems.map(({ line, text }) => `${origin}:${line}: ${text}`).join('\n'))
+}
+
+/** The error does not quote the text, which may be a secret. */
+function pairs(flag: string, texts: readonly string[] | undefined, separator: RegExp): [string, string][] {
+  return (texts ?? []).map((text) => {
+    const at = text.search(separator)
+    if (at < 1) throw new OperatingError('bad-request', `${flag} takes NAME=VALUE`)
+    return [text.slice(0, at), text.slice(at + 1)]
+  })
+}
+
+function withValue(target: unknown, [key, ...rest]: readonly string[], value: unknown): unknown {
+  if (key === undefined) return value
+  const members = isObject(target) ? target : {}
+  return { ...members, [key]: withValue(members[key], rest, value) }
+}

@@ -1,0 +1,189 @@
+/** `quorate server`: inspect and change the MCP servers of the cluster. */
+import { Option, type Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import type { View } from '../../operations/operation.ts'
+import { serverHeadroom } from '../../features/servers/placement/operations.ts'
+import {
+  isSettled,
+  serverAdd,
+  serverRemove,
+  serverRestart,
+  serverUpdate,
+} from '../../features/servers/registry/operations.ts'
+import {
+  serverFollow,
+  serverList,
+  serverLogs,
+  serverMatrix,
+  serverShow,
+} from '../../features/servers/registry/operations.ts'
+import type { LogLine } from '../../features/servers/registry/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { pause } from '../../std/pause.ts'
+import {
+  onward,
+  talksToNode,
+  wholeNumberOption,
+  withClient,
+  type CommandContext,
+  type NodeOptions,
+} from '../command.ts'
+import { printJson, printJsonText } from '../printers/printers.ts'
+import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
+import { printHeadroom, printLogLine, printMatrix, printServer, printServers } from '../printers/server-printers.ts'
+import { say, warn, type Terminal } from '../printers/terminal.ts'
+import { addLoginVerbs } from './server-login.ts'
+import { addPinVerbs } from './server-pins.ts'
+
+export function addServer(program: Command, context: CommandContext): void {
+  const server = program.command('server').description('manage MCP servers')
+  const verb: Verb = (usage, description, work) => {
+    const command = talksToNode(server.command(usage).description(description))
+    return command.action(() => {
+      const options = command.opts<Options>()
+      const [name = '', ...target] = command.args
+      const { terminal } = context
+      context.run(() => withClient(context, options, (client) => work({ terminal, client, options, name, target })))
+    })
+  }
+  const waits = (command: Command): Command => command.option('--no-wait', 'do not wait for the server to start')
+
+  verb('list', 'list servers and where they run', list)
+    .option('--tool <name>', 'only servers that offer this tool')
+    .option('--domain <name>', 'only servers in this domain')
+    .option('--capability <name[=value]>', 'only servers with this capability')
+    .addOption(new Option('--health <state>', 'only servers in this state').choices(healthStates))
+    .option('--all', 'also servers that are disabled in their files')
+    .addOption(
+      new Option('--matrix', 'show tools by servers').conflicts(['tool', 'domain', 'capability', 'health', 'all']),
+    )
+  verb('show <name>', "show a server's definition and replicas, and explain their placement", show)
+  waits(takesEntry(verb('add <name>', 'register a server in the whole cluster', add)))
+  waits(takesEntry(verb('update <name>', 'change keys of a registered server', update)))
+  waits(verb('enable <name>', 'start a disabled server', enable))
+  verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)
+  verb('restart <name>', 'restart every replica of a server', restart)
+  verb('remove <name>', 'stop and remove a registered server', remove)
+  verb('logs <name>', "print a server's recent stderr", logs)
+    .option('-f, --follow', 'keep printing new lines until interrupted')
+    .option('--node <id>', 'only lines from this node')
+    .option('-n, --limit <n>', 'number of recent lines, at most 1000', '100')
+  verb('headroom', 'tell whether the replicas still fit after losing each node', headroom)
+  addLoginVerbs(verb)
+  addPinVerbs(verb)
+}
+
+export type Verb = (usage: string, description: string, work: (invocation: Invocation) => Promise<void>) => Command
+
+type Options = NodeOptions &
+  Readonly<
+    Partial<
+      Record<'wait' | 'matrix' | 'follow' | 'all' | 'browser' | 'paste', boolean> &
+        Record<'node' | 'limit' | 'port', string>
+    >
+  >
+
+export type Invocation = {
+  readonly terminal: Terminal
+  readonly client: ApiClient
+  readonly options: Options
+  readonly name: string
+  readonly target: readonly string[]
+}
+
+const healthStates = serverList.input.shape.health.unwrap().options
+const pollMs = 200
+const startWaitMs = 120_000
+
+async function list({ terminal, client, options }: Invocation): Promise<void> {
+  if (options.matrix) return (options.json ? printJson : printMatrix)(terminal, await client.call(serverMatrix, {}))
+  const { tool, domain, capability, health, all } = options as View<typeof serverList.input>
+  const body = await client.call(serverList, { tool, domain, capability, health, all })
+  if (options.json) return printJson(terminal, body)
+  printServers(terminal, body.servers)
+  if (body.servers.length > 0) return
+  if ((tool ?? domain ?? capability ?? health) !== undefined) say(terminal, 'no server matches')
+  else say(terminal, `no servers: add them under mcpServers in a node's configuration, or with "server add"`)
+}
+
+async function show({ terminal, client, options, name }: Invocation): Promise<void> {
+  return (options.json ? printJson : printServer)(terminal, await client.call(serverShow, { name }))
+}
+
+async function headroom({ terminal, client, options }: Invocation): Promise<void> {
+  return (options.json ? printJson : printHeadroom)(terminal, await client.call(serverHeadroom, {}))
+}
+
+async function add(invocation: Invocation): Promise<void> {
+  await awaitStart(invocation, 'registered', await invocation.client.call(serverAdd, await inputOf(invocation)))
+}
+
+async function update(invocation: Invocation): Promise<void> {
+  await awaitStart(invocation, 'updated', await invocation.client.call(serverUpdate, await inputOf(invocation)))
+}
+
+async function inputOf({ terminal, options, name, target }: Invocation): Promise<{ name: string }> {
+  return { ...(await entryFrom(terminal, name, { ...(options as EntryOptions), target })), name }
+}
+
+async function enable(invocation: Invocation): Promise<void> {
+  const { client, name } = invocation
+  await awaitStart(invocation, 'enabled', await client.call(serverUpdate, { name, disabled: false }))
+}
+
+async function disable(invocation: Invocation): Promise<void> {
+  report(invocation, 'disabled', await invocation.client.call(serverUpdate, { name: invocation.name, disabled: true }))
+}
+
+async function restart(invocation: Invocation): Promise<void> {
+  report(invocation, 'restarting', await invocation.client.call(serverRestart, { name: invocation.name }))
+}
+
+async function remove(invocation: Invocation): Promise<void> {
+  report(invocation, 'removed', await invocation.client.call(serverRemove, { name: invocation.name }))
+}
+
+function report({ terminal, options, name }: Invocation, state: string, body: unknown): void {
+  if (options.json) printJson(terminal, body)
+  else say(terminal, `server ${name} is ${state}`)
+}
+
+async function awaitStart(
+  invocation: Invocation,
+  state: string,
+  changed: View<typeof serverAdd.output>,
+): Promise<void> {
+  const { terminal, client, options, name } = invocation
+  for (const warning of changed.warnings) warn(terminal, warning)
+  if (!options.wait || changed.disabled) return report(invocation, state, changed)
+  say(terminal, `server ${name} is ${state}; waiting for it to start`)
+  const deadline = performance.now() + startWaitMs
+  let server: View<typeof serverShow.output>
+  do {
+    await pause(pollMs, { signal: terminal.interrupted })
+    server = await client.call(serverShow, { name })
+  } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
+  if (options.json) printJson(terminal, server)
+  else printServers(terminal, [server])
+  if (server.status === 'ready') return
+  const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
+  if (server.status === 'failed') throw new OperatingError('server-failed', message)
+  warn(terminal, message)
+}
+
+async function logs({ terminal, client, options, name }: Invocation): Promise<void> {
+  const query = { name, node: options.node, limit: wholeNumberOption('--limit', options.limit ?? '', 0) }
+  if (options.follow) {
+    for await (const { event, data } of client.stream(serverFollow, { ...query, follow: true })) {
+      if (event !== 'line') continue
+      if (options.json) printJsonText(terminal, data)
+      else printLogLine(terminal, JSON.parse(data) as LogLine)
+    }
+    throw new OperatingError('timeout', `${client.url} ended the stream; try another node`)
+  }
+  const body = await client.call(serverLogs, query)
+  if (options.json) return printJson(terminal, body)
+  for (const line of body.lines) printLogLine(terminal, line)
+  if (body.unreachable.length > 0) warn(terminal, `no answer from ${body.unreachable.join(', ')}`)
+  else if (body.lines.length === 0) say(terminal, `server ${name} has written nothing to stderr`)
+}

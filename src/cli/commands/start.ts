@@ -1,0 +1,175 @@
+/**
+ * `quorate start`: one node in the foreground. Stops once, in order, at the first of: SIGINT, SIGTERM or SIGHUP, which let
+ * what is in flight end unless a second one comes; the end of stdin when its launcher asked for that; a failure that the node
+ * can not live with; that it has left the cluster.
+ */
+import { Option, type Command } from 'commander'
+import { checkStart } from '../../config/check.ts'
+import { loadConfig } from '../../config/load.ts'
+import type { FlagOverride } from '../../config/override.ts'
+import type { Config } from '../../config/schema.ts'
+import type { NodeOptions, RunningNode } from '../../node/node.ts'
+import { deferred } from '../../std/deferred.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { CommandContext } from '../command.ts'
+import { fileOf, loadFor } from '../config-file.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
+
+/** node/'s startNode, or what a test puts in its place. */
+export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>
+
+type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
+  readonly config?: string
+  readonly insecure?: boolean
+  readonly stopWithStdin?: boolean
+}
+
+/** Flag, argument, key, what it says. */
+const overrides = [
+  ['--node-id', '<id>', 'node.id', 'permanent id of this node'],
+  ['--data-dir', '<dir>', 'node.dataDir', 'directory for persistent state'],
+  ['--join', '<host:port,...>', 'cluster.join', 'peer addresses of cluster members'],
+  ['--bootstrap-expect', '<n>', 'cluster.bootstrapExpect', 'number of nodes needed to bootstrap the cluster'],
+  ['--token-file', '<file>', 'cluster.tokenFile', 'file containing a join token'],
+  ['--secret-file', '<file>', 'cluster.secretFile', 'file containing the cluster secret'],
+  ['--listen-http', '<host:port>', 'listen.http', 'address for MCP clients and the admin API'],
+  ['--listen-peer', '<host:port>', 'listen.peer', 'address for other nodes: gossip, calls, joining'],
+  ['--listen-raft', '<host:port>', 'listen.raft', 'address for other nodes: consensus'],
+  ['--advertise-http', '<host:port>', 'advertise.http', 'HTTP address advertised to others'],
+  ['--advertise-peer', '<host:port>', 'advertise.peer', 'peer address advertised to other nodes'],
+  ['--advertise-raft', '<host:port>', 'advertise.raft', 'Raft address advertised to other nodes'],
+  ['--log-level', '<level>', 'log.level', 'debug, info, warn or error'],
+] as const
+
+export function addStart(program: Command, context: CommandContext, startNode: StartNode): void {
+  const start = program.command('start').description('run one node in the foreground')
+  start.option('--config <file>', 'configuration file (default: cluster.yaml)')
+  for (const [flag, argument, key, about] of overrides) start.option(`${flag} ${argument}`, `${about} (${key})`)
+  start
+    .option('--insecure', 'allow a non-loopback listen.http without authentication or TLS')
+    .addOption(new Option('--stop-with-stdin', 'stop when stdin closes').hideHelp())
+    .action((options: StartOptions) => context.run(() => runNode(context, options, startNode)))
+}
+
+async function runNode(context: CommandContext, options: StartOptions, startNode: StartNode): Promise<ExitCode> {
+  const { terminal, version } = context
+  const file = fileOf(options.config)
+  const flags = flagsOf(options)
+  const loaded = loadFor(terminal, { file: options.config, flags })
+  const { config, origins } = loaded
+  const started = deferred<RunningNode>()
+  if (config.node.onSighup === 'reload') terminal.onHangup?.(() => void started.promise.then((node) => node.reload()))
+  checkStart(config, { insecure: options.insecure === true })
+  const end = new EndOfNode()
+  const stopped = new AbortController()
+  const ask = (how: 'asked' | 'at-once'): void => {
+    stopped.abort()
+    end.tell({ kind: how })
+  }
+  const forget = onStopAsked(terminal, { withStdin: options.stopWithStdin === true, ask })
+  try {
+    const node = await startNode(config, {
+      version,
+      isNameGiven: origins.has('cluster.name'),
+      ...(file !== null && {
+        configSource: { file, loaded, load: () => loadConfig({ file, env: terminal.env, flags }) },
+      }),
+      stopAsked: stopped.signal,
+      onFatal: (error) => end.tell({ kind: 'failed', error }),
+      onLeft: () => end.tell({ kind: 'left' }),
+    })
+    started.resolve(node)
+    say(terminal, `node ${node.id} serves MCP at ${node.urls.mcp}`)
+    say(terminal, `next: ${terminal.self} status --url ${node.urls.http}`)
+    let how = await end.first
+    if (how.kind === 'asked') how = await drain(terminal, { node, end, limitMs: config.node.drainTimeoutMs })
+    if (how.kind === 'left') say(terminal, `node ${node.id} has left the cluster`)
+    else if (how.kind !== 'failed') say(terminal, `node ${node.id} is stopping`)
+    await node.stop()
+    if (how.kind === 'failed') throw how.error
+    say(terminal, `node ${node.id} has stopped`)
+    return exitCodes.done
+  } catch (error) {
+    if (!stopped.signal.aborted || !(error instanceof OperatingError) || error.code !== 'stopped') throw error
+    say(terminal, error.message)
+    return exitCodes.done
+  } finally {
+    forget()
+  }
+}
+
+function flagsOf(options: StartOptions): FlagOverride[] {
+  return overrides.flatMap(([flag, , key]) => {
+    const value = options[camelCase(flag)]
+    return typeof value === 'string' ? [{ key, flag, value }] : []
+  })
+}
+
+/** `--node-id` -> `nodeId`, as commander names it. */
+function camelCase(flag: string): string {
+  return flag.slice(2).replaceAll(/-([a-z])/g, (_, letter: string) => letter.toUpperCase())
+}
+
+/** Lets what is in flight end, unless something comes that does not wait for that. */
+async function drain(
+  terminal: Terminal,
+  { node, end, limitMs }: { readonly node: RunningNode; readonly end: EndOfNode; readonly limitMs: number },
+): Promise<End> {
+  if (node.isBusy) {
+    const limit = `at most ${limitMs / 1000} s`
+    say(
+      terminal,
+      `node ${node.id} is draining: waiting ${limit} for calls in flight; a second signal stops it immediately`,
+    )
+  }
+  return Promise.race([node.drain().then((): End => ({ kind: 'asked' })), end.urgent])
+}
+
+type End = { readonly kind: 'asked' | 'at-once' | 'left' } | { readonly kind: 'failed'; readonly error: OperatingError }
+
+/** Why a node is to end: the first reason, and the first of those that wait for nothing. */
+class EndOfNode {
+  readonly #first = deferred<End>()
+  readonly #urgent = deferred<End>()
+
+  get first(): Promise<End> {
+    return this.#first.promise
+  }
+
+  get urgent(): Promise<End> {
+    return this.#urgent.promise
+  }
+
+  tell(end: End): void {
+    this.#first.resolve(end)
+    if (end.kind !== 'asked') this.#urgent.resolve(end)
+  }
+}
+
+function onStopAsked(
+  terminal: Terminal,
+  { withStdin, ask }: { readonly withStdin: boolean; readonly ask: (how: 'asked' | 'at-once') => void },
+): () => void {
+  const { interrupted, insisted } = terminal
+  const asked = (): void => ask('asked')
+  const atOnce = (): void => ask('at-once')
+  interrupted.addEventListener('abort', asked, { once: true })
+  insisted.addEventListener('abort', atOnce, { once: true })
+  if (interrupted.aborted) asked()
+  // Who launched it is gone, or ends all that it has launched: nobody waits for anything.
+  if (withStdin) void endOf(terminal.stdin).then(atOnce)
+  return () => {
+    interrupted.removeEventListener('abort', asked)
+    insisted.removeEventListener('abort', atOnce)
+  }
+}
+
+/** Nothing is expected on it: only its end says something. */
+async function endOf(stdin: Terminal['stdin']): Promise<void> {
+  try {
+    for await (const _ of stdin);
+  } catch {
+    // A broken pipe is an end too.
+  }
+}

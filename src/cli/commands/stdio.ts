@@ -1,0 +1,108 @@
+/**
+ * `quorate stdio`: an MCP server on stdin and stdout, for clients that can only start programs; all it does is to bring
+ * them to a cluster. Ends with stdin, at a signal, or when nobody reads stdout. Stdout has nothing but MCP messages.
+ */
+import { randomInt } from 'node:crypto'
+import { Option, type Command } from 'commander'
+import { Random } from '../../std/random.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { LineSplitter } from '../../mcp/upstream/stdio/line-splitter.ts'
+import { trustedCa, defaultUrl } from '../client.ts'
+import type { CommandContext } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { StdioBridge } from '../stdio-bridge/stdio-bridge.ts'
+import { silenceDefaults } from '../stdio-bridge/stdio-nodes.ts'
+import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
+
+type StdioOptions = { readonly url?: string; readonly path: string }
+
+const urlsMax = 16
+/** One message of the client. */
+const lineBytesMax = 16 * 1024 * 1024
+/** How long a message waits for a node that takes it. */
+const patienceMs = 10_000
+/** How long answers are waited for after stdin has ended. */
+const answersLimitMs = 5000
+
+export function addStdio(program: Command, context: CommandContext): void {
+  program
+    .command('stdio')
+    .description('connect a stdio-only MCP client to the cluster')
+    .addOption(new Option('--url <url,...>', `node HTTP URLs, tried in order (or QUORATE_URL; default ${defaultUrl})`))
+    .option('--path <path>', 'MCP endpoint: /mcp, /mcp/{server} or /mcp/group/{group}', '/mcp')
+    .action((options: StdioOptions) => context.run(() => bridge(context, options)))
+}
+
+async function bridge({ terminal, version }: CommandContext, options: StdioOptions): Promise<ExitCode> {
+  const urls = urlsOf(options, terminal.env['QUORATE_URL'])
+  const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
+  const bridge = new StdioBridge({
+    urls,
+    headers: { 'user-agent': `quorate/${version}`, ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }) },
+    ca: trustedCa(terminal.env),
+    patienceMs,
+    silence: silenceDefaults,
+    random: new Random(randomInt(2 ** 32 - 1)),
+    write: (line) => void terminal.stdout.write(`${line}\n`),
+    say: (text) => say(terminal, harmless(terminal.stderr, text)),
+  })
+  const names = urls.map((url) => `${url.origin}${url.pathname}`)
+  say(terminal, `bridging stdin and stdout to ${names.join(', ')}; close stdin to exit`)
+  const read = async (): Promise<void> => {
+    for await (const line of linesOf(terminal, bridge)) await bridge.take(line)
+    await bridge.finish(answersLimitMs)
+  }
+  await Promise.race([read(), aborted(terminal.interrupted), aborted(terminal.unread)])
+  const code = bridge.isRefused ? exitCodes.unavailable : exitCodes.done
+  await bridge.stop()
+  return code
+}
+
+/** The MCP address at each node. An address that names it already is taken as it is. */
+function urlsOf({ url, path }: StdioOptions, fromEnv: string | undefined): readonly URL[] {
+  const texts = (url ?? fromEnv ?? defaultUrl).split(',').map((text) => text.trim())
+  if (!/^\/mcp(?:\/[^?#]+)?$/.test(path))
+    throw new OperatingError('bad-request', `--path must be /mcp or start with /mcp/, got ${JSON.stringify(path)}`)
+  if (texts.length > urlsMax) throw new OperatingError('bad-request', `--url takes at most ${urlsMax} addresses`)
+  return texts.map((text) => {
+    const parsed = URL.canParse(text) ? new URL(text) : null
+    if (parsed === null || !/^https?:$/.test(parsed.protocol))
+      throw new OperatingError(
+        'bad-request',
+        `${JSON.stringify(text)} is not an HTTP URL; expected something like ${defaultUrl}`,
+      )
+    if (!/\/mcp(?:\/|$)/.test(parsed.pathname)) parsed.pathname = `${parsed.pathname.replace(/\/+$/, '')}${path}`
+    return parsed
+  })
+}
+
+async function* linesOf(terminal: Terminal, bridge: StdioBridge): AsyncGenerator<string, void, void> {
+  const lines: string[] = []
+  const splitter = new LineSplitter(lineBytesMax, {
+    line: (text) => {
+      if (text.trim() !== '') lines.push(text)
+    },
+    tooLong() {
+      const message = `a line of more than ${lineBytesMax} bytes was dropped`
+      warn(terminal, message)
+      bridge.refuse(message)
+    },
+  })
+  try {
+    for await (const part of terminal.stdin) {
+      splitter.push(Buffer.from(part))
+      yield* lines.splice(0)
+    }
+  } catch {
+    // A broken pipe is an end too.
+  }
+  splitter.finish()
+  yield* lines
+}
+
+async function aborted(signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return
+  await new Promise<void>((resolve) => {
+    signal.addEventListener('abort', () => resolve(), { once: true })
+  })
+}

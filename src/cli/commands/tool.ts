@@ -1,0 +1,87 @@
+/** `quorate tool`: list the tools of the cluster and call one. */
+import type { Command } from 'commander'
+import { isJson } from '../../std/json-syntax.ts'
+import { asJsonText, jsonKind } from '../../std/json-text.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { RawJson } from '../../operations/raw-json.ts'
+import { toolList, toolCall } from '../../features/clients/tools/operations.ts'
+import { fieldText, listOf, objectOf } from '../client.ts'
+import { argumentText, onward, talksToNode, wholeNumberOption, withClient } from '../command.ts'
+import type { CommandContext, NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson, printJsonText, printRows } from '../printers/printers.ts'
+import { harmless, say, type Terminal } from '../printers/terminal.ts'
+import { addToolDiscovery } from './tool-discovery.ts'
+
+type CallOptions = NodeOptions & { readonly args: string; readonly timeout?: string; readonly idempotencyKey?: string }
+
+export function addTool(program: Command, context: CommandContext): void {
+  const tool = program.command('tool').description('list, search and call tools')
+  talksToNode(tool.command('list').description('list the tools of all servers')).action((options: NodeOptions) =>
+    context.run(() => list(context, options)),
+  )
+  addToolDiscovery(tool, context)
+  talksToNode(tool.command('call <name>').description('call a tool and print its result'))
+    .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
+    .option('--timeout <ms>', "call timeout in milliseconds (default: the server's timeoutMs)")
+    .option('--idempotency-key <key>', 'run the call once, however often it is repeated with this key')
+    .action((name: string, options: CallOptions) => context.run(() => call(context, name, options)))
+}
+
+function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    const body = await client.call(toolList, {})
+    if (options.json === true) return printJson(terminal, body)
+    const rows = body.tools
+    printRows(terminal, rows, [
+      { title: 'TOOL', text: (row) => row.name, max: 64 },
+      { title: 'SERVER', text: (row) => row.server },
+      { title: 'DESCRIPTION', text: (row) => fieldText(objectOf(row.definition), 'description') },
+    ])
+    if (rows.length === 0)
+      say(terminal, `no tools: check the servers with: ${onward(terminal, options, 'server list')}`)
+  })
+}
+
+async function call(context: CommandContext, name: string, options: CallOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const args = await argumentText(terminal, options.args)
+  if (!isJson(args) || jsonKind(args) !== 'object')
+    throw new OperatingError(
+      'bad-request',
+      `--args must be a JSON object, for example: ${terminal.self} tool call ${name} --args '{"name":"value"}'`,
+    )
+  const timeoutMs = options.timeout === undefined ? undefined : wholeNumberOption('--timeout', options.timeout, 1)
+  let failed = false
+  const exit = await withClient(context, options, async (client) => {
+    const input = { name, arguments: new RawJson(asJsonText(args)), timeoutMs, idempotencyKey: options.idempotencyKey }
+    const { body, text } = await client.callWithText(toolCall, input, { waitMs: 0 })
+    const result = objectOf(body.result)
+    failed = result['isError'] === true
+    if (options.json === true) printJsonText(terminal, text.trim())
+    else printResult(terminal, result)
+    if (failed) say(terminal, `${name} returned an error`)
+  })
+  return failed ? exitCodes.failed : exit
+}
+
+/** Text as it is; structured content where there is no text; of everything else a line on stderr. */
+function printResult(terminal: Terminal, result: ReturnType<typeof objectOf>): void {
+  const { stdout } = terminal
+  const content = listOf(result, 'content')
+  const texts = content.filter((item) => item['type'] === 'text')
+  for (const item of content)
+    if (item['type'] !== 'text') say(terminal, `${describeContent(item)}; use --json for the full content`)
+  for (const item of texts) {
+    const text = typeof item['text'] === 'string' ? item['text'] : ''
+    stdout.write(`${harmless(stdout, text)}${text.endsWith('\n') ? '' : '\n'}`)
+  }
+  if (texts.length === 0 && result['structuredContent'] !== undefined) printJson(terminal, result['structuredContent'])
+}
+
+function describeContent(item: ReturnType<typeof objectOf>): string {
+  const size = typeof item['data'] === 'string' ? `, ${item['data'].length} characters of base64` : ''
+  const uri = fieldText(item['type'] === 'resource' ? objectOf(item['resource']) : item, 'uri')
+  return `${fieldText(item, 'type')} ${fieldText(item, 'mimeType')}${uri === '-' ? '' : ` ${uri}`}${size}`
+}

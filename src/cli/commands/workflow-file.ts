@@ -1,0 +1,35 @@
+/** Reads and checks the workflow files that commands are given. */
+import { readFile, stat } from 'node:fs/promises'
+import type { CompiledWorkflow } from '../../features/workflows/definition/compile.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { decodeText } from '../../std/decode-text.ts'
+import { argumentText } from '../command.ts'
+import type { Terminal } from '../printers/terminal.ts'
+
+const fileBytesMax = 4 * 1024 * 1024
+
+export const isFileArgument = (argument: string): boolean => /^-$|[/\\]|\.(?:ya?ml|jsonc?)$/i.test(argument)
+
+export async function readWorkflowFile(
+  terminal: Terminal,
+  file: string,
+): Promise<{ text: string; workflow: CompiledWorkflow }> {
+  const text = file === '-' ? await argumentText(terminal, file) : await readText(file)
+  const { parseWorkflow } = await import('../../features/workflows/definition/parse.ts')
+  try {
+    return { text, workflow: parseWorkflow(text) }
+  } catch (cause) {
+    throw cause instanceof OperatingError ? new OperatingError(cause.code, file, { cause }) : cause
+  }
+}
+
+async function readText(file: string): Promise<string> {
+  try {
+    if ((await stat(file)).size > fileBytesMax) throw new Error(`it is larger than ${fileBytesMax} bytes`)
+    return decodeText(await readFile(file))
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT')
+      throw new OperatingError('not-found', `file ${file} not found`)
+    throw new OperatingError('bad-request', `cannot read ${file}`, { cause })
+  }
+}

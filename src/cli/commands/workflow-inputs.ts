@@ -1,0 +1,53 @@
+/** Reads the inputs of a run from `--inputs` and `--input`. */
+import type { ApiClient } from '../../api/client/client.ts'
+import { workflowShow } from '../../features/workflows/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { isObject } from '../../std/is-object.ts'
+import { isJson } from '../../std/json-syntax.ts'
+import { jsonArgument } from './run.ts'
+import type { Terminal } from '../printers/terminal.ts'
+
+export type InputOptions = { readonly inputs?: string; readonly input?: readonly string[] }
+type GivenInputs = { readonly base: unknown; readonly pairs: readonly (readonly [name: string, text: string])[] }
+
+export async function readInputs(
+  terminal: Terminal,
+  { inputs = '{}', input = [] }: InputOptions,
+): Promise<GivenInputs> {
+  const base = await jsonArgument(terminal, '--inputs', inputs)
+  if (input.length > 0 && !isObject(base))
+    throw new OperatingError('bad-request', '--inputs must be a JSON object when combined with --input')
+  const pairs = input.map((pair) => {
+    const [, name, text = ''] = /^([^=]+)=(.*)$/s.exec(pair) ?? []
+    if (name !== undefined) return [name, text] as const
+    throw new OperatingError(
+      'bad-request',
+      `--input expects NAME=VALUE, got ${JSON.stringify(pair)}; pass JSON with --inputs`,
+    )
+  })
+  return { base, pairs }
+}
+
+/** Text such as `1.10` is also JSON, so the workflow's schema decides which it is. */
+export async function typedInputs(client: ApiClient, workflow: string, { base, pairs }: GivenInputs): Promise<unknown> {
+  if (!isObject(base)) return base
+  const schemas = pairs.some(([, text]) => isJson(text)) ? await inputSchemas(client, workflow) : {}
+  return { ...base, ...Object.fromEntries(pairs.map(([name, text]) => [name, valueOf(text, schemas[name])])) }
+}
+
+function valueOf(text: string, schema: unknown): unknown {
+  const value: unknown = isJson(text) ? JSON.parse(text) : text
+  const wouldRound = /^-?\d+$/.test(text) && !Number.isSafeInteger(value)
+  return wouldRound || (isObject(schema) && schema.type === 'string' && typeof value !== 'string') ? text : value
+}
+
+async function inputSchemas(client: ApiClient, name: string): Promise<Readonly<Record<string, unknown>>> {
+  try {
+    const { inputs } = (await client.call(workflowShow, { name })).definition
+    return isObject(inputs) && isObject(inputs.properties) ? inputs.properties : {}
+  } catch (error) {
+    // A caller may be allowed to run a workflow but not to read it.
+    if (error instanceof OperatingError && error.code === 'denied') return {}
+    throw error
+  }
+}

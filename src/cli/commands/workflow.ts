@@ -1,0 +1,173 @@
+/** `quorate workflow`: define, check, plan and start workflows. */
+import type { Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import * as operations from '../../features/workflows/operations.ts'
+import type { PlanView, WorkflowView } from '../../features/workflows/schemas.ts'
+import { onward, printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { watchRun } from './run-watch.ts'
+import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
+import { isFileArgument, readWorkflowFile } from './workflow-file.ts'
+import { readInputs, typedInputs, type InputOptions } from './workflow-inputs.ts'
+import { printPlan, toMermaid } from '../printers/workflow-plan.ts'
+
+type PlanOptions = NodeOptions & { readonly mermaid?: boolean }
+type RunOptions = NodeOptions &
+  InputOptions & {
+    readonly detach?: boolean
+    readonly idempotencyKey?: string
+  }
+
+export function addWorkflow(program: Command, context: CommandContext): void {
+  const { terminal } = context
+  const workflow = program.command('workflow').description('define, check, plan and run workflows')
+  const command = (usage: string, description: string): Command =>
+    talksToNode(workflow.command(usage).description(description))
+  const remote = (options: NodeOptions, work: (client: ApiClient) => Promise<void>): void =>
+    context.run(() => withClient(context, options, work))
+
+  command('apply <file...>', 'create or replace workflows from YAML or JSON files (- reads stdin)').action(
+    (files: string[], options: NodeOptions) =>
+      remote(options, async (client) => {
+        for (const file of files) {
+          const applied = await apply(terminal, client, file)
+          if (options.json === true) printJson(terminal, applied)
+          else printWorkflows(terminal, [applied])
+        }
+      }),
+  )
+  command('list', 'list workflows').action((options: NodeOptions) =>
+    remote(options, (client) => list(terminal, client, options)),
+  )
+  command('show <name>', 'print the definition of a workflow').action((name: string, options: NodeOptions) =>
+    remote(options, async (client) => {
+      const shown = await client.call(operations.workflowShow, { name })
+      if (options.json === true) return printJson(terminal, shown)
+      // In the bundle, a dynamically imported CommonJS package has only a default export.
+      const { stringify } = (await import('yaml')).default
+      terminal.stdout.write(harmless(terminal.stdout, stringify(shown.definition, { lineWidth: 0 })))
+    }),
+  )
+  command('delete <name>', 'delete a workflow and its schedule; its runs continue').action(
+    (name: string, options: NodeOptions) =>
+      remote(options, async (client) => {
+        const result = await client.call(operations.workflowDelete, { name })
+        if (options.json === true) printJson(terminal, result)
+        else say(terminal, `deleted workflow ${name}`)
+      }),
+  )
+  for (const [verb, operation] of Object.entries({
+    pause: operations.workflowPause,
+    resume: operations.workflowResume,
+  }))
+    command(`${verb} <name>`, `${verb} the schedule of a workflow`).action((name: string, options: NodeOptions) =>
+      remote(options, async (client) => {
+        const changed = await client.call(operation, { name })
+        if (options.json === true) printJson(terminal, changed)
+        else printWorkflows(terminal, [changed])
+      }),
+    )
+  command('plan <name|file>', 'show the stages, critical path and estimated duration; a file needs no node')
+    .option('--mermaid', 'print a Mermaid diagram')
+    .action((target: string, options: PlanOptions) =>
+      remote(options, (client) => plan(terminal, client, target, options)),
+    )
+  command('run <name|file>', 'start a run and show its progress; a file is applied first')
+    .option('--inputs <json>', 'inputs as JSON (- reads stdin)')
+    .option('-i, --input <name=value>', 'one input, as JSON or text; repeatable', (pair, pairs?: string[]) => [
+      ...(pairs ?? []),
+      pair,
+    ])
+    .option('-d, --detach', 'print the id of the run and return at once')
+    .option('--idempotency-key <key>', 'repeating the command with this key returns the same run')
+    .action((target: string, options: RunOptions) => context.run(() => run(context, target, options)))
+  command('lint <file...>', 'check workflow files; needs no node').action((files: string[], options: NodeOptions) =>
+    context.run(() => lint(terminal, files, options)),
+  )
+  printsJson(workflow.command('schema').description('print the JSON Schema of workflow files; needs no node')).action(
+    () =>
+      context.run(async () => {
+        printJson(terminal, (await import('../../features/workflows/definition/schema.ts')).definitionJsonSchema())
+        return exitCodes.done
+      }),
+  )
+}
+
+async function apply(terminal: Terminal, client: ApiClient, file: string): Promise<WorkflowView> {
+  const { text, workflow } = await readWorkflowFile(terminal, file)
+  const applied = await client.call(operations.workflowApply, { name: workflow.definition.name, definition: text })
+  for (const warning of applied.warnings) warn(terminal, warning)
+  return applied
+}
+
+async function list(terminal: Terminal, client: ApiClient, options: NodeOptions): Promise<void> {
+  const workflows: WorkflowView[] = []
+  let after: string | undefined
+  do {
+    const page = await client.call(operations.workflowList, { limit: 1000, after })
+    workflows.push(...page.workflows)
+    after = page.next
+  } while (after !== undefined)
+  if (options.json === true) printJson(terminal, { workflows })
+  else if (workflows.length > 0) printWorkflows(terminal, workflows)
+  else say(terminal, `no workflows; add one with: ${onward(terminal, options, 'workflow apply FILE')}`)
+}
+
+function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]): void {
+  printRows(terminal, workflows, [
+    { title: 'WORKFLOW', text: (row) => row.name, max: 64 },
+    { title: 'VERSION', text: (row) => String(row.version) },
+    { title: 'STEPS', text: (row) => String(row.steps) },
+    {
+      title: 'NEXT RUN',
+      text: ({ schedule }) =>
+        schedule?.paused ? 'paused' : schedule?.deferred ? 'deferred' : timeText(schedule?.nextAt),
+    },
+    { title: 'DESCRIPTION', text: (row) => row.description },
+  ])
+}
+
+async function lint(terminal: Terminal, files: readonly string[], options: NodeOptions): Promise<ExitCode> {
+  for (const file of files) {
+    const { definition, steps } = (await readWorkflowFile(terminal, file)).workflow
+    if (options.json === true) printJson(terminal, { valid: true, definition })
+    else say(terminal, `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`)
+  }
+  return exitCodes.done
+}
+
+async function plan(terminal: Terminal, client: ApiClient, target: string, options: PlanOptions): Promise<void> {
+  const planned = isFileArgument(target)
+    ? await planFile(terminal, target)
+    : await client.call(operations.workflowPlan, { name: target })
+  if (options.json === true) return printJson(terminal, planned)
+  if (options.mermaid === true) terminal.stdout.write(toMermaid(planned))
+  else printPlan(terminal, planned)
+  for (const warning of planned.warnings) warn(terminal, warning)
+}
+
+async function planFile(terminal: Terminal, file: string): Promise<PlanView> {
+  const { workflow } = await readWorkflowFile(terminal, file)
+  const { planOf } = await import('../../features/workflows/views/plan.ts')
+  const warnings = [`apply the file and plan it by name to include latencies and the tools' "requires"`]
+  return { ...planOf(workflow, { latencyOf: () => null, lastRun: new Map() }), warnings }
+}
+
+async function run(context: CommandContext, target: string, options: RunOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const given = await readInputs(terminal, options)
+  let exit: ExitCode = exitCodes.done
+  await withClient(context, options, async (client) => {
+    const name = isFileArgument(target) ? (await apply(terminal, client, target)).name : target
+    const started = await client.call(
+      operations.workflowRun,
+      { name, inputs: await typedInputs(client, name, given) },
+      { idempotencyKey: options.idempotencyKey },
+    )
+    if (options.detach !== true) exit = await watchRun(terminal, client, started.id, options)
+    else if (options.json === true) printJson(terminal, started)
+    else terminal.stdout.write(`${started.id}\n`)
+  })
+  return exit
+}

@@ -1,0 +1,51 @@
+/** The commands that would move a run on. */
+import type { ApiClient } from '../../api/client/client.ts'
+import { runShow } from '../../features/workflows/operations.ts'
+import type { RunView, TaskView } from '../../features/workflows/schemas.ts'
+import { shellWord } from './terminal.ts'
+
+const commandsMax = 10
+/** Each child costs a request. */
+const childrenMax = 32
+
+/** Includes the decisions that unfinished descendants wait for. */
+export async function nextCommands(client: ApiClient, run: RunView, signal: AbortSignal): Promise<string[]> {
+  const commands = ownCommands(run)
+  const unread = openChildren(run)
+  for (let count = 0; count < childrenMax && commands.length < commandsMax; count++) {
+    const id = unread.shift()
+    if (id === undefined) break
+    // A child that cannot be read only costs its hint.
+    const child = await client.call(runShow, { id, values: false }, { signal }).catch(() => null)
+    if (child === null || child.finishedAt !== undefined) continue
+    // Resuming the parent resumes its children.
+    commands.push(...(run.status === 'paused' ? decisions(child) : ownCommands(child)))
+    unread.unshift(...openChildren(child))
+  }
+  return commands.slice(0, commandsMax)
+}
+
+function openChildren({ steps }: RunView): string[] {
+  return Object.values(steps)
+    .flatMap((step): readonly TaskView[] => step.items ?? [step])
+    .map((task) => task.compensation ?? task)
+    .flatMap(({ status, childRun }) => (status === 'waiting' ? (childRun ?? []) : []))
+}
+
+function decisions({ id, steps }: RunView): string[] {
+  return Object.values(steps).flatMap((step) =>
+    (step.items ?? [step]).flatMap((task: TaskView) => {
+      const { key, status, error } = task.compensation ?? task
+      if (status === 'unknown') return [`run resolve ${id} ${shellWord(key)} --outcome succeeded|failed|retry`]
+      if (error?.code === 'result-missing') return [`run resolve ${id} ${shellWord(key)} --outcome succeeded`]
+      return step.kind === 'approval' && task.status === 'waiting' ? [`run approve ${id} ${shellWord(key)}`] : []
+    }),
+  )
+}
+
+function ownCommands(run: RunView): string[] {
+  const commands = decisions(run)
+  if (commands.length > 0) return commands
+  if (run.status === 'paused') return [`run resume ${run.id}`]
+  return ['failed', 'compensated', 'compensation-failed'].includes(run.status) ? [`run retry ${run.id}`] : []
+}

@@ -1,0 +1,86 @@
+/** Prints runs and their reports. */
+import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/schemas.ts'
+import { printPairs, printRows, timeText } from './printers.ts'
+import type { Terminal } from './terminal.ts'
+
+export function durationText(ms: number | null | undefined): string {
+  if (ms === null || ms === undefined) return '-'
+  if (ms < 1000) return `${Math.max(0, Math.round(ms))} ms`
+  if (ms < 120_000) return `${(ms / 1000).toFixed(1)} s`
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
+}
+
+export function elapsedText(startedAt: number | undefined, finishedAt = Date.now()): string {
+  return durationText(startedAt === undefined ? null : finishedAt - startedAt)
+}
+
+export function stepDetail({ items, attempts, polls, node, childRun, message, error, compensation }: StepView): string {
+  const details = [
+    items && `${items.filter((item) => item.finishedAt !== undefined).length}/${items.length} items`,
+    node && `on ${node}`,
+    polls === undefined ? items === undefined && attempts > 1 && `attempt ${attempts}` : `poll ${polls}`,
+    childRun && `run ${childRun}`,
+    (compensation?.error ?? error)?.message ?? message,
+  ]
+  return details.filter(Boolean).join(', ')
+}
+
+export function errorText({ error }: RunSummary): string {
+  return error === undefined ? '' : `${error.step === undefined ? '' : `step ${error.step}: `}${error.message}`
+}
+
+export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void {
+  printRows(terminal, runs, [
+    { title: 'RUN', text: (row) => row.id },
+    { title: 'WORKFLOW', text: (row) => row.workflow },
+    { title: 'STATUS', text: (row) => row.status },
+    { title: 'STARTED', text: (row) => timeText(row.createdAt) },
+    { title: 'DURATION', text: (row) => elapsedText(row.createdAt, row.finishedAt) },
+    { title: 'OWNER', text: (row) => row.owner ?? '-' },
+  ])
+}
+
+export function printRun(terminal: Terminal, run: RunView): void {
+  printPairs(terminal, [
+    ['run', run.id],
+    ['workflow', `${run.workflow} (version ${run.version})`],
+    ['status', run.status],
+    ['owner', run.owner ?? '-'],
+    ['trace', run.traceId],
+    ['started', timeText(run.createdAt)],
+    ['duration', elapsedText(run.createdAt, run.finishedAt)],
+    run.error === undefined ? ['outputs', JSON.stringify(run.outputs ?? null)] : ['error', errorText(run)],
+  ])
+  terminal.stdout.write('\n')
+  printRows(terminal, Object.values(run.steps), [
+    { title: 'STEP', text: (row) => row.key },
+    { title: 'STATUS', text: (row) => row.status },
+    { title: 'ATTEMPTS', text: (row) => String(row.attempts) },
+    { title: 'DURATION', text: (row) => elapsedText(row.startedAt, row.finishedAt) },
+    { title: 'DETAIL', text: stepDetail, max: 100 },
+  ])
+}
+
+export function printReport(terminal: Terminal, report: ReportView): void {
+  printPairs(terminal, [
+    ['run', `${report.id} (${report.workflow}, ${report.status})`],
+    ['duration', durationText(report.durationMs)],
+    ['critical path', `${durationText(report.criticalPathMs)}: ${report.criticalPath.join(' -> ')}`],
+    ['coordination overhead', durationText(report.overheadMs)],
+    ['parallel efficiency', `${(report.parallelEfficiency * 100).toFixed(1)} %`],
+    ['speedup', `${report.speedup.toFixed(2)}x`],
+  ])
+  terminal.stdout.write('\n')
+  printRows(
+    terminal,
+    [...report.servers, { ...report, name: '(total)' }],
+    [
+      { title: 'SERVER', text: (row) => row.name },
+      { title: 'CALLS', text: (row) => String(row.calls) },
+      { title: 'RETRIES', text: (row) => String(row.retries) },
+      { title: 'BYTES SENT', text: (row) => String(row.bytesSent) },
+      { title: 'BYTES RECEIVED', text: (row) => String(row.bytesReceived) },
+      { title: 'TIME', text: (row) => durationText(row.callMs) },
+    ],
+  )
+}

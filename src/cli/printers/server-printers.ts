@@ -1,0 +1,129 @@
+/** Prints servers. The list and `show` read loosely, because an older node's answer lacks the newer fields. */
+import type { View } from '../../operations/operation.ts'
+import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
+import type { LogLine, serverMatrix } from '../../features/servers/registry/operations.ts'
+import { isObject } from '../../std/is-object.ts'
+import { fieldText, listOf, objectOf } from '../client.ts'
+import { printPairs, printRows, timeText, type Column } from './printers.ts'
+import { harmless, oneLine, say, type Terminal } from './terminal.ts'
+
+type Row = Readonly<Record<string, unknown>>
+type Pair = readonly [string, string]
+
+/** Details that do not fit a row go to stderr, so that piped output keeps one line per server. */
+export function printServers(terminal: Terminal, servers: readonly Row[]): void {
+  printRows(terminal, servers, serverColumns)
+  for (const server of servers) {
+    const crashed = listOf(server, 'replicas').find((replica) => stderrOf(replica).length > 0)
+    if (crashed === undefined) continue
+    say(terminal, `\nlast stderr of ${fieldText(server, 'name')} on ${fieldText(crashed, 'node')}:`)
+    for (const line of stderrOf(crashed)) say(terminal, `  ${line}`)
+  }
+}
+
+export function printServer(terminal: Terminal, server: Row): void {
+  const fields = ['name', 'status', 'health', 'source', 'tools', 'resources', 'prompts']
+  printPairs(terminal, [
+    ...fields.map((field): Pair => [field, fieldText(server, field)]),
+    ...listOf(server, 'replicas').flatMap((replica): Pair[] => {
+      const text = (field: string): string => fieldText(replica, field)
+      const key = `replica.${text('node')}`
+      return [
+        [key, `${text('status')}, ${text('health')}, breaker ${text('breaker')}`],
+        ...flatten(`${key}.reason`, replica['reason']),
+        ...flatten(`${key}.placement`, replica['placement']),
+        ...stderrOf(replica).map((line): Pair => [`${key}.stderr`, line]),
+      ]
+    }),
+    ...pendingText(server).map((text): Pair => ['pending', text]),
+    ...listOf(server, 'problems').map((each): Pair => [
+      `problem.${fieldText(each, 'node')}`,
+      oneLine(fieldText(each, 'message')),
+    ]),
+    ...hiddenText(listOf(server, 'hidden')).map((text): Pair => ['hidden', oneLine(text)]),
+    ...flatten('definition', server['definition']),
+  ])
+}
+
+export function printMatrix(terminal: Terminal, { servers, tools, requires }: View<typeof serverMatrix.output>): void {
+  type Tool = (typeof tools)[number]
+  const isGrid = terminal.stdout.isTTY === true && servers.length <= gridServersMax
+  const columns: Column<Tool>[] = isGrid
+    ? servers.map(({ name }) => ({ title: name, text: (tool) => (tool.servers.includes(name) ? 'x' : '.') }))
+    : [{ title: 'SERVERS', text: (tool) => tool.servers.join(' '), max: 120 }]
+  printRows(terminal, tools, [{ title: 'TOOL', text: ({ name }) => name }, ...columns])
+  for (const edge of requires)
+    say(terminal, oneLine(`${edge.tool} requires ${edge.requires}${edge.available ? '' : ' (not available)'}`))
+}
+
+export function printHeadroom(terminal: Terminal, { nodes }: View<typeof serverHeadroom.output>): void {
+  printRows(terminal, nodes, [
+    { title: 'IF LOST', text: ({ node }) => node },
+    { title: 'REPLICAS', text: ({ replicas }) => String(replicas) },
+    { title: 'FITS', text: ({ fits }) => (fits ? 'yes' : 'no') },
+    {
+      title: 'UNPLACED',
+      text: ({ unplaced }) => unplaced.map(({ server, reason }) => `${server}: ${reason}`).join('; ') || '-',
+      max: 120,
+    },
+  ])
+}
+
+export function printLogLine({ stdout }: Terminal, { time, node, text }: LogLine): void {
+  stdout.write(`${harmless(stdout, [timeText(time), node, text].join('\t'))}\n`)
+}
+
+const gridServersMax = 12
+
+function stderrOf({ stderr }: Row): string[] {
+  return Array.isArray(stderr) ? stderr.map(String) : []
+}
+
+function pendingText(server: Row): string[] {
+  const pending = objectOf(server['pending'])
+  return 'reason' in pending ? [`${fieldText(pending, 'count')} pending: ${fieldText(pending, 'reason')}`] : []
+}
+
+/** One pair for each value that is set. */
+function flatten(key: string, value: unknown): Pair[] {
+  if (isObject(value))
+    return Object.entries(value).flatMap(([name, member]) => flatten(oneLine(`${key}.${name}`), member))
+  const text = typeof value === 'string' ? value : JSON.stringify(value ?? [])
+  return text === '' || text === '[]' ? [] : [[key, text]]
+}
+
+export const serverColumns: readonly Column<Row>[] = [
+  { title: 'SERVER', text: (row) => fieldText(row, 'name') },
+  { title: 'STATUS', text: (row) => fieldText(row, 'status') },
+  {
+    title: 'NODES',
+    text: (row) =>
+      listOf(row, 'replicas')
+        .map((replica) => `${fieldText(replica, 'node')}:${fieldText(replica, 'status')}`)
+        .join(' ') || '-',
+  },
+  { title: 'TOOLS', text: (row) => fieldText(row, 'tools') },
+  { title: 'RESOURCES', text: (row) => fieldText(row, 'resources') },
+  { title: 'PROMPTS', text: (row) => fieldText(row, 'prompts') },
+  {
+    title: 'REASON',
+    text: (row) =>
+      [
+        ...listOf(row, 'replicas')
+          .filter((replica) => replica['status'] !== 'ready' || Boolean(replica['reason']))
+          .map((replica) => `${fieldText(replica, 'node')}: ${fieldText(replica, 'reason')}`),
+        ...pendingText(row),
+        ...hiddenText(listOf(row, 'hidden')),
+      ].join('; ') || '-',
+    max: 80,
+  },
+]
+
+/** Names that other servers have as well. */
+function hiddenText(hidden: readonly Row[]): string[] {
+  const [first] = hidden
+  if (first === undefined) return []
+  return [
+    `hidden by the same name: ${hidden.length}, first ${fieldText(first, 'name')} on ${fieldText(first, 'path')}, which shows that of ${fieldText(first, 'shown')}`,
+  ]
+}

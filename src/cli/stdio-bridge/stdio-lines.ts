@@ -1,0 +1,104 @@
+import {
+  asJsonText,
+  detachJson,
+  editJson,
+  jsonMember,
+  sliceJson,
+  toJsonText,
+  type JsonText,
+  jsonKind,
+  jsonScalar,
+  jsonScalarAt,
+} from '../../std/json-text.ts'
+import { memberText, parsePayload, rpcCodes, type Envelope } from '../../mcp/protocol/json-rpc.ts'
+import { readClientPayload } from '../../mcp/protocol/client-messages.ts'
+
+/** Extracts what `quorate stdio` needs to route a message. Messages pass through unchanged, and the node validates them. */
+export type ClientLine =
+  | ClientMessage
+  /** Several at once, as revision 2025-03-26 has them; an initialize is not among them. */
+  | { readonly kind: 'batch'; readonly messages: readonly ClientMessage[] }
+  | BadLine
+
+export type ClientMessage = ClientRequest | ClientTell
+
+export type ClientRequest = {
+  readonly kind: 'request'
+  readonly text: string
+  readonly id: JsonText
+  readonly method: string
+  readonly uri: string | null
+}
+
+/** What is not answered. */
+export type ClientTell =
+  | { readonly kind: 'cancel'; readonly text: string; readonly requestId: JsonText }
+  /** A notification or an answer; null: an answer. */
+  | { readonly kind: 'tell'; readonly text: string; readonly method: string | null }
+
+type BadLine = { readonly kind: 'bad'; readonly code: number; readonly message: string }
+
+export function readClientLine(text: string): ClientLine {
+  const line = readClientPayload(text, classify)
+  if (line.kind !== 'batch') return line
+  const messages: ClientMessage[] = []
+  for (const message of line.messages) {
+    if (message.kind === 'bad') return message
+    if (message.kind === 'request' && message.method === 'initialize')
+      return invalid('initialize must not be part of a batch')
+    messages.push({ ...message, text: detachJson(asJsonText(message.text)) })
+  }
+  return { kind: 'batch', messages }
+}
+
+function classify(envelope: Envelope): ClientMessage | BadLine {
+  const { text, members } = envelope
+  if (jsonKind(text) !== 'object') return invalid('a JSON-RPC message must be an object')
+  const method = jsonScalar(text, members.get('method'))
+  if (typeof method !== 'string') return { kind: 'tell', text, method: null }
+  const id = members.get('id')
+  const params = memberText(envelope, 'params') ?? '{}'
+  if (id !== undefined) {
+    const uri = jsonScalarAt(params, 'uri')
+    return { kind: 'request', text, id: sliceJson(text, id), method, uri: typeof uri === 'string' ? uri : null }
+  }
+  const cancelled = method === 'notifications/cancelled' ? jsonMember(params, 'requestId') : undefined
+  if (cancelled !== undefined) return { kind: 'cancel', text, requestId: sliceJson(params, cancelled) }
+  return { kind: 'tell', text, method }
+}
+
+function invalid(message: string): BadLine {
+  return { kind: 'bad', code: rpcCodes.invalidRequest, message }
+}
+
+/** What a node sends within the stream of one request. */
+export type NodeLine =
+  | { readonly kind: 'answer'; readonly result: JsonText | null }
+  /** A notification or a server-initiated request. */
+  | { readonly kind: 'other' }
+  | { readonly kind: 'rubbish' }
+
+export function readNodeLine(text: string): NodeLine {
+  const payload = parsePayload(text, 0)
+  if (payload.kind !== 'message') return { kind: 'rubbish' }
+  const { members } = payload
+  if (members.has('method')) return { kind: 'other' }
+  if (!members.has('result') && !members.has('error')) return { kind: 'rubbish' }
+  return { kind: 'answer', result: objectMember(payload, 'result') ?? null }
+}
+
+export function withId(request: string, id: string): JsonText {
+  const range = jsonMember(request, 'id')
+  return range === undefined ? asJsonText(request) : editJson(request, [{ ...range, text: toJsonText(id) }])
+}
+
+/** The error object in the body of an HTTP error response, if there is one. */
+export function errorIn(body: string): JsonText | undefined {
+  const payload = parsePayload(body, 0)
+  return payload.kind === 'message' ? objectMember(payload, 'error') : undefined
+}
+
+function objectMember(envelope: Envelope, name: string): JsonText | undefined {
+  const value = memberText(envelope, name)
+  return value !== undefined && jsonKind(value) === 'object' ? value : undefined
+}

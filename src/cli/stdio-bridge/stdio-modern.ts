@@ -1,0 +1,152 @@
+import { errorText, notificationText, requestText, rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
+import { headerParamsOf, paramHeaders, standardHeaders, type HeaderParam } from '../../mcp/protocol/modern-headers.ts'
+import {
+  acknowledgedMethod,
+  emptyObject,
+  hasEnvelope,
+  listenMethod,
+  metaKeys,
+  modernCodes,
+  objectAt,
+  patched,
+  textAt,
+} from '../../mcp/protocol/modern.ts'
+import { errorCodeOf } from '../../mcp/protocol/server-messages.ts'
+import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
+import { pause } from '../../std/pause.ts'
+import type { Delivered, Deliveries, Parcel } from './stdio-delivery.ts'
+import type { ClientRequest } from './stdio-lines.ts'
+import type { NodeExchange } from './stdio-nodes.ts'
+
+/** Carries the stateless requests of `quorate stdio`: adds their HTTP headers and moves listen streams between nodes. */
+export class ModernRequests {
+  readonly #deliveries: Deliveries
+  readonly #write: (line: string) => void
+  readonly #open = new Map<OpenRequest, Promise<void>>()
+  readonly #headerParams = new Map<unknown, readonly HeaderParam[]>()
+
+  constructor(deliveries: Deliveries, write: (line: string) => void) {
+    this.#deliveries = deliveries
+    this.#write = write
+  }
+
+  /** The requests that will end by themselves. */
+  get pending(): Promise<void>[] {
+    return [...this.#open].filter(([{ method }]) => method !== listenMethod).map(([, done]) => done)
+  }
+
+  /** Returns false for a request of the legacy era. */
+  take({ id, method, text }: ClientRequest): boolean {
+    const params = objectAt(text, 'params') ?? emptyObject
+    if (method !== 'server/discover' && !hasEnvelope(params)) return false
+    const request: OpenRequest = { id, method, text, params, isCancelled: false, exchange: null }
+    if (this.#open.size >= requestsMax)
+      this.#write(errorText(id, rpcError(rpcCodes.overloaded, `${requestsMax} requests are already in flight`)))
+    else this.#open.set(request, this.#carry(request))
+    return true
+  }
+
+  cancel(id: JsonText): void {
+    for (const request of this.#open.keys()) {
+      if (request.id !== id) continue
+      request.isCancelled = true
+      request.exchange?.abort()
+    }
+  }
+
+  async #carry(request: OpenRequest): Promise<void> {
+    const delivered = await (request.method === listenMethod ? this.#listen(request) : this.#call(request))
+    this.#open.delete(request)
+    if (delivered.kind === 'failed') this.#write(errorText(request.id, delivered.error))
+  }
+
+  async #call(request: OpenRequest): Promise<Delivered> {
+    const delivered = await this.#deliver(request, this.#write)
+    if (
+      request.method !== 'tools/call' ||
+      delivered.kind !== 'failed' ||
+      errorCodeOf(delivered.error) !== modernCodes.headerMismatch
+    )
+      return delivered
+    // The tool mirrors arguments in headers. The call was refused before it ran.
+    await this.#learnHeaderParams(request)
+    return this.#deliver(request, this.#write)
+  }
+
+  async #learnHeaderParams(call: OpenRequest, cursor?: JsonText): Promise<void> {
+    const params = patched(emptyObject, { _meta: textAt(call.params, '_meta'), cursor })
+    let page = emptyObject
+    await this.#deliver(
+      { ...call, method: 'tools/list', params, text: requestText(0, 'tools/list', params) },
+      (text) => {
+        page = objectAt(text, 'result') ?? page
+      },
+    )
+    const tools = textAt(page, 'tools') ?? '[]'
+    for (const tool of jsonElements(tools).map((range) => sliceJson(tools, range)))
+      this.#headerParams.set(jsonScalarAt(tool, 'name'), headerParamsOf(tool))
+    const next = textAt(page, 'nextCursor')
+    if (next !== undefined) await this.#learnHeaderParams(call, next)
+  }
+
+  /** Once acknowledged, the stream is reopened until the client cancels it or a node refuses it. */
+  async #listen(request: OpenRequest): Promise<Delivered> {
+    let isAcknowledged = false
+    let isRefused = false
+    const hear: Parcel['hear'] = (text, line) => {
+      if (line.kind === 'answer' && line.result !== null) return
+      isRefused = line.kind === 'answer'
+      const isRepeated = isAcknowledged && jsonScalarAt(text, 'method') === acknowledgedMethod
+      isAcknowledged = true
+      for (const message of isRepeated ? missedNotifications(text) : [text]) this.#write(message)
+    }
+    for (;;) {
+      const delivered = await this.#deliver(request, hear)
+      const isLost =
+        delivered.kind === 'delivered' || (delivered.kind === 'failed' && outageCodes.has(errorCodeOf(delivered.error)))
+      if (!isAcknowledged || isRefused || !isLost) return delivered
+      await pause(reopenDelayMs, {})
+    }
+  }
+
+  #deliver(request: OpenRequest, hear: Parcel['hear']): Promise<Delivered> {
+    const { method, params, text } = request
+    const revision = jsonScalarAt(params, '_meta', metaKeys.protocolVersion)
+    const declared = method === 'tools/call' ? this.#headerParams.get(jsonScalarAt(params, 'name')) : undefined
+    return this.#deliveries.deliver({
+      text,
+      headers: { ...standardHeaders(method, params, revision?.toString()), ...paramHeaders(declared ?? [], params) },
+      isRepeatable: repeatable.test(method),
+      isRequest: true,
+      isWanted: () => !request.isCancelled,
+      tries: (exchange) => (request.exchange = exchange),
+      hear,
+    })
+  }
+}
+
+type OpenRequest = Pick<ClientRequest, 'id' | 'method' | 'text'> & {
+  readonly params: JsonText
+  isCancelled: boolean
+  exchange: NodeExchange | null
+}
+
+const requestsMax = 512
+const reopenDelayMs = 100
+const repeatable =
+  /^(?:server\/discover|subscriptions\/listen|tasks\/get|(?:tools|prompts|resources(?:\/templates)?)\/list)$/
+const outageCodes: ReadonlySet<unknown> = new Set([rpcCodes.unavailable, rpcCodes.outcomeUnknown])
+
+/** Anything in the acknowledged filter may have changed while no stream was open. */
+function missedNotifications(acknowledgement: string): string[] {
+  const filter = objectAt(acknowledgement, 'params', 'notifications') ?? emptyObject
+  const params = patched(emptyObject, { _meta: textAt(acknowledgement, 'params', '_meta') })
+  const uris = textAt(filter, 'resourceSubscriptions') ?? '[]'
+  const lists = ['tools', 'prompts', 'resources'].filter((list) => jsonScalarAt(filter, `${list}ListChanged`) === true)
+  return [
+    ...lists.map((list) => notificationText(`notifications/${list}/list_changed`, params)),
+    ...jsonElements(uris).map((range) =>
+      notificationText('notifications/resources/updated', patched(params, { uri: sliceJson(uris, range) })),
+    ),
+  ]
+}

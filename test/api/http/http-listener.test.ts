@@ -1,0 +1,182 @@
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import type { Socket } from 'node:net'
+import { afterEach, describe, expect, it } from 'vitest'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
+import { HttpListener } from '../../../src/api/http/http-listener.ts'
+import type { HttpLimits } from '../../../src/api/http/http-listener.ts'
+import { silentLog } from '../../../src/std/log/log.ts'
+import { deferred } from '../../../src/std/deferred.ts'
+import { waitFor } from '../../wait.ts'
+
+const options = {
+  allowedHosts: ['mcp.example'],
+  allowedOrigins: ['https://console.example'],
+  health: { path: '/alive', status: 200, message: 'here' },
+  log: silentLog,
+}
+let listener = new HttpListener(options)
+afterEach(async () => {
+  await listener.close(0)
+  listener = new HttpListener(options)
+})
+
+async function open(): Promise<string> {
+  return `http://${await listener.open({ host: '127.0.0.1', port: 0 }, null)}`
+}
+
+describe('the HTTP listener of a node that is starting', () => {
+  it('says that the process lives, that it is not ready and why, and that all else may be tried again', async () => {
+    const url = await open()
+    expect(await (await fetch(`${url}/alive`)).text()).toBe('here')
+    const ready = await fetch(`${url}/readyz`)
+    expect([ready.status, await ready.json()]).toEqual([503, { ready: false, reasons: ['this node is starting'] }])
+    const other = await fetch(`${url}/v1/kv/a`, { method: 'PUT', body: '1' })
+    expect([other.status, other.headers.get('retry-after')]).toEqual([503, '1'])
+    expect(await other.json()).toMatchObject({ error: { code: 'no-leader', retry: 'after' } })
+  })
+
+  it('names the address that it can not have', async () => {
+    const { port } = new URL(await open())
+    const second = new HttpListener(options)
+    await expect(second.open({ host: '127.0.0.1', port: Number(port) }, null)).rejects.toMatchObject({
+      code: 'listen-failed',
+      message: expect.stringContaining(`127.0.0.1:${port}`),
+    })
+    await second.close(0)
+  })
+})
+
+describe('the HTTP listener of a node whose state is not to be believed', () => {
+  it('answers nothing from it any more, whatever it served before, and says why', async () => {
+    listener.serve((_, res) => res.end('served'))
+    const url = await open()
+    expect(await (await fetch(`${url}/mcp`)).text()).toBe('served')
+    listener.refuse('the state is another')
+    expect(await (await fetch(`${url}/alive`)).text()).toBe('here')
+    const ready = await fetch(`${url}/readyz`)
+    expect([ready.status, await ready.json()]).toEqual([503, { ready: false, reasons: ['the state is another'] }])
+    const other = await fetch(`${url}/mcp`)
+    expect([other.status, await other.json()]).toMatchObject([503, { error: { message: 'the state is another' } }])
+  })
+})
+
+describe('the HTTP listener of a node that stops', () => {
+  it('cuts a request that does not end within the grace', async () => {
+    const taken = deferred<void>()
+    listener.serve(() => taken.resolve())
+    const answer = fetch(await open()).catch(() => 'cut')
+    await taken.promise
+    await listener.close(10)
+    expect(await answer).toBe('cut')
+  })
+})
+
+/** A request as it is sent; its headers without the last line. */
+function head(line: string, headers: Readonly<Record<string, string>> = {}): string {
+  const all = Object.entries({ Host: 'localhost', ...headers }).map(([name, value]) => `${name}: ${value}\r\n`)
+  return `${line} HTTP/1.1\r\n${all.join('')}`
+}
+
+/** Everything that one connection is answered, until the listener closes it. */
+async function answers(url: string, sent: string): Promise<string> {
+  const socket = connect(Number(new URL(url).port), '127.0.0.1')
+  let text = ''
+  socket.on('data', (bytes) => (text += bytes.toString()))
+  socket.write(sent)
+  await once(socket, 'close')
+  return text
+}
+
+function statuses(text: string): string[] {
+  return [...text.matchAll(/^HTTP\/1\.1 (\d+)/gm)].map((match) => match[1] ?? '')
+}
+
+describe('a foreign Host or Origin', () => {
+  const paths = ['/alive', '/readyz', '/mcp', '/mcp/files', '/sse', '/v1/status', '/v1/kv/a', '/']
+  const foreign = [{ Host: 'evil.example' }, { Origin: 'https://evil.example' }, { Origin: 'null' }]
+
+  it.each(paths)('is refused on %s, whether the node serves or not', async (path) => {
+    const served: unknown[] = []
+    const url = await open()
+    const refused = async (): Promise<void> => {
+      for (const headers of foreign) {
+        const text = await answers(url, `${head(`GET ${path}`, { ...headers, Connection: 'close' })}\r\n`)
+        expect([statuses(text), text]).toEqual([['403'], expect.stringContaining('"code":"forbidden-host"')])
+      }
+    }
+    await refused()
+    listener.serve((req) => served.push(req.url))
+    await refused()
+    listener.refuse('the state is another')
+    await refused()
+    expect(served).toEqual([])
+  })
+
+  it('is none that is configured or advertised', async () => {
+    const [port = 0] = await freePorts(1)
+    expect(await listener.open({ host: '127.0.0.1', port }, `node1.example:${port}`)).toBe(`node1.example:${port}`)
+    const ask = (headers: Record<string, string>): Promise<string> =>
+      answers(`http://127.0.0.1:${port}`, `${head('GET /alive', { ...headers, Connection: 'close' })}\r\n`)
+    expect(statuses(await ask({ Host: `node1.example:${port}` }))).toEqual(['200'])
+    expect(statuses(await ask({ Host: 'mcp.example', Origin: 'https://console.example' }))).toEqual(['200'])
+    expect(statuses(await ask({ Host: 'node1.example:1' }))).toEqual(['403'])
+  })
+})
+
+describe('what one client may take', () => {
+  const soon = { connectionsCheckingInterval: 10, keepAliveTimeout: 60 }
+  const soonWithHeaders = { ...soon, headersTimeout: 60 }
+  const soonWithAll = { ...soonWithHeaders, requestTimeout: 60 }
+  const whole = `${head('POST /', { 'Content-Length': '2' })}\r\nab`
+
+  it.each<[string, Partial<HttpLimits>, string, string[]]>([
+    ['one that says nothing', soonWithHeaders, '', ['408']],
+    ['one whose headers do not end', soonWithHeaders, head('GET /'), ['408']],
+    ['one whose second headers do not end', soonWithHeaders, `${whole}${head('GET /')}`, ['200', '408']],
+    ['one whose body does not end', soonWithAll, `${head('POST /', { 'Content-Length': '10' })}\r\nab`, ['408']],
+    ['one that has its answer and says nothing more', soon, whole, ['200']],
+    ['one whose headers are too large', {}, head('GET /', { X: 'x'.repeat(32_768) }), ['431']],
+    ['one that speaks something else', {}, 'EHLO localhost\r\n', ['400']],
+  ])('is a connection for a while: %s', async (_, limits, sent, expected) => {
+    listener = new HttpListener({ ...options, limits })
+    listener.serve((req, res) => req.resume().on('end', () => res.end()))
+    expect(statuses(await answers(await open(), sent))).toEqual(expected)
+  })
+
+  it('is one of so many connections, and a further one is closed at once', async () => {
+    listener = new HttpListener({ ...options, limits: { connectionsMax: 2 } })
+    const url = await open()
+    const sockets: Socket[] = []
+    for (let at = 0; at < 2; at += 1) {
+      const socket = connect(Number(new URL(url).port), '127.0.0.1')
+      socket.write(`${head('GET /alive')}\r\n`)
+      await once(socket, 'data')
+      sockets.push(socket)
+    }
+    expect(await answers(url, '')).toBe('')
+    sockets.pop()?.destroy()
+    const last = `${head('GET /alive', { Connection: 'close' })}\r\n`
+    await waitFor('room for another', async () => statuses(await answers(url, last))[0] === '200')
+    sockets.pop()?.destroy()
+  })
+
+  it('is an answer for as long as it reads on', async () => {
+    listener = new HttpListener({ ...options, limits: { unreadTimeout: 1000 } })
+    const gone = { count: 0 }
+    listener.serve((req, res) => {
+      req.socket.once('close', () => (gone.count += 1))
+      res.end(Buffer.alloc(32 * 1024 * 1024, 'x'))
+    })
+    const port = Number(new URL(await open()).port)
+    const [deaf, hearing] = [connect(port, '127.0.0.1'), connect(port, '127.0.0.1')]
+    for (const socket of [deaf, hearing]) socket.write(`${head('GET /')}\r\n`)
+    let length = 0
+    hearing.on('data', (part) => (length += part.length))
+    await waitFor('a whole answer', () => length > 32 * 1024 * 1024)
+    await waitFor('the one that does not read to be cut off', () => gone.count === 1)
+    hearing.write(`${head('GET /')}\r\n`)
+    await waitFor('another answer', () => length > 64 * 1024 * 1024)
+    for (const socket of [deaf, hearing]) socket.destroy()
+  })
+})

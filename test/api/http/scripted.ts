@@ -1,0 +1,285 @@
+import { request } from 'node:http'
+import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
+import { makeAdmin } from '../../../src/api/http/admin.ts'
+import type { AdminOptions } from '../../../src/api/http/admin.ts'
+import { OperationRegistry } from '../../../src/operations/registry.ts'
+import { Metrics } from '../../../src/features/observability/metrics/metrics.ts'
+import type { MetricsSample } from '../../../src/features/observability/metrics/metrics-sample.ts'
+import { handleBackup } from '../../../src/features/cluster/backup/handlers.ts'
+import { handleKv } from '../../../src/features/kv/handlers.ts'
+import { handleMembership } from '../../../src/features/cluster/membership/handlers.ts'
+import { handleMonitoring } from '../../../src/features/observability/status/handlers.ts'
+import { handleServers } from '../../../src/features/servers/registry/handlers.ts'
+import { handleSessions } from '../../../src/features/clients/sessions/handlers.ts'
+import { handleTools } from '../../../src/features/clients/tools/handlers.ts'
+import type { KvStore } from '../../../src/features/kv/store.ts'
+import type { Log, LogFields } from '../../../src/std/log/log.ts'
+import { HttpListener } from '../../../src/api/http/http-listener.ts'
+import { realClock } from '../../../src/std/clock.ts'
+import { asJsonText } from '../../../src/std/json-text.ts'
+import { OperatingError } from '../../../src/model/operating-error.ts'
+
+/** The HTTP API and the real handlers on loopback, over parts that a test scripts. Using an unscripted part is a 500. */
+export type Scripted = Record<string, unknown>
+
+export type Running = {
+  readonly port: number
+  readonly operations: OperationRegistry
+  readonly lines: readonly Line[]
+  readonly broken: readonly Error[]
+  readonly metrics: Metrics
+  readonly send: (ask: Ask) => Promise<Answer>
+  readonly stop: () => Promise<void>
+}
+
+export type Line = { readonly level: string; readonly event: string; readonly fields: LogFields | undefined }
+export type Ask = { path: string; method?: string; headers?: OutgoingHttpHeaders; body?: string | Uint8Array }
+export type Answer = { status: number; headers: IncomingHttpHeaders; text: string; json: unknown }
+
+export async function startAdmin(
+  scripted: Scripted = {},
+  { health = usualHealth, clock = realClock, contextOf }: Partial<AdminOptions> = {},
+): Promise<Running> {
+  const lines: Line[] = []
+  const broken: Error[] = []
+  const metrics = new Metrics()
+  const log = logInto(lines)
+  const operations = operationsOver(scripted, metrics)
+  const admin = makeAdmin({
+    operations,
+    contextOf,
+    clock,
+    log,
+    health,
+    onBroken: (error) => broken.push(error),
+  })
+  const origins = { allowedHosts: ['node1.example:6270'], allowedOrigins: ['https://console.example'] }
+  const http = new HttpListener({ ...origins, health, log })
+  http.serve(admin)
+  const port = Number(new URL(`http://${await http.open({ host: '127.0.0.1', port: 0 }, null)}`).port)
+  return {
+    port,
+    operations,
+    lines,
+    broken,
+    metrics,
+    send: (ask) => send(port, ask),
+    async stop() {
+      await http.close(0)
+      metrics.stop()
+    },
+  }
+}
+
+const usualHealth: AdminOptions['health'] = { path: '/healthz', status: 200, message: 'ok' }
+
+function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry {
+  const { kv, nodes, membership, tokens } = scripted
+  const operations = new OperationRegistry()
+  const listing = (name) => ({ entries: scripted[name]?.() ?? [] })
+  const lists = ['tools', 'prompts', 'resources', 'resourceTemplates']
+  handleMonitoring(operations, {
+    alerts: { firing: [] },
+    views: scripted,
+    events: { open: scripted.events },
+    scrape: () => metrics.text(scripted.sample()),
+  })
+  handleMembership(operations, {
+    views: scripted,
+    nodeCommands: { ...nodes, ...membership },
+    leadership: membership,
+    directory: membership,
+    cluster: membership,
+    tokens,
+  })
+  handleServers(operations, {
+    list: scripted.servers,
+    show: (name) => scripted.servers().find((it) => it.name === name),
+  })
+  handleTools(operations, {
+    catalog: () => ({ all: Object.fromEntries(lists.map((name) => [name, listing(name)])) }),
+    toolCalls: { call: scripted.callTool },
+    admit: () => scripted.admit?.(),
+  })
+  handleSessions(operations, { all: scripted.sessions, close: scripted.closeSession })
+  handleKv(operations, kv)
+  handleBackup(operations, {
+    cluster: { barrier: async () => scripted.barrier?.() },
+    snapshots: { export: scripted.snapshot },
+  })
+  return operations
+}
+
+function logInto(lines: Line[]): Log {
+  const at = (level: string) => (event: string, fields?: LogFields) => void lines.push({ level, event, fields })
+  const log: Log = { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error'), child: () => log }
+  return log
+}
+
+function send(port: number, { path, method = 'GET', headers = {}, body }: Ask): Promise<Answer> {
+  return new Promise((resolve, reject) => {
+    const req = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (res) => {
+      const chunks: Buffer[] = []
+      res.on('data', (chunk: Buffer) => chunks.push(chunk))
+      res.on('error', reject)
+      res.on('end', () => {
+        const text = Buffer.concat(chunks).toString()
+        resolve({ status: res.statusCode ?? 0, headers: res.headers, text, json: parsed(text) })
+      })
+    })
+    req.on('error', reject)
+    req.end(body)
+  })
+}
+
+function parsed(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+/** A key-value store without a cluster. */
+export function kvInMemory(): Omit<KvStore, 'watch'> & { readonly asked: unknown[] } {
+  const pairs = new Map<string, { value: string; revision: number }>()
+  const asked: unknown[] = []
+  let revision = 0
+  const check = (key: string, expect: number | null): void => {
+    const found = pairs.get(key)?.revision ?? 0
+    if (expect === null || expect === found) return
+    throw new OperatingError('revision-mismatch', 'the revision is another', { details: { revision: found } })
+  }
+  return {
+    asked,
+    get: async (key, { consistency }) => {
+      asked.push({ get: key, consistency })
+      const found = pairs.get(key)
+      return found && { key, value: asJsonText(found.value), revision: found.revision }
+    },
+    list: async (range, { consistency }) => {
+      asked.push({ ...range, consistency })
+      const entries = [...pairs]
+        .filter(([key]) => key.startsWith(range.prefix))
+        .map(([key, pair]) => ({ key, value: asJsonText(pair.value), revision: pair.revision }))
+      return { entries, revision, next: null }
+    },
+    put: async (key, value, { expect, idempotencyKey }) => {
+      if (idempotencyKey !== null) asked.push({ put: key, idempotencyKey })
+      check(key, expect)
+      revision += 1
+      pairs.set(key, { value, revision })
+      return { revision }
+    },
+    delete: async (key, { expect, idempotencyKey }) => {
+      if (idempotencyKey !== null) asked.push({ delete: key, idempotencyKey })
+      check(key, expect)
+      if (!pairs.delete(key)) throw new OperatingError('not-found', 'there is no such key')
+      revision += 1
+      return { revision }
+    },
+  }
+}
+
+export const sampleOfOne: MetricsSample = {
+  node: 'n1',
+  version: '0.1.0',
+  raft: {
+    role: 'leader',
+    hasLeader: true,
+    term: 3,
+    commitIndex: 12,
+    appliedIndex: 11,
+    lastIndex: 13,
+    snapshotIndex: 10,
+    logBytes: 4096,
+    voters: 3,
+    learners: 1,
+    isChanging: true,
+  },
+  cluster: {
+    reads: 20,
+    readsFailed: 2,
+    readRequests: 5,
+    snapshotsTaken: 3,
+    snapshotsRestored: 1,
+    snapshotMs: 250,
+    snapshotBytesLast: 1234,
+    snapshotSliceMsLongest: 4,
+    transfers: 6,
+    changes: 7,
+    idempotencyKeysNow: 8,
+    kvWatchesNow: 9,
+    stateCheckedIndexNow: 8192,
+    stateDivergedNow: 1,
+  },
+  consensus: {
+    elections: 2,
+    proposals: 9,
+    refusals: 1,
+    appendedEntries: 13,
+    persistBatches: 7,
+    persistSyncs: 6,
+    persistMs: 1500,
+    oldestWriteMsNow: 250,
+    syncP99MsNow: 40,
+    stalls: 4,
+    stallHandovers: 1,
+    snapshotsSaved: 11,
+    snapshotBytesSaved: 1100,
+    snapshotsSent: 12,
+    snapshotBytesSent: 1200,
+    snapshotsReceived: 14,
+    snapshotBytesReceived: 1400,
+    scrubbedBytes: 5000,
+    scrubRounds: 5,
+    damageFound: 3,
+    damageMended: 2,
+    diskFreeBytesNow: 123_456,
+    isDiskFullNow: true,
+    isQuarantinedNow: true,
+    framesIn: 100,
+    framesOut: 200,
+    framesRejected: 3,
+    connectedPeersNow: 2,
+    loopDelayMsNow: 20,
+  },
+  gossip: {
+    membersNow: { alive: 2, suspect: 1, dead: 0, left: 3 },
+    localHealthNow: 1,
+    lanesNow: 4,
+    probes: 50,
+    probesFailed: 2,
+    indirectProbes: 6,
+    refutations: 1,
+    messagesIn: 70,
+    messagesOut: 80,
+    messagesRefused: 9,
+    bytesIn: 7000,
+    bytesOut: 8000,
+  },
+  autopilot: {
+    isActiveNow: true,
+    voterTargetNow: 5,
+    failureToleranceNow: 2,
+    holdsNow: 3,
+    promotions: 4,
+    removals: 6,
+    refusals: 7,
+  },
+  tokens: { statusNow: { usable: 2, expired: 3, 'used-up': 4, revoked: 5 }, usesNow: 6 },
+  peers: { framesIn: 10, framesOut: 20, framesRejected: 4, notificationsDropped: 5, peersBehind: 6 },
+  kept: {
+    calls: { unattendedNow: 1, endedNow: 2, bytesNow: 300, resumed: 4, givenUp: 5, eventsLost: 6 },
+    mail: { mailsNow: 7, bytesNow: 800, lost: 9 },
+  },
+  life: { phase: 'closing', inFlightNow: 7 },
+  sessions: { now: 4, opened: 6, seeks: 2, touched: 9 },
+  upstreams: {
+    servers: [
+      { server: 'files', status: 'ready', sessionsNow: 8 },
+      { server: 'sql', status: 'failed', sessionsNow: 0 },
+    ],
+    questionsNow: 3,
+  },
+}
