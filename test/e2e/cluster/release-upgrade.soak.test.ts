@@ -1,0 +1,174 @@
+import { execFile } from 'node:child_process'
+import { cp, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { request as httpRequest } from 'node:http'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { checkInterval } from '../../../src/state/machine/checks.ts'
+import { waitFor } from '../../wait.ts'
+import { getJson, request } from '../http-json.ts'
+import { connectClient, fixture } from '../mcp-client.ts'
+import { WriteLoad } from '../write-load.ts'
+
+// A cluster started by the last release is upgraded node by node while clients write keys and call a tool.
+let cluster: LocalCluster
+let releasedCli: string
+const deadlineMs = 120_000
+
+beforeAll(async () => {
+  releasedCli = (await releasedBuild()).cli
+  cluster = await startLocalCluster({
+    nodes: 3,
+    joiners: 1,
+    cli: releasedCli,
+    // n3 runs no replica, so its calls cross between the two builds.
+    servers: { echo: { command: process.execPath, args: [fixture('echo')], placement: { where: { echo: 'yes' } } } },
+    labels: { n1: { echo: 'yes' }, n2: { echo: 'yes' } },
+    config: { node: { drainTimeoutMs: 3000 }, consensus: { snapshotEntries: 500 } },
+  })
+}, 600_000)
+
+afterAll(() => cluster.stop())
+
+const logOf = (node: LocalNode) => readFile(node.logFile, 'utf8')
+const statusAt = (node: LocalNode) => getJson(`${node.url}/v1/upgrade`)
+const quorate = (node: LocalNode, ...args: string[]) =>
+  promisify(execFile)(process.execPath, [builtCli, ...args, '--url', node.url])
+
+async function hold(node: LocalNode) {
+  const file = path.join(node.dataDir, '../cluster.yaml')
+  const config = JSON.parse(await readFile(file, 'utf8')) as { cluster: object }
+  await writeFile(file, JSON.stringify({ ...config, cluster: { ...config.cluster, featureLevelMax: 1 } }))
+}
+
+async function revisionsAt(node: LocalNode) {
+  const found = new Map<string, number>()
+  for (let after = ''; ;) {
+    const page = await getJson(`${node.url}/v1/kv?prefix=load/&limit=1000${after}`)
+    for (const { key, revision } of page['entries'] as { key: string; revision: number }[]) found.set(key, revision)
+    if (typeof page['next'] !== 'string') return found
+    after = `&after=${encodeURIComponent(page['next'])}`
+  }
+}
+
+async function fillLog(node: LocalNode, entries: number) {
+  const put = () =>
+    new Promise((resolve, reject) => {
+      httpRequest(`${node.url}/v1/kv/filler`, { method: 'PUT' }, (response) => response.resume().on('end', resolve))
+        .on('error', reject)
+        .end('1')
+    })
+  for (let done = 0; done < entries; done += 128) await Promise.all(Array.from({ length: 128 }, put))
+}
+
+/** Uses one session through all nodes in turn, as a client behind a load balancer does. */
+async function startCalls() {
+  const client = await connectClient(cluster.node('n3').mcpUrl)
+  const headers = {
+    'mcp-session-id': client.transport?.sessionId ?? '',
+    'content-type': 'application/json',
+    accept: 'application/json, text/event-stream',
+  }
+  await waitFor('the tool', async () => (await client.listTools()).tools.length > 0, deadlineMs)
+  await client.close()
+  const calls = { done: 0, failures: [] as string[], away: null as LocalNode | null, isRunning: true }
+  const loop = async () => {
+    for (let id = 100; calls.isRunning; id += 1) {
+      const node = cluster.node(`n${(id % 3) + 1}`)
+      if (node === calls.away) continue
+      const params = { name: 'echo__echo', arguments: { text: `echo ${id}` } }
+      const body = JSON.stringify({ jsonrpc: '2.0', id, method: 'tools/call', params })
+      const text = await fetch(node.mcpUrl, { method: 'POST', headers, body })
+        .then((response) => response.text())
+        .catch(String)
+      if (text.includes(`"echo ${id}"`)) calls.done += 1
+      else if (node !== calls.away) calls.failures.push(`${node.id}: ${text}`)
+      await sleep(10)
+    }
+  }
+  return { calls, ended: loop() }
+}
+
+it(
+  'loses no key and no session through an upgrade, a rollback, a hold and the raise',
+  { timeout: 600_000 },
+  async () => {
+    const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode]
+    const writes = new WriteLoad(cluster.nodes, 'load')
+    const { calls, ended } = await startCalls()
+    const progress = (keys = writes.acknowledged.size + 50, done = calls.done + 12) =>
+      waitFor(
+        () => `the load to continue: ${calls.failures[0]}`,
+        () => writes.acknowledged.size > keys && calls.done > done,
+        deadlineMs,
+      )
+    const replace = async (node: LocalNode, cli: string, whileStopped = async () => {}) => {
+      calls.away = node
+      await writes.without(node, () =>
+        node
+          .kill('SIGTERM')
+          .then(whileStopped)
+          .then(() => node.restart(cli)),
+      )
+      calls.away = null
+      await progress()
+    }
+    writes.start()
+    try {
+      await progress()
+      await replace(n1, builtCli)
+      expect(await statusAt(n1)).toMatchObject({ featureLevel: 1, nextSteps: ['upgrade n2, n3'] })
+      await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
+      // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
+      await fillLog(n2, checkInterval)
+      await waitFor(
+        'all three digests to agree',
+        async () => {
+          const { stateCheck } = await getJson(`${n1.url}/v1/status`)
+          return (stateCheck as { agreed: string[] }).agreed.length === 3
+        },
+        deadlineMs,
+      )
+      await replace(n3, builtCli, () => hold(n3))
+      await replace(n2, builtCli)
+      expect(await statusAt(n1)).toMatchObject({ featureLevel: 1, nodes: [{}, { state: 'ready' }, { state: 'held' }] })
+      await replace(n1, releasedCli)
+      await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-level-1`, { recursive: true }))
+      await quorate(n2, 'upgrade', 'finalize')
+      await progress()
+    } finally {
+      calls.isRunning = false
+      await Promise.all([writes.stop(), ended])
+    }
+    expect([...writes.failures, ...calls.failures]).toEqual([])
+    for (const node of cluster.nodes) {
+      const found = await revisionsAt(node)
+      expect([...writes.acknowledged].filter(([key, revision]) => found.get(key) !== revision)).toEqual([])
+      expect(await statusAt(node)).toMatchObject({ featureLevel: 2 })
+      expect((await logOf(node)).match(/.*(state-di|command-malformed|frame-rejected|frame-malformed).*/g)).toBeNull()
+    }
+  },
+)
+
+it('then refuses the release as a joiner, without using up the token', async () => {
+  const [joiner] = cluster.joiners as [LocalNode]
+  const { body } = await request(`${cluster.node('n2').url}/v1/tokens`, { method: 'POST', body: '{}' })
+  await expect(joiner.join(String(body['token']))).rejects.toThrow('upgrade Quorate on n4')
+  await joiner.restart(builtCli)
+  expect(await statusAt(joiner)).toMatchObject({ featureLevel: 2 })
+})
+
+it('then stops a downgraded member, with upgraded data or with older data', async () => {
+  const n1 = cluster.node('n1')
+  await expect(n1.restart(releasedCli)).rejects.toThrow('not of format 5')
+  await n1.restart(builtCli)
+  await n1.kill('SIGTERM')
+  await rm(n1.dataDir, { recursive: true })
+  await rename(`${n1.dataDir}-level-1`, n1.dataDir)
+  await expect(n1.restart(releasedCli)).rejects.toThrow(/n1 ended[^]*upgrade Quorate on n1/)
+})

@@ -1,0 +1,108 @@
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { get } from 'node:https'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { parse, parseAllDocuments } from 'yaml'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
+import { checkStart } from '../../../src/config/check.ts'
+import { loadConfig } from '../../../src/config/load.ts'
+import { waitFor } from '../../wait.ts'
+
+// Runs what the examples embed, as a single node on loopback with its paths moved into a temporary directory.
+const dir = mkdtempSync(path.join(tmpdir(), 'quorate-deploy-'))
+const cli = path.resolve('dist/cli/main.js')
+const example = (file) => readFileSync(path.join('examples/deploy', file), 'utf8')
+const generated = (file) => readFileSync(path.join(dir, file), 'utf8').trim()
+const moved = (value) => value.replaceAll(/\/(?:etc|var\/lib)\/quorate(?:\/tls|\/config)?/g, dir)
+const runNode = (...args) => promisify(execFile)(process.execPath, args)
+
+beforeAll(() => runNode(cli, 'init', dir, '--hosts', 'n1,n2,n3', '--aliases', 'localhost,127.0.0.1'), 60_000)
+afterAll(() => rmSync(dir, { recursive: true, force: true }))
+
+async function start(args, env) {
+  const ports = await freePorts(3)
+  const addresses = ['http', 'peer', 'raft'].flatMap((name, index) =>
+    ['listen', 'advertise'].map((kind) => `--${kind}-${name}=127.0.0.1:${ports[index]}`),
+  )
+  const alone = [`--join=127.0.0.1:${ports[1]}`, '--bootstrap-expect=1']
+  const child = spawn(process.execPath, [cli, ...args.map(moved), ...addresses, ...alone], {
+    cwd: path.join(dir, 'n1'),
+    env,
+  })
+  const exited = once(child, 'exit')
+  onTestFinished(async () => {
+    child.kill('SIGKILL')
+    await exited
+  })
+  let log = ''
+  child.stderr.on('data', (chunk) => (log += chunk))
+  const ask = async (route, headers = {}) => {
+    const options = { headers, ca: generated('ca.pem'), servername: 'localhost', agent: false }
+    const [response] = await once(get(`https://127.0.0.1:${ports[0]}${route}`, options), 'response')
+    return { status: response.statusCode, body: await text(response) }
+  }
+  await waitFor(
+    () => `readiness: ${log}`,
+    async () => (await ask('/readyz').catch(() => null))?.status === 200,
+  )
+  return { child, exited, ask, port: ports[0], log: () => log }
+}
+
+it("starts, reloads and stops with the systemd unit's command, and passes the Compose health check", async () => {
+  const unit = example('systemd/quorate.service')
+  const env = Object.fromEntries(
+    Array.from(unit.matchAll(/^Environment=(QUORATE\w+)=(.*)$/gm), (match) => match.slice(1)),
+  )
+  const node = await start(/^ExecStart=\S+ quorate (.*)$/m.exec(unit)?.[1].split(' '), env)
+  const { healthcheck } = parse(example('docker/compose.yaml'), { merge: true }).services.n1
+  const check = () => runNode('-e', moved(healthcheck.test.at(-1).replace('6270', node.port)))
+  node.child.kill('SIGHUP')
+  await waitFor('the reload', () => node.log().includes('config-reloaded'))
+  await check()
+  const published = { host: '127.0.0.1:6280', 'x-api-key': generated('admin.key') }
+  expect(await node.ask('/v1/status', published)).toMatchObject({ status: 200 })
+  node.child.kill('SIGTERM')
+  expect(await node.exited).toEqual([0, null])
+  await expect(check()).rejects.toThrow('ECONNREFUSED')
+})
+
+it('serves the Kubernetes probes without a key, and the metrics of the Prometheus rules with one', async () => {
+  const objects = parseAllDocuments(example('kubernetes/quorate.yaml')).map((each) => each.toJS())
+  const pod = objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec
+  const [container] = pod.containers
+  const sources = {
+    'metadata.name': 'quorate-0',
+    'metadata.namespace': 'default',
+    'cluster-secret': generated('n1/secret'),
+    'admin-key': generated('admin.key'),
+  }
+  const env = Object.fromEntries(
+    container.env.map(({ name, value, valueFrom }) => [
+      name,
+      value ?? sources[valueFrom.fieldRef?.fieldPath ?? valueFrom.secretKeyRef.key],
+    ]),
+  )
+  const file = path.join(dir, 'cluster.yaml')
+  writeFileSync(file, moved(objects.find(({ kind }) => kind === 'ConfigMap').data['cluster.yaml']))
+  copyFileSync(path.join(dir, 'n1/cert.pem'), path.join(dir, 'tls.crt'))
+  copyFileSync(path.join(dir, 'n1/key.pem'), path.join(dir, 'tls.key'))
+  const { config } = loadConfig({ file, env, flags: [] })
+  checkStart(config, { insecure: false })
+  expect(config.cluster.join).toContain(config.advertise.peer)
+  expect(pod.terminationGracePeriodSeconds * 1000).toBeGreaterThan(config.node.drainTimeoutMs + 10_000)
+
+  const { ask } = await start(container.args, env)
+  // The kubelet and Prometheus name a pod by its IP address.
+  const host = '10.1.2.3:6270'
+  for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe'])
+    expect(await ask(container[probe].httpGet.path, { host })).toMatchObject({ status: 200 })
+  expect(await ask('/v1/status', { host: 'quorate.default.svc:6270' })).toMatchObject({ status: 401 })
+  const { body } = await ask('/metrics', { host, authorization: `Bearer ${generated('admin.key')}` })
+  const used = example('prometheus/rules.yml').match(/quorate_\w+/g)
+  expect(used?.filter((name) => !body.includes(`# TYPE ${name} `))).toEqual([])
+})

@@ -1,0 +1,90 @@
+import { execFile } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
+import { Agent, request } from 'undici'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { parse } from 'yaml'
+import { freePorts } from '../../../scripts/lib/free-ports.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { createAuthority } from '../../../src/features/security/tls/authority.ts'
+import { waitFor } from '../../wait.ts'
+import { fixture } from '../server-api.ts'
+
+// `quorate dev` runs a configuration that `quorate init` wrote.
+const dir = mkdtempSync(path.join(tmpdir(), 'quorate-https-'))
+const at = (name: string) => path.join(dir, name)
+const read = (name: string) => readFileSync(at(name), 'utf8')
+const env: Record<string, string> = {}
+const quorate = (args: string[], more = {}) =>
+  promisify(execFile)(process.execPath, [builtCli, ...args], { cwd: dir, env: { ...env, ...more } })
+let dev: ReturnType<typeof quorate>
+
+beforeAll(async () => {
+  await quorate(['init', '.'])
+  const [http, peer, raft] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
+  const config = {
+    ...parse(read('n1/cluster.yaml')),
+    listen: { http, peer, raft },
+    mcpServers: { echo: fixture('echo') },
+  }
+  writeFileSync(at('dev.json'), JSON.stringify(config))
+  env['QUORATE_API_KEY'] = read('admin.key').trim()
+  dev = quorate(['dev', '--nodes', '1', '--config', 'dev.json'])
+  let output = ''
+  dev.child.stdout?.on('data', (text) => (output += text))
+  await Promise.race([dev, waitFor('dev to be ready', () => output.includes('try:'), 60_000)])
+  Object.assign(env, { QUORATE_URL: /https:\S+/.exec(output)?.[0], QUORATE_CA_FILE: at('ca.pem') })
+}, 90_000)
+
+afterAll(async () => {
+  dev.child.kill()
+  await dev
+  rmSync(dir, { recursive: true })
+})
+
+it('keeps the generated keys private and never overwrites them', async () => {
+  for (const name of ['admin.key', 'ca-key.pem', 'n2/secret', 'n3/key.pem'])
+    expect(statSync(at(name)).mode & 0o777).toBe(0o600)
+  await expect(quorate(['init', '.'])).rejects.toThrow('already contains')
+  expect(read('admin.key').trim()).toBe(env['QUORATE_API_KEY'])
+})
+
+it('serves the CLI, and explains a missing CA or the wrong scheme', async () => {
+  expect((await quorate(['secret', 'status'])).stdout).toContain('n1')
+  await expect(quorate(['status'], { QUORATE_CA_FILE: '' })).rejects.toThrow('set QUORATE_CA_FILE')
+  await expect(quorate(['status', '--url', env['QUORATE_URL'].replace('https', 'http')])).rejects.toThrow(
+    'requires TLS',
+  )
+})
+
+it('bridges a stdio client', async () => {
+  const client = new Client({ name: 'test', version: '1' })
+  onTestFinished(() => client.close())
+  await client.connect(
+    new StdioClientTransport({ command: process.execPath, args: [builtCli, 'stdio'], env, stderr: 'ignore' }),
+  )
+  await waitFor('the tools', async () => (await client.listTools()).tools.length > 0)
+  expect(await client.callTool({ name: 'echo__pid' })).toMatchObject({ structuredContent: { pid: expect.any(Number) } })
+})
+
+it('reloads the certificate once both files match, and keeps open connections', async () => {
+  const authority = await createAuthority('next', Date.now())
+  const { cert, key } = await authority.issue('n1', ['127.0.0.1'])
+  const [before, after] = [read('ca.pem'), authority.cert].map((ca) => new Agent({ connect: { ca }, connections: 1 }))
+  onTestFinished(async () => void (await Promise.all([before.destroy(), after.destroy()])))
+  const health = async (dispatcher: Agent) =>
+    (await request(`${env['QUORATE_URL']}/healthz`, { dispatcher })).body.text()
+
+  writeFileSync(at('n1/cert.pem'), cert)
+  await waitFor('the mismatch', () => read('data/n1/node.log').includes('certificate-reload-failed'))
+  expect(await health(before)).toBe('ok')
+  await expect(health(after)).rejects.toThrow('certificate')
+
+  writeFileSync(at('n1/key.pem'), key)
+  await waitFor('the reload', () => read('data/n1/node.log').includes('certificate-reloaded'))
+  expect([await health(before), await health(after)]).toEqual(['ok', 'ok'])
+})
