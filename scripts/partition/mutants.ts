@@ -24,14 +24,14 @@ const ownMutants: readonly Mutant[] = [
   {
     // Who joins is welcome, and counts for nothing.
     name: 'joiner-is-not-added',
-    file: 'features/membership/joins.ts',
+    file: 'features/cluster/membership/joins.ts',
     search: "await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)",
     replace: '',
   },
   {
     // A leaving node exits without removing itself from the configuration.
     name: 'leaver-stays-a-voter',
-    file: 'features/membership/draining.ts',
+    file: 'features/cluster/drain/draining.ts',
     search: 'await this.#options.leave()',
     replace: 'await Promise.resolve()',
   },
