@@ -24,7 +24,7 @@ export type SessionId = Brand<string, 'SessionId'>
  * A server's question to a client (sampling, elicitation, roots, ...), as the client sees its id and its progress token:
  * `q.{node}.{generation}.{counter}.{random}`. The node is where the upstream is that waits for the answer.
  */
-export type QuestionId = Brand<string, 'QuestionId'>
+export type ServerRequestId = Brand<string, 'ServerRequestId'>
 
 /** One proposal; unique in the cluster: `{node}.{generation}.{counter}`. The empty id marks entries nobody waits for. */
 export type ProposalId = Brand<string, 'ProposalId'>

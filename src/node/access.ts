@@ -62,31 +62,31 @@ export function startAccess(
 }
 
 function wireStartGate(parts: NodeParts): StartGate {
-  const { config, access, agreement, catchUp, operations, peers, clock } = parts
+  const { config, access, consensus, catchUp, operations, peers, clock } = parts
   operations.intercept(recheckAfterCatchUp(access, () => catchUp.isDone))
   return new StartGate({
-    start: agreement.hadState ? 'restart' : config.cluster.bootstrapExpect === null ? 'join' : 'bootstrap',
+    start: consensus.hadState ? 'restart' : config.cluster.bootstrapExpect === null ? 'join' : 'bootstrap',
     isCaughtUp: () => catchUp.isDone,
     isEnabled: () => access.isEnabled,
     isDialing: () => peers.isDialing(),
     peers: () => peers.linked(),
-    leader: () => agreement.status().raft?.leader ?? null,
+    leader: () => consensus.status().raft?.leader ?? null,
     rpc: peers.rpc,
     clock,
   })
 }
 
 function replicateSettings(parts: NodeParts): void {
-  const { access, agreement, catchUp, reloader, events, stops } = parts
+  const { access, consensus, catchUp, reloader, events, stops } = parts
   const { policies } = access
   const loop = new ReconcileLoop(async () => {
     if (!catchUp.isDone) return loop.trigger(500)
     await policies.publish()
-    const { voters = [], votersOutgoing = [], learners = [] } = agreement.status().raft?.configuration ?? {}
+    const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
     await policies.forgetDeparted([...voters, ...votersOutgoing, ...learners])
   }, parts)
   stops.add('access-settings', () => loop.stop())
-  agreement.onNews(() => loop.trigger(500))
+  consensus.onNews(() => loop.trigger(500))
   policies.onChanged(() => {
     loop.trigger()
     if (access.isEnabled) events.publish('access-changed', {})

@@ -71,8 +71,8 @@ export function startAlerts(parts: NodeParts, { recorder, processes }: Measureme
 const senderKey = 'alerts.webhook'
 
 function membershipConditions(parts: NodeParts): Condition[] {
-  const { node, config, agreement, cluster, peers } = parts
-  const { raft } = agreement.status()
+  const { node, config, consensus, cluster, peers } = parts
+  const { raft } = consensus.status()
   const voters = raft?.configuration.voters ?? []
   const reachable = (id: NodeId): boolean => id === node || peers.reachable(id)
   const drains = cluster.state.drains()
@@ -95,8 +95,8 @@ function machineLimits(): Usage {
   return { cores: availableParallelism(), bytes: Math.min(totalmem(), process.constrainedMemory() || Infinity) }
 }
 
-function observeResources({ config, agreement, servers }: NodeParts, used: Usage, machine: Usage): ResourceObservation {
-  const { counters, isDiskFull } = agreement.status()
+function observeResources({ config, consensus, servers }: NodeParts, used: Usage, machine: Usage): ResourceObservation {
+  const { counters, isDiskFull } = consensus.status()
   const { cpu, memory } = config.node.capacity
   const heap = getHeapStatistics()
   return {

@@ -11,7 +11,7 @@ import type { NodeNetwork, NodeParts } from './parts.ts'
 
 /** Wires the audit log. It starts before authorization, to see denials, and before the gateway, to outlive the last call. */
 export function startAudit(parts: NodeNetwork, calls: NodeParts['calls']): AuditRecorder {
-  const { node, access, agreement, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
+  const { node, access, consensus, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
   let settings = parts.config.audit
   const config = (): typeof settings => settings
   const isEnabled = (): boolean => settings.enabled ?? access.isEnabled
@@ -25,7 +25,7 @@ export function startAudit(parts: NodeNetwork, calls: NodeParts['calls']): Audit
   calls.before(recorder.guard)
   calls.after((end) => recorder.callEnded(end))
   const members = (): NodeId[] => [...new Set([node, ...cluster.state.members().map((member) => member.node)])].sort()
-  handleAudit(operations, { auditLog, files, isEnabled, members, ready: agreement.regained, rpc: peers.rpc })
+  handleAudit(operations, { auditLog, files, isEnabled, members, ready: consensus.regained, rpc: peers.rpc })
 
   // A signal or a file watch reloads without an operation.
   const recordReload = (target: string): void =>

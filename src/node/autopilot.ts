@@ -2,23 +2,23 @@ import type { GossipDriver } from '../cluster/gossip-driver/gossip-driver.ts'
 import type { Config } from '../config/schema.ts'
 import { AutopilotDriver } from '../features/cluster/membership/autopilot.ts'
 import type { AutopilotDriverOptions } from '../features/cluster/membership/autopilot.ts'
-import type { Agreement } from './consensus.ts'
+import type { ConsensusHandle } from './consensus.ts'
 
 /** Starts autopilot, which re-evaluates the voters whenever Raft or gossip reports a change. */
-export function startAutopilot({ config, agreement, gossip, ...ports }: StartAutopilotOptions): AutopilotDriver {
-  const { cluster } = agreement
+export function startAutopilot({ config, consensus, gossip, ...ports }: StartAutopilotOptions): AutopilotDriver {
+  const { cluster } = consensus
   const autopilot = new AutopilotDriver({
     ...config.autopilot,
     votersMax: config.consensus.maxVoters,
-    raft: () => agreement.status().raft,
+    raft: () => consensus.status().raft,
     gossip,
     state: cluster.state,
     change: (...change) => cluster.change(...change),
     ...ports,
   })
   const look = (): void => autopilot.look()
-  agreement.onStatus(look)
-  agreement.onNews(look)
+  consensus.onStatus(look)
+  consensus.onNews(look)
   gossip.onMember(look)
   autopilot.start()
   return autopilot
@@ -26,6 +26,6 @@ export function startAutopilot({ config, agreement, gossip, ...ports }: StartAut
 
 export type StartAutopilotOptions = Pick<AutopilotDriverOptions, 'events' | 'clock' | 'random' | 'log'> & {
   readonly config: Config
-  readonly agreement: Agreement
+  readonly consensus: ConsensusHandle
   readonly gossip: GossipDriver
 }

@@ -5,14 +5,14 @@ import { BlobStore } from '../features/workflows/blobs/store.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeParts } from './parts.ts'
 
-export function wireBackup({ node, config, cluster, agreement, peers, operations }: NodeParts): void {
+export function wireBackup({ node, config, cluster, consensus, peers, operations }: NodeParts): void {
   const store = new BlobStore({
     node,
     files: new BlobFiles(config.node.dataDir),
     rpc: peers.rpc,
-    voters: () => agreement.status().raft?.configuration.voters ?? [],
+    voters: () => consensus.status().raft?.configuration.voters ?? [],
     nodes: () => cluster.state.members().map((member) => member.node),
   })
   const blobs = { store, table: cluster.module(workflowState).tables.blobs }
-  handleBackup(operations, { cluster, snapshots: agreement.snapshots, blobs })
+  handleBackup(operations, { cluster, snapshots: consensus.snapshots, blobs })
 }

@@ -33,7 +33,7 @@ import { HeldSecrets } from '../features/security/tls/held-secrets.ts'
  * What the cluster agrees on and the thread that makes it agree: starts consensus, feeds what it commits to the cluster's
  * state, gives it the snapshots that it asks for, and keeps its latest status.
  */
-export type Agreement = {
+export type ConsensusHandle = {
   readonly started: ConsensusStarted
   readonly cluster: Cluster
   readonly levels: FeatureLevels
@@ -55,7 +55,7 @@ export type Agreement = {
   stop(): Promise<void>
 }
 
-export async function startAgreement(options: AgreementOptions): Promise<Agreement> {
+export async function openConsensus(options: ConsensusHandleOptions): Promise<ConsensusHandle> {
   const { config, version, clock, random, log, failed } = options
   // What consensus says before it has wholly started is heard; what is said to it waits.
   const starting = deferred<ConsensusStarted>()
@@ -217,7 +217,7 @@ function tell(listeners: readonly (() => void)[]): void {
   for (const listener of listeners) listener()
 }
 
-export type AgreementOptions = {
+export type ConsensusHandleOptions = {
   readonly config: Config
   readonly version: string
   /** As consensus/thread does it. */

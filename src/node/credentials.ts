@@ -17,7 +17,7 @@ export function wireCredentials(parts: NodeParts): void {
   const state = parts.cluster.module(credentialsState)
   const stop = new AbortController()
   setMaxListeners(0, stop.signal)
-  const ports = { state, sealer: parts.agreement.sealer, clock, stopping: stop.signal }
+  const ports = { state, sealer: parts.consensus.sealer, clock, stopping: stop.signal }
   const httpOf = (target: Target): OAuthHttp => new OAuthHttp(target, () => registry.config.registry, stop.signal)
   const refreshes = new Counter({
     name: 'quorate_oauth_refreshes_total',

@@ -6,14 +6,14 @@ import type { NodeBase, NodeParts } from './parts.ts'
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
 export function wireDraining(base: NodeBase, parts: () => NodeParts, left: () => void): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
-  const { leadership } = base.agreement
+  const { leadership } = base.consensus
   // Without a leader nobody starts a replacement, but an election or this node's own handover is worth waiting for.
   const electionWaitMs = 3 * config.consensus.electionTimeoutMs
   let leaderlessSince = -Infinity
   const trackLeader = (): void => {
-    leaderlessSince = base.agreement.status().raft?.leader ? Infinity : Math.min(leaderlessSince, clock.monotonic())
+    leaderlessSince = base.consensus.status().raft?.leader ? Infinity : Math.min(leaderlessSince, clock.monotonic())
   }
-  base.agreement.onStatus(trackLeader)
+  base.consensus.onStatus(trackLeader)
   trackLeader()
   return new Draining({
     node,

@@ -29,7 +29,7 @@ export function wireGateway(parts: NodeNetwork, calls: Dispatch): NodeParts['gat
       words: peers.words,
       nextCallId,
       takes: () => draining.takes,
-      sealer: parts.agreement.sealer,
+      sealer: parts.consensus.sealer,
       version,
       allowedOrigins: config.http.allowedOrigins,
       clock,

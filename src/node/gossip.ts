@@ -7,15 +7,15 @@ import type { Config } from '../config/schema.ts'
 import type { Log } from '../std/log/log.ts'
 import { GossipDriver } from '../cluster/gossip-driver/gossip-driver.ts'
 import type { GossipDriverOptions } from '../cluster/gossip-driver/gossip-driver.ts'
-import type { Agreement } from './consensus.ts'
+import type { ConsensusHandle } from './consensus.ts'
 
 /**
  * Gossip, wired: it starts from the directory of members and from whoever is linked (found by `cluster.join`), and keeps its
  * lanes open to the voters; a voter keeps them to all members.
  */
 export function startGossip(options: StartGossipOptions): GossipDriver {
-  const { config, agreement, transport, address, linked, clock, random, log } = options
-  const { node, generation } = agreement.started
+  const { config, consensus, transport, address, linked, clock, random, log } = options
+  const { node, generation } = consensus.started
   const driver = new GossipDriver({
     ...config.gossip,
     node,
@@ -30,19 +30,19 @@ export function startGossip(options: StartGossipOptions): GossipDriver {
   driver.start()
   const follow = (): void => {
     const addresses = new Map<NodeId, string>()
-    for (const member of agreement.cluster.state.members()) addresses.set(member.node, member.addresses.peer)
+    for (const member of consensus.cluster.state.members()) addresses.set(member.node, member.addresses.peer)
     // Who is linked listens where it says, whatever the directory still holds.
     for (const hello of linked()) addresses.set(hello.node, hello.addresses.peer)
     addresses.delete(node)
     const contacts = [...addresses].map(([other, at]) => ({ node: other, address: at }))
     driver.setContacts(contacts.filter((contact) => contact.address !== '').sort((a, b) => compareIds(a.node, b.node)))
-    const voters = agreement.status().raft?.configuration.voters ?? []
+    const voters = consensus.status().raft?.configuration.voters ?? []
     const kept = new Set(voters.includes(node) ? [...voters, ...addresses.keys()] : voters)
     kept.delete(node)
     driver.keepOpen(kept)
   }
-  agreement.onStatus(follow)
-  agreement.onNews(follow)
+  consensus.onStatus(follow)
+  consensus.onNews(follow)
   options.onLinked(follow)
   follow()
   return driver
@@ -50,7 +50,7 @@ export function startGossip(options: StartGossipOptions): GossipDriver {
 
 export type StartGossipOptions = Pick<GossipDriverOptions, 'transport' | 'address'> & {
   readonly config: Config
-  readonly agreement: Agreement
+  readonly consensus: ConsensusHandle
   /** Who is linked to this node now. */
   readonly linked: () => Iterable<PeerHello>
   readonly onLinked: (listener: () => void) => void

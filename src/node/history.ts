@@ -10,13 +10,13 @@ import type { NodeParts } from './parts.ts'
 export type Measurements = { readonly recorder: Recorder; readonly processes: ProcessUsage }
 
 export function startHistory(parts: NodeParts): Measurements {
-  const { node, config, agreement, servers, peers, calls, operations, stops, clock, log } = parts
+  const { node, config, consensus, servers, peers, calls, operations, stops, clock, log } = parts
   const store = new HistoryStore(path.join(config.node.dataDir, 'history'), log)
   const processes = new ProcessUsage(() => servers.upstreams.processes(), clock)
   const recorder = new Recorder({
     store,
     gauges: () => [...processes.sample(), ...nodeGauges(parts)],
-    isDiskFull: () => agreement.status().isDiskFull,
+    isDiskFull: () => consensus.status().isDiskFull,
     clock,
   })
   stops.add('history', () => recorder.stop().then(() => store.close()))
@@ -32,14 +32,14 @@ export function startHistory(parts: NodeParts): Measurements {
 }
 
 /** This node and every node in the Raft configuration, sorted. */
-export function memberIds({ node, agreement }: NodeParts): NodeId[] {
-  const { voters = [], votersOutgoing = [], learners = [] } = agreement.status().raft?.configuration ?? {}
+export function memberIds({ node, consensus }: NodeParts): NodeId[] {
+  const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
   return [...new Set([node, ...voters, ...votersOutgoing, ...learners])].sort(compareIds)
 }
 
-function* nodeGauges({ agreement, servers }: NodeParts): Generator<Gauge> {
+function* nodeGauges({ consensus, servers }: NodeParts): Generator<Gauge> {
   const { capacity, inUse, active, queued } = servers.admission.usage()
-  const { diskFreeBytes } = agreement.status().counters
+  const { diskFreeBytes } = consensus.status().counters
   yield ['active', '', active]
   yield ['queued', '', queued]
   if (diskFreeBytes !== null) yield ['disk', '', diskFreeBytes]

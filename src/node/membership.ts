@@ -10,21 +10,21 @@ import type { NodeNetwork, MembershipParts } from './parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */
 export function wireMembership(parts: NodeNetwork, calls: Dispatch): MembershipParts {
-  const { config, version, node, generation, startedAt, agreement, cluster, peers, servers } = parts
+  const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
   const { drainingMembers, events, failed, stops, clock, random, log } = parts
   const member = { addresses: peers.addresses, labels: config.node.labels, version, startedAt }
   const selfReport = new SelfReport({
     gossip: peers.gossip,
     member,
     capacity: config.node.capacity,
-    consensus: () => agreement.status(),
+    consensus: () => consensus.status(),
     cluster,
     calls: () => ({ ...calls.counters, active: calls.counters.active + servers.servedActive() }),
     takeServers: () => servers.takeServed(),
     clock,
   })
   stops.add('self-report', () => selfReport.stop())
-  agreement.onStatus(() => selfReport.statusChanged())
+  consensus.onStatus(() => selfReport.statusChanged())
   selfReport.start()
   const namings = new NamingDifferences({ ours: config.mcp.naming, gossip: peers.gossip, log })
   namings.start()
@@ -39,13 +39,13 @@ export function wireMembership(parts: NodeNetwork, calls: Dispatch): MembershipP
   const directory = new Directory({
     ...reconciling,
     // Of a state that is still becoming the snapshot's nobody knows who is missing.
-    raft: () => (cluster.isRestoring ? null : agreement.status().raft),
+    raft: () => (cluster.isRestoring ? null : consensus.status().raft),
     linked: () => peers.linked(),
     gossip: () => peers.gossip.members(),
   })
   stops.add('directory', () => directory.stop())
-  agreement.onNews(() => directory.trigger())
-  agreement.onStatus(() => directory.trigger())
+  consensus.onNews(() => directory.trigger())
+  consensus.onStatus(() => directory.trigger())
   peers.onLinked(() => directory.trigger())
   peers.gossip.onMember(() => directory.trigger())
   const publisher = new Publisher({
@@ -56,20 +56,20 @@ export function wireMembership(parts: NodeNetwork, calls: Dispatch): MembershipP
       allowed: (name, offer) => servers.upstreams.allowed(name, offer),
     },
   })
-  agreement.onNews(() => publisher.trigger())
+  consensus.onNews(() => publisher.trigger())
   // Reconcile once, in case updates arrived before we subscribed.
   directory.trigger()
   publisher.trigger()
-  agreement.onStatus(() => events.raftChanged(agreement.status().raft))
-  events.raftChanged(agreement.status().raft)
+  consensus.onStatus(() => events.raftChanged(consensus.status().raft))
+  events.raftChanged(consensus.status().raft)
   peers.gossip.onMember((event) => events.memberChanged(event))
-  const autopilot = startAutopilot({ config, agreement, gossip: peers.gossip, events, clock, random, log })
+  const autopilot = startAutopilot({ config, consensus, gossip: peers.gossip, events, clock, random, log })
   stops.add('autopilot', () => autopilot.stop())
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
   peers.gossip.onEnded((phase) => failed(goneByGossip(node, phase)))
   const nodeCommands = new NodeCommands({
     self: node,
-    raft: () => agreement.status().raft,
+    raft: () => consensus.status().raft,
     state: cluster.state,
     gossip: peers.gossip,
     newestConfiguration: (timeoutMs) => cluster.newestConfiguration(timeoutMs),

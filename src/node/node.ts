@@ -9,7 +9,7 @@ import type { Config } from '../config/schema.ts'
 import { startConsensusThread } from '../cluster/consensus/thread.ts'
 import type { Log } from '../std/log/log.ts'
 import { makeLog } from '../std/log/pino-log.ts'
-import { listenAddress, startAgreement } from './consensus.ts'
+import { listenAddress, openConsensus } from './consensus.ts'
 import { HttpListener } from '../api/http/http-listener.ts'
 import { settleMembership } from '../features/cluster/membership/membership.ts'
 import type { ConfigSource } from '../features/cluster/reload/reloader.ts'
@@ -104,7 +104,7 @@ async function startParts(
     log,
   })
 
-  const agreement = await startAgreement({
+  const consensus = await openConsensus({
     config,
     version,
     startConsensus(settings, events) {
@@ -122,7 +122,7 @@ async function startParts(
     },
     failed,
   })
-  stops.add('consensus', () => agreement.stop())
+  stops.add('consensus', () => consensus.stop())
   const { startServices } = await import('./services.ts')
   failure.signal.throwIfAborted()
   return startServices(
@@ -134,7 +134,7 @@ async function startParts(
       log,
       stops,
       failed,
-      agreement,
+      consensus,
       http,
       httpAddress,
       certificate,

@@ -21,7 +21,7 @@ import { startHistory } from './history.ts'
 
 /** Registers the operations of the core features. */
 export function wireOperations(parts: NodeParts): void {
-  const { operations, node, agreement, cluster, access, toolCalls, events, metrics, clock, log } = parts
+  const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
   const admit = (): void => refuseIfDrained(node, parts.draining)
   const alerts = startAlerts(parts, startHistory(parts))
   const views = nodeStatus(parts, alerts)
@@ -30,7 +30,7 @@ export function wireOperations(parts: NodeParts): void {
     get secret() {
       return tokenSecret(parts)
     },
-    clusterId: () => agreement.status().clusterId,
+    clusterId: () => consensus.status().clusterId,
     now: () => clock.now(),
     log,
   })
@@ -40,7 +40,7 @@ export function wireOperations(parts: NodeParts): void {
 
   handleMonitoring(operations, { views, alerts, events, scrape })
   handleNodeMetrics(operations, { self: node, rpc: parts.peers.rpc, isMember, scrape })
-  handleMembership(operations, { ...parts, views, tokens, leadership: agreement.leadership })
+  handleMembership(operations, { ...parts, views, tokens, leadership: consensus.leadership })
   handleTools(operations, { catalog: (context) => access.inventory(context), toolCalls, admit })
   handleSessions(operations, parts.sessions)
   handleKv(operations, new KvStore(cluster, admit))
@@ -49,15 +49,15 @@ export function wireOperations(parts: NodeParts): void {
 }
 
 function nodeStatus(parts: NodeParts, alerts: Alerts): NodeStatus {
-  const { agreement, peers, namings, catchUp, publisher, stops } = parts
+  const { consensus, peers, namings, catchUp, publisher, stops } = parts
   return new NodeStatus({
     ...parts,
-    checks: agreement.checks,
+    checks: consensus.checks,
     gossip: peers.gossip,
-    consensus: () => agreement.status(),
+    consensus: () => consensus.status(),
     warnings: () => [
       ...namings.warnings(),
-      ...stateWarnings(agreement),
+      ...stateWarnings(consensus),
       ...alerts.warnings,
       ...parts.access.policies.warnings(),
     ],
@@ -68,8 +68,8 @@ function nodeStatus(parts: NodeParts, alerts: Alerts): NodeStatus {
 }
 
 function sampledParts(parts: NodeParts, tokens: OperatorTokens): SampledParts {
-  const { agreement, peers } = parts
-  const { leadership, snapshots, checks } = agreement
+  const { consensus, peers } = parts
+  const { leadership, snapshots, checks } = consensus
   const { upstreams, kept, boxes } = parts.servers
   return {
     ...parts,
@@ -80,7 +80,7 @@ function sampledParts(parts: NodeParts, tokens: OperatorTokens): SampledParts {
     kept,
     boxes,
     gossip: peers.gossip,
-    consensus: () => agreement.status(),
+    consensus: () => consensus.status(),
     upstreamStatuses: () => upstreams.statuses(),
     upstreamFigures: () => upstreams.figures(),
     peerFigures: () => peers.figures(),

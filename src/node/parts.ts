@@ -24,7 +24,7 @@ import type { Reloader } from '../features/cluster/reload/reloader.ts'
 import type { Stops } from './shutdown.ts'
 import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import type { Traffic } from '../features/cluster/drain/traffic.ts'
-import type { Agreement } from './consensus.ts'
+import type { ConsensusHandle } from './consensus.ts'
 import type { PeerNetwork } from './peer-network.ts'
 import type { LocalServers } from '../features/servers/registry/local-servers.ts'
 import type { Cluster } from '../features/cluster-state/cluster.ts'
@@ -46,7 +46,7 @@ export type NodeBase = {
   readonly log: Log
   readonly stops: Stops
   readonly failed: (error: OperatingError) => void
-  readonly agreement: Agreement
+  readonly consensus: ConsensusHandle
   readonly cluster: Cluster
   readonly catalog: CatalogSource
   readonly isLeader: () => boolean

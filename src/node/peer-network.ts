@@ -11,7 +11,7 @@ import type { ClientWords, Mailroom, Peers } from '../mcp/calls/call.ts'
 import type { PeerHanding } from '../mcp/forwarding/handoffs.ts'
 import { RoutedWords, WordsHere } from '../mcp/calls/control-messages.ts'
 import type { CancellableCalls } from '../mcp/calls/control-messages.ts'
-import type { Mailboxes } from '../mcp/calls/notification-queues.ts'
+import type { NotificationQueues } from '../mcp/calls/notification-queues.ts'
 import type { Config } from '../config/schema.ts'
 import { isLive } from '../cluster/gossip/member.ts'
 import { parseSecrets } from '../net/identity/secret.ts'
@@ -26,7 +26,7 @@ import { transportDefaults, WebSocketTransport } from '../net/transport/websocke
 import { peerLanes } from '../net/wire/limits.ts'
 import { startGossip } from './gossip.ts'
 import { listenAddress } from './consensus.ts'
-import type { Agreement } from './consensus.ts'
+import type { ConsensusHandle } from './consensus.ts'
 import { joinAnswerMs, Joins } from '../features/cluster/membership/joins.ts'
 import { PeerAddresses } from '../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../features/cluster/membership/version-mismatch.ts'
@@ -63,13 +63,13 @@ export type PeerNetwork = {
 }
 
 export async function openPeerNetwork(options: PeerNetworkOptions): Promise<PeerNetwork> {
-  const { config, version, agreement, here, waiting, http, clock, random, log, failed } = options
-  const { node, generation, boot, raftAddress, consensus } = agreement.started
+  const { config, version, consensus, here, waiting, http, clock, random, log, failed } = options
+  const { node, generation, boot, raftAddress, consensus: thread } = consensus.started
   const { listen, advertise, cluster } = config
   // The listener's port is known only once it listens; nobody can say hello before.
   let addresses: Addresses = { http, peer: listen.peer, raft: raftAddress }
 
-  const { levels, secrets } = agreement
+  const { levels, secrets } = consensus
   const linked = new Map<NodeId, PeerHello>()
   let gossip: GossipDriver | null = null
   const joins = new Joins({
@@ -77,8 +77,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     get secret() {
       return secrets.texts.secret
     },
-    clusterId: () => agreement.status().clusterId,
-    cluster: agreement.cluster,
+    clusterId: () => consensus.status().clusterId,
+    cluster: consensus.cluster,
     isAlive: (peer) =>
       peer === node ||
       linked.has(peer) ||
@@ -98,7 +98,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     kind: 'peer',
     lanes: peerLanes,
     hello: (): PeerHello => {
-      const { clusterId, promised } = agreement.status()
+      const { clusterId, promised } = consensus.status()
       return {
         node,
         generation,
@@ -131,7 +131,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const lane = new CallsLane({
     ...callsLaneDefaults,
     // Readiness depends on the consensus links, which can open before these.
-    expectsLink: (peer) => agreement.status().reached.includes(peer) || transport.isDialing,
+    expectsLink: (peer) => consensus.status().reached.includes(peer) || transport.isDialing,
     supportsRpc: (peer) => levels.current > 1 || (linked.get(peer)?.featureLevel ?? 1) > 1,
     node,
     transport,
@@ -170,7 +170,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   // In the same turn as the listener: no lane opens before.
   gossip = startGossip({
     config,
-    agreement,
+    consensus,
     transport,
     address: addresses.peer,
     linked: () => linked.values(),
@@ -182,25 +182,25 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const driver = gossip
   const others = new PeerAddresses({
     node,
-    directory: () => agreement.cluster.state.members(),
+    directory: () => consensus.cluster.state.members(),
     linked: () => linked.values(),
     gossiped: () => driver.members(),
-    configuration: () => agreement.status().raft?.configuration ?? null,
+    configuration: () => consensus.status().raft?.configuration ?? null,
     dial: (peers) => links.setDirectory(peers),
-    learn: (peer, raft) => consensus.learnPeer(peer, raft),
+    learn: (peer, raft) => thread.learnPeer(peer, raft),
   })
   let voters = ''
   const followStatus = (): void => {
-    const { raft, reached } = agreement.status()
+    const { raft, reached } = consensus.status()
     mismatch.status(raft)
     patience.follow(raft?.configuration ?? null, reached)
     const votersNow = `${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
     if (votersNow !== voters) others.follow()
     voters = votersNow
   }
-  agreement.onStatus(followStatus)
+  consensus.onStatus(followStatus)
   followStatus()
-  agreement.onNews(() => others.follow())
+  consensus.onNews(() => others.follow())
   listeners.push(() => others.follow())
   driver.onMember(() => others.follow())
   return {
@@ -240,12 +240,12 @@ const leaveMs = 1000
 export type PeerNetworkOptions = {
   readonly config: Config
   readonly version: string
-  readonly agreement: Agreement
+  readonly consensus: ConsensusHandle
   /** What this node does for its peers and their clients. */
   readonly here: {
     readonly serve: ServeCalls
     readonly kept: CancellableCalls
-    readonly boxes: Pick<Mailboxes, 'open'>
+    readonly boxes: Pick<NotificationQueues, 'open'>
     readonly upstreams: ClientWords
   }
   /** Calls of this node's clients that no node has yet. */

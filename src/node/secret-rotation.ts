@@ -8,8 +8,8 @@ import type { NodeParts } from './parts.ts'
 
 /** Wires rotation of the cluster secret: operations, events and the metric. */
 export function startSecretRotation(parts: NodeParts): void {
-  const { node, agreement, cluster, peers, isLeader, operations, events, metrics, stops, clock, random, log } = parts
-  const { secrets, sealer } = agreement
+  const { node, consensus, cluster, peers, isLeader, operations, events, metrics, stops, clock, random, log } = parts
+  const { secrets, sealer } = consensus
   const rotation = new SecretRotation({
     node,
     keyring: cluster.module(keyringState),
@@ -28,7 +28,7 @@ export function startSecretRotation(parts: NodeParts): void {
     log,
   })
   stops.add('secret-rotation', () => rotation.stop())
-  agreement.onStatus(() => rotation.trigger())
+  consensus.onStatus(() => rotation.trigger())
   operations.register(secretStatus, () => rotation.status())
   operations.register(secretRotate, async (input, { timeoutMs }) => {
     await cluster.requireLevel(keyringState.level, 'rotating the cluster secret', timeoutMs)
@@ -40,7 +40,7 @@ export function startSecretRotation(parts: NodeParts): void {
     log.info(event, { id: secrets.ids.at(-1) })
     events.publish(event, { node, id: secrets.ids.at(-1) })
     // The next start should not begin from a snapshot that only the old secret can unseal.
-    agreement.snapshots.wanted()
+    consensus.snapshots.wanted()
   })
   const gauge: Gauge = new Gauge({
     name: 'quorate_secret_rotation_pending_nodes',
@@ -51,8 +51,8 @@ export function startSecretRotation(parts: NodeParts): void {
 }
 
 /** The secret for a new join token. During a rotation, a token would hand out a secret that is about to be retired. */
-export function tokenSecret({ agreement, cluster }: NodeParts): ClusterSecret {
-  const secret = ClusterSecret.from(agreement.secrets.texts.secret)
+export function tokenSecret({ consensus, cluster }: NodeParts): ClusterSecret {
+  const secret = ClusterSecret.from(consensus.secrets.texts.secret)
   const rotation = cluster.module(keyringState).tables.rotation.get('latest')
   if (rotation?.completedAt !== null && rotation?.from !== secret.id) return secret
   throw new OperatingError(

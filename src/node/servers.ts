@@ -18,11 +18,11 @@ import type { NodeParts } from './parts.ts'
 
 /** Starts the registry and placement: this node's servers, its declarations, the scheduler, and their operations. */
 export function startServers(parts: NodeParts): void {
-  const { node, generation, agreement, cluster, draining, reloader, stops } = parts
+  const { node, generation, consensus, cluster, draining, reloader, stops } = parts
   const { registry, placement, runner } = parts.servers
   // The stored state may say that a server is disabled or placed elsewhere.
-  void agreement.regained.then(() => stops.isRunning || runner.start())
-  agreement.onNews(() => runner.reconcile())
+  void consensus.regained.then(() => stops.isRunning || runner.start())
+  consensus.onNews(() => runner.reconcile())
   placement.watch(() => draining.look())
   reloader.handle(reloadableKeys, (config) => () => registry.configure(config))
 
@@ -47,10 +47,10 @@ const reloadableKeys = [
 ]
 
 function startScheduler(parts: NodeParts): void {
-  const { agreement, cluster, peers, stops, clock, random, log } = parts
+  const { consensus, cluster, peers, stops, clock, random, log } = parts
   const { registry, placement, replicas } = parts.servers
   const scheduler = new Scheduler({
-    raft: () => (cluster.isRestoring ? null : agreement.status().raft),
+    raft: () => (cluster.isRestoring ? null : consensus.status().raft),
     state: cluster.state,
     registry,
     placement,
@@ -65,10 +65,10 @@ function startScheduler(parts: NodeParts): void {
     log,
   })
   stops.add('scheduler', () => scheduler.stop())
-  agreement.onNews(() => scheduler.trigger())
+  consensus.onNews(() => scheduler.trigger())
   registry.onChange(() => scheduler.trigger())
   placement.watch(() => scheduler.trigger())
-  agreement.onStatus(() => scheduler.observe())
+  consensus.onStatus(() => scheduler.observe())
   peers.onLinked(() => scheduler.observe())
   peers.gossip.onChange(({ key }) => key === drainingKey && scheduler.observe())
 }

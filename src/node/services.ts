@@ -31,7 +31,7 @@ import type { NodeOptions, RunningNode } from './node.ts'
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
 export type Foundation = Pick<
   NodeBase,
-  'config' | 'startedAt' | 'clock' | 'random' | 'log' | 'stops' | 'failed' | 'agreement'
+  'config' | 'startedAt' | 'clock' | 'random' | 'log' | 'stops' | 'failed' | 'consensus'
 > & {
   readonly http: HttpListener
   readonly httpAddress: Awaited<ReturnType<HttpListener['open']>>
@@ -49,11 +49,11 @@ const withdrawMs = 1000
 
 /** Starts everything above consensus: servers, peers, routing, the gateway, features and the API. */
 export async function startServices(foundation: Foundation, options: NodeOptions): Promise<RunningNode> {
-  const { config, startedAt, clock, random, log, stops, failed, agreement, http, httpAddress, certificate } = foundation
+  const { config, startedAt, clock, random, log, stops, failed, consensus, http, httpAddress, certificate } = foundation
   const { version, configSource, attach, authenticate, model, stopAsked, onLeft } = options
-  const { cluster, catalog } = agreement
-  const { node, generation } = agreement.started
-  const isLeader = (): boolean => agreement.status().raft?.role === 'leader'
+  const { cluster, catalog } = consensus
+  const { node, generation } = consensus.started
+  const isLeader = (): boolean => consensus.status().raft?.role === 'leader'
   const sessions = new ClientSessions({
     cluster,
     isLeader,
@@ -68,11 +68,11 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const operations = new OperationRegistry()
   const access = makeAuthorizer({ node, config, cluster, catalog, operations, clock }, authenticate !== undefined)
   const catchUp = new CatchUp({
-    hasLeader: () => (agreement.status().raft?.leader ?? null) !== null,
+    hasLeader: () => (consensus.status().raft?.leader ?? null) !== null,
     // A new cluster reaches its feature level and has this node's access settings before it reports ready.
     async read(timeoutMs) {
       await cluster.barrier(timeoutMs)
-      await agreement.levels.reconcile(timeoutMs)
+      await consensus.levels.reconcile(timeoutMs)
       await evenIfRefused(access.policies.publish())
     },
     done: () => draining.look(),
@@ -93,7 +93,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     log,
     stops,
     failed,
-    agreement,
+    consensus,
     cluster,
     catalog,
     isLeader,
@@ -134,7 +134,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     traffic,
     tracer,
     takesCalls: () => draining.takesCalls,
-    sealer: agreement.sealer,
+    sealer: consensus.sealer,
     publisher: () => publisher,
     clock,
     random,
@@ -145,7 +145,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const peers = await openPeerNetwork({
     config,
     version,
-    agreement,
+    consensus,
     here: servers,
     waiting: { cancelRequest: (session, requestId) => calls.cancelRequest(session, requestId) },
     http: httpAddress,
@@ -174,9 +174,9 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   attach?.(parts, http)
   await startFeatures(parts)
   stops.add('draining', () => draining.close())
-  agreement.onStatus(() => draining.look())
-  agreement.onNews(() => draining.look())
-  agreement.onStatus(() => void catchUp.look())
+  consensus.onStatus(() => draining.look())
+  consensus.onNews(() => draining.look())
+  consensus.onStatus(() => void catchUp.look())
   const front = wireApi(parts, authentication)
   // What is wanted of this node may be known already, and so may the leader.
   draining.look()
@@ -187,7 +187,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     await requireConnections(parts, AbortSignal.any([stopAsked, failure])).finally(() => failure.throwIfAborted())
   }
   // Until the stored state is loaded, the node would deny keys, tools and members that it has on disk.
-  void agreement.regained.then(() => foundation.isStateLost() || http.serve(front))
+  void consensus.regained.then(() => foundation.isStateLost() || http.serve(front))
 
   const { addresses } = peers
   log.info('node-started', { node, generation, version, addresses })

@@ -4,13 +4,13 @@ import type { NodeParts } from './parts.ts'
 import { sealedByAnotherSecret } from '../state/sealer.ts'
 
 /** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */
-export function startUpgrades({ agreement, cluster, isLeader, operations, events, metrics, log }: NodeParts): void {
-  const { levels } = agreement
-  agreement.onStatus(() => {
+export function startUpgrades({ consensus, cluster, isLeader, operations, events, metrics, log }: NodeParts): void {
+  const { levels } = consensus
+  consensus.onStatus(() => {
     if (isLeader()) void levels.reconcile(raiseTimeoutMs)
   })
-  void agreement.regained.then(
-    () => agreement.sealer.isLocked && log.error('secrets-locked', { error: sealedByAnotherSecret() }),
+  void consensus.regained.then(
+    () => consensus.sealer.isLocked && log.error('secrets-locked', { error: sealedByAnotherSecret() }),
   )
   registerUpgradeOperations(operations, levels, () => cluster.state.members())
   const gauge = new Gauge({
@@ -26,7 +26,7 @@ export function startUpgrades({ agreement, cluster, isLeader, operations, events
 }
 
 /** Shown by `quorate status`. */
-export function stateWarnings({ levels, sealer }: NodeParts['agreement']): string[] {
+export function stateWarnings({ levels, sealer }: NodeParts['consensus']): string[] {
   return [...levels.warnings(), ...(sealer.isLocked ? [sealedByAnotherSecret().message] : [])]
 }
 

@@ -14,12 +14,12 @@ export function startWorkflowEngine(
   parts: NodeParts,
   given: Pick<RuntimeOptions, 'state' | 'committed'>,
 ): { services: WorkflowServices; stop: () => void } {
-  const { node, generation, config, cluster, agreement, peers, servers, catalog, calls, nextCallId } = parts
+  const { node, generation, config, cluster, consensus, peers, servers, catalog, calls, nextCallId } = parts
   const { draining, drainingMembers, traffic, isLeader, clock, log } = parts
   const membership = {
     self: { node, generation },
     members: () => cluster.state.members(),
-    voters: () => agreement.status().raft?.configuration.voters ?? [],
+    voters: () => consensus.status().raft?.configuration.voters ?? [],
     isReachable: (other: NodeId) => other === node || peers.reachable(other),
     isDraining: (other: NodeId) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
   }
@@ -56,7 +56,7 @@ export function startWorkflowEngine(
   const services = startServices(options, access)
   const exposed = exposeWorkflows(parts, services)
   let wasLeader = isLeader()
-  agreement.onStatus(() => {
+  consensus.onStatus(() => {
     if (isLeader() !== wasLeader) services.runtime.leadershipChanged()
     wasLeader = isLeader()
   })

@@ -5,14 +5,14 @@ import { afterAll, describe, expect, it } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Consensus, ConsensusEvents, ConsensusStatus } from '../../src/cluster/consensus/consensus.ts'
 import { silentLog } from '../../src/std/log/log.ts'
-import { startAgreement } from '../../src/node/consensus.ts'
-import type { Agreement } from '../../src/node/consensus.ts'
+import { openConsensus } from '../../src/node/consensus.ts'
+import type { ConsensusHandle } from '../../src/node/consensus.ts'
 import type { Entry } from '../../src/cluster/raft/entry.ts'
 import { realClock } from '../../src/std/clock.ts'
 import { Random } from '../../src/std/random.ts'
 import type { NodeId, ProposalId } from '../../src/model/ids.ts'
 
-const folder = mkdtempSync(path.join(tmpdir(), 'quorate-agreement-'))
+const folder = mkdtempSync(path.join(tmpdir(), 'quorate-consensus-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 const done = (): void => undefined
@@ -28,11 +28,11 @@ const consensus: Consensus = {
 }
 
 /** Over a consensus that says what the test has it say, and first what its log had committed; null: it has none. */
-async function start(commitIndex: number | null): Promise<{ agreement: Agreement; events: ConsensusEvents }> {
+async function start(commitIndex: number | null): Promise<{ consensus: ConsensusHandle; events: ConsensusEvents }> {
   const env = { QUORATE_NODE_DATA_DIR: folder, QUORATE_CLUSTER_SECRET: 'a secret of at least thirty-two bytes' }
   const { config } = loadConfig({ file: null, env, flags: [] })
   let events: ConsensusEvents | undefined
-  const agreement = await startAgreement({
+  const consensus = await openConsensus({
     config,
     version: '0.0.0',
     startConsensus: (_, given) => {
@@ -48,7 +48,7 @@ async function start(commitIndex: number | null): Promise<{ agreement: Agreement
     failed: done,
   })
   if (events === undefined) throw new Error('consensus was not started')
-  return { agreement, events }
+  return { consensus, events }
 }
 
 const noop = (index: number): Entry => ({
@@ -62,20 +62,20 @@ const noop = (index: number): Entry => ({
 
 describe('the state of a node that starts again', () => {
   it('is regained once it is what the log had committed before', async () => {
-    const { agreement, events } = await start(3)
+    const { consensus, events } = await start(3)
     let isRegained = false
-    const regained = agreement.regained.then(() => (isRegained = true))
+    const regained = consensus.regained.then(() => (isRegained = true))
     events.committed([noop(1), noop(2)])
     await new Promise(setImmediate)
     expect(isRegained).toBe(false)
     events.committed([noop(3)])
     await regained
-    await agreement.stop()
+    await consensus.stop()
   })
 
   it('is there at once where there was no log', async () => {
-    const { agreement } = await start(null)
-    await expect(agreement.regained).resolves.toBeUndefined()
-    await agreement.stop()
+    const { consensus } = await start(null)
+    await expect(consensus.regained).resolves.toBeUndefined()
+    await consensus.stop()
   })
 })

@@ -6,8 +6,8 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import { startConsensus } from '../../src/cluster/consensus/start.ts'
 import { silentLog } from '../../src/std/log/log.ts'
-import { startAgreement } from '../../src/node/consensus.ts'
-import type { Agreement } from '../../src/node/consensus.ts'
+import { openConsensus } from '../../src/node/consensus.ts'
+import type { ConsensusHandle } from '../../src/node/consensus.ts'
 import { checkInterval } from '../../src/state/machine/checks.ts'
 import type { Command } from '../../src/features/cluster-state/command.ts'
 import type { ClusterState } from '../../src/features/cluster-state/state.ts'
@@ -33,14 +33,14 @@ afterEach(async () => {
 
 type Node = {
   readonly id: NodeId
-  readonly agreement: Agreement
+  readonly consensus: ConsensusHandle
   readonly lost: OperatingError[]
   readonly failures: OperatingError[]
   readonly logged: string[]
   stop(): Promise<void>
 }
 
-/** Whole nodes' agreement, as the product puts it together, over consensus in this thread: disks and network in memory. */
+/** Whole nodes' consensus, as the product puts it together, over consensus in this thread: disks and network in memory. */
 class Nodes {
   readonly #hub = new Hub()
   readonly #disks = new Map(ids.map((id) => [id, { log: new MemoryDisk(), snapshots: new MemorySnapshots() }]))
@@ -61,7 +61,7 @@ class Nodes {
       flags: [],
     })
     const [lost, failures, logged]: [OperatingError[], OperatingError[], string[]] = [[], [], []]
-    const agreement = await startAgreement({
+    const consensus = await openConsensus({
       config,
       version: '0.0.0',
       startConsensus: (options, events) =>
@@ -84,21 +84,21 @@ class Nodes {
     })
     const node: Node = {
       id,
-      agreement,
+      consensus,
       lost,
       failures,
       logged,
       stop: async () => {
         running.delete(node)
         this.all.delete(id)
-        await agreement.stop()
+        await consensus.stop()
       },
     }
     running.add(node)
     this.all.set(id, node)
     for (const one of this.all.values())
       for (const other of this.all.values()) {
-        one.agreement.started.consensus.learnPeer(other.id, other.agreement.started.raftAddress)
+        one.consensus.started.consensus.learnPeer(other.id, other.consensus.started.raftAddress)
       }
     return node
   }
@@ -106,14 +106,14 @@ class Nodes {
 
 async function write(node: Node, command: Command): Promise<void> {
   await waitFor(`${command.kind} at ${node.id}`, async () => {
-    const result = await node.agreement.cluster.propose(command, 5000).catch(() => null)
+    const result = await node.consensus.cluster.propose(command, 5000).catch(() => null)
     return result?.kind === 'done'
   })
 }
 
 /** Until the check index of that number lies behind. */
 async function writeUpTo(node: Node, check: number): Promise<void> {
-  const { cluster } = node.agreement
+  const { cluster } = node.consensus
   for (let n = 0; cluster.state.appliedIndex < check * checkInterval; n += 512) {
     const keys = Array.from({ length: 512 }, (_, at) => `key/${(n + at) % 1000}`)
     await Promise.all(
@@ -127,7 +127,7 @@ async function outcomeAt(
   check: number,
 ): Promise<{ agreed: readonly string[]; diverged: readonly string[] }> {
   return waitFor(`what ${node.id} found at ${check * checkInterval}`, () => {
-    const { index, agreed, diverged } = node.agreement.checks.outcome
+    const { index, agreed, diverged } = node.consensus.checks.outcome
     return index === check * checkInterval && agreed.length + diverged.length === 3 && { agreed, diverged }
   })
 }
@@ -141,7 +141,7 @@ describe('three nodes', () => {
       const member = { node, generation: 1, addresses, labels: {}, version: '', startedAt: 0 }
       await write(n1, { kind: 'member-set', member })
     }
-    const state = n3.agreement.cluster.state as ClusterState
+    const state = n3.consensus.cluster.state as ClusterState
     const apply = state.apply.bind(state)
     state.apply = (entry) => {
       if (entry.index !== 2000 || entry.command === null || !('command' in entry.command)) return apply(entry)
@@ -149,7 +149,7 @@ describe('three nodes', () => {
       return apply({ ...entry, command: { command, idempotencyKey: null } })
     }
     const reported: string[] = []
-    const counted = n1.agreement.cluster.state as ClusterState
+    const counted = n1.consensus.cluster.state as ClusterState
     const applyCounted = counted.apply.bind(counted)
     counted.apply = (entry) => {
       const command = entry.command !== null && 'command' in entry.command ? entry.command.command : null
@@ -168,7 +168,7 @@ describe('three nodes', () => {
       ['state-diverged'],
     ])
     expect(n3.logged).toContain('state-diverged')
-    expect(() => n3.agreement.cluster.known).toThrow(/the state of node n3 at entry 4096 \(\w+\) differs/)
+    expect(() => n3.consensus.cluster.known).toThrow(/the state of node n3 at entry 4096 \(\w+\) differs/)
     await n3.stop()
 
     // What it has of log and snapshots led it there: it takes both from the others.
@@ -178,8 +178,8 @@ describe('three nodes', () => {
       expect(await outcomeAt(node, 2)).toEqual({ agreed: ['n1', 'n2', 'n3'], diverged: [] })
     }
     expect([again.failures, again.lost]).toEqual([[], []])
-    await waitFor('the end of the quarantine', () => again.agreement.status().quarantine?.isOver === true)
-    expect(again.agreement.cluster.state.kvGet('astray')).toBeUndefined()
+    await waitFor('the end of the quarantine', () => again.consensus.status().quarantine?.isOver === true)
+    expect(again.consensus.cluster.state.kvGet('astray')).toBeUndefined()
     // Each voter tells of each check once, and n3 of the first once more when it knows better.
     const expected = [1, 2].flatMap((check) => ids.map((id) => `${id} at ${check * checkInterval}`))
     expect([...new Set(reported)].sort()).toEqual(expected.sort())

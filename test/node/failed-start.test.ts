@@ -16,7 +16,7 @@ import { Hub } from '../cluster/consensus/hub.ts'
 
 vi.setConfig({ testTimeout: 120_000 })
 
-const { startAgreement } = consensus
+const { openConsensus } = consensus
 
 const startInMemory = (options, events) =>
   startConsensus(options, events, {
@@ -33,10 +33,10 @@ const startInMemory = (options, events) =>
 
 /** `beforeServices` gets the callbacks through which consensus reports to the node. */
 function start(beforeServices, attach, settings = {}) {
-  vi.spyOn(consensus, 'startAgreement').mockImplementationOnce(async (options) => {
-    const agreement = await startAgreement({ ...options, startConsensus: startInMemory })
+  vi.spyOn(consensus, 'openConsensus').mockImplementationOnce(async (options) => {
+    const consensus = await openConsensus({ ...options, startConsensus: startInMemory })
     beforeServices(options)
-    return agreement
+    return consensus
   })
   const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-failed-start-'))
   const env = {

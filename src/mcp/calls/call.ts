@@ -1,4 +1,4 @@
-import type { CallId, NodeId, QuestionId, ServerName, SessionId } from '../../model/ids.ts'
+import type { CallId, NodeId, ServerRequestId, ServerName, SessionId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { JsonText } from '../../std/json-text.ts'
@@ -140,10 +140,10 @@ export type Peers = {
 /** What a client says that is no request: of its session, on whichever node it says so. */
 export type ClientWord =
   /** To the question's node: `{"result":...}` or `{"error":...}`, members as the client wrote them. */
-  | { readonly kind: 'answer'; readonly question: QuestionId; readonly result: JsonText }
-  | { readonly kind: 'refusal'; readonly question: QuestionId; readonly error: JsonText }
+  | { readonly kind: 'answer'; readonly question: ServerRequestId; readonly result: JsonText }
+  | { readonly kind: 'refusal'; readonly question: ServerRequestId; readonly error: JsonText }
   /** Of its answer to a question; params with the question's id as `progressToken`. To the question's node. */
-  | { readonly kind: 'progress'; readonly question: QuestionId; readonly params: JsonText }
+  | { readonly kind: 'progress'; readonly question: ServerRequestId; readonly params: JsonText }
   /** To every node: the one that has the request ends it. `params`: the whole of what the client said. */
   | { readonly kind: 'cancel'; readonly requestId: JsonText; readonly params: JsonText }
   /**

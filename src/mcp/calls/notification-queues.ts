@@ -10,8 +10,8 @@ import { lossNotice } from './loss-notice.ts'
  * mail is handed to a reading once, in order; whoever opens the box at a position misses nothing behind it that is still kept,
  * and is told where something is not.
  */
-export class Mailboxes {
-  readonly #options: MailboxesOptions
+export class NotificationQueues {
+  readonly #options: NotificationQueuesOptions
   readonly #limits: MailLimits
   /** Of sessions that have mail or are read. */
   readonly #boxes = new Map<SessionId, Box>()
@@ -25,7 +25,7 @@ export class Mailboxes {
   #lastSeq = 0
   #expiry: Timer | null = null
 
-  constructor(options: MailboxesOptions) {
+  constructor(options: NotificationQueuesOptions) {
     this.#options = options
     this.#limits = { ...mailDefaults, ...options.limits }
   }
@@ -214,7 +214,7 @@ export type BoxReader = {
   displaced(): void
 }
 
-export type MailboxesOptions = {
+export type NotificationQueuesOptions = {
   /** This life of the process: its generation. */
   readonly epoch: number
   readonly clock: Pick<Clock, 'monotonic' | 'after'>

@@ -1,6 +1,6 @@
 import type { NodeId, SessionId } from '../../model/ids.ts'
 import type { Mail, MailPosition, MailReader, Mailroom } from './call.ts'
-import type { BoxReader, Mailboxes, MailOpening } from './notification-queues.ts'
+import type { BoxReader, NotificationQueues, MailOpening } from './notification-queues.ts'
 
 /**
  * The mail of all nodes for the sessions whose stream is on this one: reads the boxes of this node and of every node that
@@ -109,7 +109,7 @@ export class ClusterMailroom implements Mailroom {
 
 export type MailroomOptions = {
   readonly self: NodeId
-  readonly boxes: Pick<Mailboxes, 'open'>
+  readonly boxes: Pick<NotificationQueues, 'open'>
   readonly links: MailLinks
 }
 

@@ -11,12 +11,12 @@ import { sessionEndedError } from './session-end.ts'
  * One call on the node that performs it, with what has arisen of it: tells its caller, if it has one, and repeats to one
  * that comes later what that one has missed. Which calls are kept, how much of them and for how long is decided by its owner.
  */
-export class KeptCall implements CallListener {
+export class ResumableCall implements CallListener {
   readonly id: CallId
   readonly origin: CallOrigin
   /** Of the monotonic clock. */
   readonly startedAtMs: number
-  readonly #owner: KeptCallOwner
+  readonly #owner: ResumableCallOwner
   readonly #cancelled = new LightSignal()
   #events: CallEvent[] = []
   #lastSeq = 0
@@ -28,7 +28,7 @@ export class KeptCall implements CallListener {
   #wasLeft = false
   #outcome: Outcome | null = null
 
-  constructor(begun: { id: CallId; origin: CallOrigin; startedAtMs: number }, owner: KeptCallOwner) {
+  constructor(begun: { id: CallId; origin: CallOrigin; startedAtMs: number }, owner: ResumableCallOwner) {
     this.id = begun.id
     this.origin = begun.origin
     this.startedAtMs = begun.startedAtMs
@@ -165,21 +165,25 @@ export class KeptCall implements CallListener {
   }
 }
 
-export type KeptCallOwner = {
-  grew(call: KeptCall, bytes: number): void
-  ended(call: KeptCall, outcome: Outcome): void
+export type ResumableCallOwner = {
+  grew(call: ResumableCall, bytes: number): void
+  ended(call: ResumableCall, outcome: Outcome): void
   /** Its caller has gone while it is in work. */
-  left(call: KeptCall): void
+  left(call: ResumableCall): void
 }
 
 /** A caller for as long as it waits. What it holds goes on when it is gone: the call does not wait for who may not come back. */
 class Attached implements Flow {
   readonly caller: Caller
-  readonly #call: KeptCall
+  readonly #call: ResumableCall
   readonly #ends: { resolve(outcome: Outcome): void; reject(error: unknown): void }
   #isOver = false
 
-  constructor(call: KeptCall, caller: Caller, ends: { resolve(outcome: Outcome): void; reject(error: unknown): void }) {
+  constructor(
+    call: ResumableCall,
+    caller: Caller,
+    ends: { resolve(outcome: Outcome): void; reject(error: unknown): void },
+  ) {
     this.#call = call
     this.caller = caller
     this.#ends = ends

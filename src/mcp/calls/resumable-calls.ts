@@ -5,34 +5,34 @@ import type { JsonText } from '../../std/json-text.ts'
 import type { CallId, NodeId, SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Call, Caller, CallRef, Calls, Flow, Outcome, Resumable, Upstreams } from './call.ts'
-import { KeptCall } from './resumable-call.ts'
-import type { KeptCallOwner } from './resumable-call.ts'
+import { ResumableCall } from './resumable-call.ts'
+import type { ResumableCallOwner } from './resumable-call.ts'
 
 /**
  * The calls that this node performs on its own upstreams, here or for other nodes: what arises of a call with an origin is
  * numbered and kept, so that the call outlives its caller, and whoever comes back for it misses nothing and hears nothing
  * twice. A call that ends soon, without events and with its caller, leaves nothing behind. Never routes.
  */
-export class KeptCalls implements Calls, Resumable {
-  readonly #options: KeptCallsOptions
-  readonly #limits: KeptCallsLimits
+export class ResumableCalls implements Calls, Resumable {
+  readonly #options: ResumableCallsOptions
+  readonly #limits: ResumableCallsLimits
   /** Those with an origin; as many as the upstreams take. */
-  readonly #inWork = new ChurningMap<CallId, KeptCall>()
+  readonly #inWork = new ChurningMap<CallId, ResumableCall>()
   /** Calls in work that nobody waits for, by session, the one left first before the others. */
-  readonly #unattended = new Map<SessionId, Set<KeptCall>>()
+  readonly #unattended = new Map<SessionId, Set<ResumableCall>>()
   /** Ended ones, least recently used first. */
   readonly #ended = new Map<CallId, Ended>()
   readonly #counters = { resumed: 0, givenUp: 0, eventsLost: 0 }
   #bytes = 0
   #expiry: Timer | null = null
 
-  constructor(options: KeptCallsOptions) {
+  constructor(options: ResumableCallsOptions) {
     this.#options = options
     this.#limits = { ...keptCallsDefaults, ...options.limits }
   }
 
   /** `inWork`, `unattended`, `ended`, `bytes` are gauges. */
-  get counters(): KeptCallsCounters {
+  get counters(): ResumableCallsCounters {
     const unattended = this.#allUnattended().length
     return {
       ...this.#counters,
@@ -57,7 +57,7 @@ export class KeptCalls implements Calls, Resumable {
     }
     const earlierAttempt = this.#ended.get(id)
     if (earlierAttempt !== undefined) this.#forget(earlierAttempt.call)
-    const kept = new KeptCall({ id, origin, startedAtMs: clock.monotonic() }, this.#owner)
+    const kept = new ResumableCall({ id, origin, startedAtMs: clock.monotonic() }, this.#owner)
     this.#inWork.set(id, kept)
     const outcome = kept.attach(caller, 0)
     if (!kept.isEnded)
@@ -106,7 +106,7 @@ export class KeptCalls implements Calls, Resumable {
     this.#expiry = null
   }
 
-  readonly #owner: KeptCallOwner = {
+  readonly #owner: ResumableCallOwner = {
     grew: (call, bytes) => {
       this.#bytes += bytes
       const { callBytesMax, bytesMax } = this.#limits
@@ -143,20 +143,20 @@ export class KeptCalls implements Calls, Resumable {
   }
 
   /** What did no work is told to the caller that waits, which goes elsewhere with it. */
-  #isToBeKept(call: KeptCall, { kind }: Outcome): boolean {
+  #isToBeKept(call: ResumableCall, { kind }: Outcome): boolean {
     if (kind === 'cancelled') return false
     if (call.hasCaller && (kind === 'not-sent' || kind === 'rejected')) return false
     return call.mayBeAskedFor || this.#options.clock.monotonic() - call.startedAtMs >= this.#limits.keepAfterMs
   }
 
-  #attend(call: KeptCall): void {
+  #attend(call: ResumableCall): void {
     const ofSession = this.#unattended.get(call.origin.session)
     if (ofSession === undefined || !ofSession.delete(call)) return
     if (ofSession.size === 0) this.#unattended.delete(call.origin.session)
     this.#options.unattended?.end()
   }
 
-  #allUnattended(): readonly KeptCall[] {
+  #allUnattended(): readonly ResumableCall[] {
     return [...this.#unattended.values()].flatMap((ofSession) => [...ofSession])
   }
 
@@ -167,7 +167,7 @@ export class KeptCalls implements Calls, Resumable {
     }
   }
 
-  #forget(call: KeptCall): void {
+  #forget(call: ResumableCall): void {
     if (this.#ended.delete(call.id)) this.#bytes -= call.bytes
   }
 
@@ -188,9 +188,9 @@ export class KeptCalls implements Calls, Resumable {
   }
 }
 
-type Ended = { readonly call: KeptCall; readonly usedAtMs: number }
+type Ended = { readonly call: ResumableCall; readonly usedAtMs: number }
 
-export type KeptCallsOptions = {
+export type ResumableCallsOptions = {
   /** This one. */
   readonly node: NodeId
   readonly upstreams: Upstreams
@@ -198,10 +198,10 @@ export type KeptCallsOptions = {
   readonly log: Log
   /** Told when a call in work is without a caller, and when it is so no more. */
   readonly unattended?: { begin(): void; end(): void }
-  readonly limits?: Partial<KeptCallsLimits>
+  readonly limits?: Partial<ResumableCallsLimits>
 }
 
-export type KeptCallsLimits = {
+export type ResumableCallsLimits = {
   /**
    * Calls in work of one session that nobody waits for. Each goes on to its end; beyond, the one that was left first is
    * cancelled, so that who begins calls and goes away does not take a server from the others.
@@ -224,7 +224,7 @@ export type KeptCallsLimits = {
 
 const MiB = 1024 * 1024
 
-export const keptCallsDefaults: KeptCallsLimits = {
+export const keptCallsDefaults: ResumableCallsLimits = {
   sessionUnattendedMax: 256,
   keepAfterMs: 250,
   keptMs: 300_000,
@@ -233,7 +233,7 @@ export const keptCallsDefaults: KeptCallsLimits = {
   callBytesMax: 4 * MiB,
 }
 
-export type KeptCallsCounters = {
+export type ResumableCallsCounters = {
   readonly inWork: number
   readonly unattended: number
   readonly ended: number

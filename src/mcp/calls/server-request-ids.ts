@@ -1,15 +1,15 @@
 import { randomBytes } from 'node:crypto'
-import { isNodeId, type NodeId, type QuestionId } from '../../model/ids.ts'
+import { isNodeId, type NodeId, type ServerRequestId } from '../../model/ids.ts'
 
 /**
  * Ids of the questions that servers on this node ask clients. They name the node, so that an answer finds its way from
  * wherever it is given, and nobody can guess one: whoever answers has been asked.
  */
-export function makeQuestionIds(node: NodeId, generation: number): () => QuestionId {
+export function makeQuestionIds(node: NodeId, generation: number): () => ServerRequestId {
   let counter = 0
   return () => {
     counter += 1
-    return `q.${node}.${generation}.${counter}.${randomBytes(randomBytesLength).toString('base64url')}` as QuestionId
+    return `q.${node}.${generation}.${counter}.${randomBytes(randomBytesLength).toString('base64url')}` as ServerRequestId
   }
 }
 

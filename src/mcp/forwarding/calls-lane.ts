@@ -1,6 +1,6 @@
 import type { ClientWords, Peers } from '../calls/call.ts'
 import type { CancellableCalls, WordLinks } from '../calls/control-messages.ts'
-import type { Mailboxes } from '../calls/notification-queues.ts'
+import type { NotificationQueues } from '../calls/notification-queues.ts'
 import { ClusterMailroom } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import { unreachable } from '../../std/assert.ts'
@@ -15,7 +15,7 @@ import type { LaneLimits } from '../../net/wire/limits.ts'
 import { decodeMailMessage } from './notification-codec.ts'
 import { decodeWord } from './control-codec.ts'
 import type { Transport } from '../../net/transport/transport.ts'
-import { AskedCalls } from './outbound-calls.ts'
+import { OutboundCalls } from './outbound-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
 import { HandedMessages, type PeerHanding } from './handoffs.ts'
 import { LinkWaits } from './link-waits.ts'
@@ -35,7 +35,7 @@ export class CallsLane {
   readonly mailroom: ClusterMailroom
   readonly rpc: PeerRpc
   readonly #options: CallsLaneOptions
-  readonly #asked: AskedCalls
+  readonly #asked: OutboundCalls
   readonly #served: ServedCalls
   readonly #mail: PeerMail
   readonly #handed: HandedMessages
@@ -50,7 +50,7 @@ export class CallsLane {
     const { node, boxes, expectsLink, rpcLinkWaitMs = 1000 } = options
     this.#sender = new LaneSender(options)
     const sender = this.#sender
-    this.#asked = new AskedCalls({ ...options, sender })
+    this.#asked = new OutboundCalls({ ...options, sender })
     this.#served = new ServedCalls({ ...options, sender })
     this.#mail = new PeerMail({ ...options, sender, mailroom: () => this.mailroom })
     this.#linkWaits = new LinkWaits(options)
@@ -191,7 +191,7 @@ export type CallsLaneOptions = CallLimits & {
   readonly rpcLinkWaitMs?: number
   readonly serve: ServeCalls
   /** Of this node. */
-  readonly boxes: Pick<Mailboxes, 'open'>
+  readonly boxes: Pick<NotificationQueues, 'open'>
   /** What clients of other nodes say to this one. */
   readonly words: ClientWords
   readonly log: Log

@@ -3,7 +3,7 @@ import { asJsonText } from '../../std/json-text.ts'
 import type { ClientWord } from '../calls/call.ts'
 import { nodeOfQuestion } from '../calls/server-request-ids.ts'
 import { isServerName, isSessionId } from '../../model/ids.ts'
-import type { QuestionId, SessionId } from '../../model/ids.ts'
+import type { ServerRequestId, SessionId } from '../../model/ids.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { isText, pack, unpack } from '../../net/wire/pack.ts'
@@ -67,6 +67,6 @@ function wordOf(kind: unknown, [a, b, c]: readonly unknown[]): ClientWord | null
 
 const methodCharsMax = 256
 
-function isQuestionId(value: unknown): value is QuestionId {
+function isQuestionId(value: unknown): value is ServerRequestId {
   return typeof value === 'string' && nodeOfQuestion(value) !== undefined
 }

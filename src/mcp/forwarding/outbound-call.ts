@@ -5,11 +5,11 @@ import type { CallId, NodeId } from '../../model/ids.ts'
 import { callWindowChars } from '../../net/wire/limits.ts'
 
 /** A call that a peer performs for this node, from this node's question on until its caller has an outcome. */
-export class AskedCall implements Flow {
+export class OutboundCall implements Flow {
   readonly node: NodeId
   readonly question: CallQuestion
   readonly caller: Caller
-  readonly #owner: AskedCallOwner
+  readonly #owner: OutboundCallOwner
   readonly #resolve: (outcome: Outcome) => void
   #heardSeq: number
   #isSettled = false
@@ -19,8 +19,8 @@ export class AskedCall implements Flow {
   #saidChars = 0
 
   constructor(
-    { node, question, caller }: Pick<AskedCall, 'node' | 'question' | 'caller'>,
-    owner: AskedCallOwner,
+    { node, question, caller }: Pick<OutboundCall, 'node' | 'question' | 'caller'>,
+    owner: OutboundCallOwner,
     resolve: (outcome: Outcome) => void,
   ) {
     this.node = node
@@ -109,11 +109,11 @@ export type CallQuestion = {
   readonly after: number
 }
 
-export type AskedCallOwner = {
+export type OutboundCallOwner = {
   /** Its caller does not want it any more. */
-  cancelled(call: AskedCall, params: JsonText | null): void
-  left(call: AskedCall): void
+  cancelled(call: OutboundCall, params: JsonText | null): void
+  left(call: OutboundCall): void
   /** Its caller has taken so much of it, and takes more. */
-  read(call: AskedCall, chars: number): void
-  settled(call: AskedCall): void
+  read(call: OutboundCall, chars: number): void
+  settled(call: OutboundCall): void
 }

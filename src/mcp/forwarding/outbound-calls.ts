@@ -4,8 +4,8 @@ import type { CallId, NodeId, SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { encodeCallMessage } from './call-codec.ts'
 import type { CallMessage } from './call-codec.ts'
-import { AskedCall } from './outbound-call.ts'
-import type { AskedCallOwner, CallQuestion } from './outbound-call.ts'
+import { OutboundCall } from './outbound-call.ts'
+import type { OutboundCallOwner, CallQuestion } from './outbound-call.ts'
 import { CallsUnderWay } from './in-flight-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
 import type { EncodedFrame, LaneSender } from '../../net/peers/lane-sender.ts'
@@ -18,17 +18,17 @@ import type { LinkWaitsOptions } from './link-waits.ts'
  * link is there again soon, if it can be; else its outcome is `unknown`. One that is cancelled meanwhile is cancelled there
  * when the link is there again. Never starts a call twice and never routes.
  */
-export class AskedCalls implements Peers {
-  readonly #options: AskedCallsOptions
-  readonly #asked = new Map<NodeId, CallsUnderWay<AskedCall>>()
+export class OutboundCalls implements Peers {
+  readonly #options: OutboundCallsOptions
+  readonly #asked = new Map<NodeId, CallsUnderWay<OutboundCall>>()
   /** Those that wait for the link to their node. */
-  readonly #away = new Set<AskedCall>()
+  readonly #away = new Set<OutboundCall>()
   readonly #links: LinkWaits
   #resumed = 0
   /** Cancellations that wait for a link: at most `lateCancelsMax`. */
   #lateCancels = 0
 
-  constructor(options: AskedCallsOptions) {
+  constructor(options: OutboundCallsOptions) {
     this.#options = options
     this.#links = new LinkWaits(options)
   }
@@ -101,7 +101,7 @@ export class AskedCalls implements Peers {
   }
 
   /** The link broke while the call was there. */
-  async #goOn(node: NodeId, each: AskedCall): Promise<void> {
+  async #goOn(node: NodeId, each: OutboundCall): Promise<void> {
     const { question, caller } = each
     const { id, what, ref } = question
     const broke = `${what}: the link to node ${node} broke while the call was in flight`
@@ -160,13 +160,13 @@ export class AskedCalls implements Peers {
 
   #ask(node: NodeId, question: CallQuestion, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
     return new Promise((resolve) => {
-      const each = new AskedCall({ node, question, caller }, this.#owner, resolve)
+      const each = new OutboundCall({ node, question, caller }, this.#owner, resolve)
       this.#underWay(node).add(question.id, each, bytes)
       each.watch()
     })
   }
 
-  readonly #owner: AskedCallOwner = {
+  readonly #owner: OutboundCallOwner = {
     cancelled: (each, params) => {
       const { sender } = this.#options
       const { node, question, rest } = each
@@ -181,16 +181,16 @@ export class AskedCalls implements Peers {
     settled: ({ node, question: { id } }) => this.#asked.get(node)?.delete(id),
   }
 
-  #underWay(node: NodeId): CallsUnderWay<AskedCall> {
+  #underWay(node: NodeId): CallsUnderWay<OutboundCall> {
     const known = this.#asked.get(node)
     if (known !== undefined) return known
-    const made = new CallsUnderWay<AskedCall>(this.#options)
+    const made = new CallsUnderWay<OutboundCall>(this.#options)
     this.#asked.set(node, made)
     return made
   }
 }
 
-export type AskedCallsOptions = CallLimits & LinkWaitsOptions & { readonly sender: LaneSender }
+export type OutboundCallsOptions = CallLimits & LinkWaitsOptions & { readonly sender: LaneSender }
 
 /** Beyond it, a call that was cancelled goes on to its end. */
 const lateCancelsMax = 1024

@@ -1,7 +1,7 @@
 import type { ClientWord, ClientWords } from '../calls/call.ts'
 import type { WordLinks } from '../calls/control-messages.ts'
 import { lossNotice } from '../calls/loss-notice.ts'
-import type { CloseBox, Mailboxes, MailOpening } from '../calls/notification-queues.ts'
+import type { CloseBox, NotificationQueues, MailOpening } from '../calls/notification-queues.ts'
 import type { ClusterMailroom, MailLinks } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Clock } from '../../std/clock.ts'
@@ -155,7 +155,7 @@ export class PeerMail implements MailLinks, WordLinks {
 export type PeerMailOptions = {
   readonly sender: LaneSender
   /** Of this node. */
-  readonly boxes: Pick<Mailboxes, 'open'>
+  readonly boxes: Pick<NotificationQueues, 'open'>
   /** What clients of other nodes say to this one. */
   readonly words: ClientWords
   /** Known once there is a link at all: the mailroom reads over this. */

@@ -26,7 +26,7 @@ export type UpstreamLimits = {
    * cancelled call is closed without one.
    */
   readonly callsInFlightMax: number
-  /** Questions to clients that wait for an answer, per connection; beyond, the oldest is taken back. */
+  /** ServerRequests to clients that wait for an answer, per connection; beyond, the oldest is taken back. */
   readonly questionsOpenMax: number
   /**
    * Tasks of a connection's server, elicitations by URL of a server, and tasks of all clients, of which it is remembered whose

@@ -17,7 +17,7 @@ import { defaultLimits, type UpstreamLimits } from './limits.ts'
 import { httpLinks } from './http/http-links.ts'
 import { makeMask } from './mask.ts'
 import { signalGroup } from './stdio/process-group.ts'
-import { Questions } from './connection/server-requests.ts'
+import { ServerRequests } from './connection/server-requests.ts'
 import type { LinkSource } from './connection/link.ts'
 import { ServerInstance } from './server/server-instance.ts'
 import { StderrTail, type StderrLine } from './stdio/stderr-tail.ts'
@@ -90,7 +90,7 @@ export type RunningUpstreams = Upstreams &
     onClientMessage(listener: ClientWords['say']): void
     /** Sets where resource updates for stateless clients go. */
     onStreamMessage(listener: StreamListener): void
-    readonly respond: Questions['respond']
+    readonly respond: ServerRequests['respond']
     statuses(): ReadonlyMap<ServerName, UpstreamStatus>
     /** Nothing of theirs is needed any more. */
     sessionsEnded(ids: readonly SessionId[]): void
@@ -132,7 +132,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   const records = new ChildRecords(dataDir)
   const turns = new StartTurns()
   const clients = new Clients(options.sessions)
-  const questions = new Questions({
+  const questions = new ServerRequests({
     nextId: makeQuestionIds(node, generation),
     openMax: limits.questionsOpenMax,
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),

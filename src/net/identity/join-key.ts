@@ -33,7 +33,7 @@ export class JoinKey {
   }
 
   /** Null: the other's key is none to agree with. */
-  seal(plain: Uint8Array, { own, theirs, about }: Agreement): Uint8Array | null {
+  seal(plain: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
     const key = this.#agree({ own, theirs, about })
     if (key === null) return null
     const nonce = randomBytes(nonceBytes)
@@ -43,7 +43,7 @@ export class JoinKey {
   }
 
   /** Null: it was not sealed for this exchange, or was changed. */
-  open(sealed: Uint8Array, { own, theirs, about }: Agreement): Uint8Array | null {
+  open(sealed: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
     const key = this.#agree({ own, theirs, about })
     if (key === null || sealed.length < nonceBytes + tagBytes) return null
     const decipher = createDecipheriv('aes-256-gcm', key, sealed.subarray(0, nonceBytes), { authTagLength: tagBytes })
@@ -57,7 +57,7 @@ export class JoinKey {
     }
   }
 
-  #agree({ own, theirs, about }: Agreement): Buffer | null {
+  #agree({ own, theirs, about }: ConsensusHandle): Buffer | null {
     try {
       const shared = diffieHellman({ privateKey: own.privateKey, publicKey: publicKeyOf(theirs) })
       return Buffer.from(hkdfSync('sha256', shared, this.#key, about, 32))
@@ -69,7 +69,7 @@ export class JoinKey {
 }
 
 /** `about`: 32 bytes that no other exchange has. */
-type Agreement = { readonly own: ExchangeKey; readonly theirs: Uint8Array; readonly about: Uint8Array }
+type ConsensusHandle = { readonly own: ExchangeKey; readonly theirs: Uint8Array; readonly about: Uint8Array }
 
 /** An X25519 key pair for one exchange. */
 export class ExchangeKey {

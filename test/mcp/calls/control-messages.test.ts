@@ -3,10 +3,10 @@ import type { ClientWord } from '../../../src/mcp/calls/call.ts'
 import { RoutedWords, WordsHere } from '../../../src/mcp/calls/control-messages.ts'
 import { makeQuestionIds } from '../../../src/mcp/calls/server-request-ids.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
-import type { NodeId, QuestionId, SessionId } from '../../../src/model/ids.ts'
+import type { NodeId, ServerRequestId, SessionId } from '../../../src/model/ids.ts'
 
 const session = 's1' as SessionId
-const questionOf = (node: string): QuestionId => makeQuestionIds(node as NodeId, 3)()
+const questionOf = (node: string): ServerRequestId => makeQuestionIds(node as NodeId, 3)()
 
 /** Who was told, when a client of n1 says something in a cluster of n1, n2 and n.3. */
 function toldOf(word: ClientWord): string[] {
@@ -21,14 +21,14 @@ function toldOf(word: ClientWord): string[] {
 }
 
 describe('what a client says', () => {
-  it.each<[string, (question: QuestionId) => ClientWord]>([
+  it.each<[string, (question: ServerRequestId) => ClientWord]>([
     ['an answer', (question) => ({ kind: 'answer', question, result: asJsonText('{}') })],
     ['a refusal', (question) => ({ kind: 'refusal', question, error: asJsonText('{}') })],
     ['progress', (question) => ({ kind: 'progress', question, params: asJsonText('{}') })],
   ])('%s goes to the node of its question only', (_, word) => {
     expect(toldOf(word(questionOf('n1')))).toEqual(['here'])
     expect(toldOf(word(questionOf('n.3')))).toEqual(['n.3'])
-    expect(toldOf(word('not ours' as QuestionId))).toEqual([])
+    expect(toldOf(word('not ours' as ServerRequestId))).toEqual([])
   })
 
   it('a cancellation and a notification go to every node', () => {

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import type { CallOrigin, Outcome } from '../../../src/mcp/calls/call.ts'
-import { KeptCall } from '../../../src/mcp/calls/resumable-call.ts'
-import { KeptCalls } from '../../../src/mcp/calls/resumable-calls.ts'
-import { Mailboxes } from '../../../src/mcp/calls/notification-queues.ts'
+import { ResumableCall } from '../../../src/mcp/calls/resumable-call.ts'
+import { ResumableCalls } from '../../../src/mcp/calls/resumable-calls.ts'
+import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import { readBody } from '../../../src/mcp/protocol/client-messages.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { asJsonText, type JsonText } from '../../../src/std/json-text.ts'
@@ -22,14 +22,14 @@ function cutFromLong(at: number): JsonText {
   return asJsonText(`${'x'.repeat(MiB)}{"message":"number ${at}"}`.slice(MiB))
 }
 
-function makeCall(at: number): KeptCall {
+function makeCall(at: number): ResumableCall {
   const owner = { grew: () => undefined, ended: () => undefined, left: () => undefined }
-  return new KeptCall({ id: `c${at}` as CallId, origin, startedAtMs: 0 }, owner)
+  return new ResumableCall({ id: `c${at}` as CallId, origin, startedAtMs: 0 }, owner)
 }
 
 /** Who keeps a call that has ended so. */
-function keeperOf(at: number, makeOutcome: () => Outcome): KeptCalls {
-  const kept = new KeptCalls({
+function keeperOf(at: number, makeOutcome: () => Outcome): ResumableCalls {
+  const kept = new ResumableCalls({
     node: 'n1' as NodeId,
     upstreams: { call: () => Promise.resolve(makeOutcome()) },
     clock: new ManualClock(),
@@ -55,7 +55,7 @@ it.each<[string, (at: number) => unknown]>([
   [
     'a mail',
     (at) => {
-      const boxes = new Mailboxes({ epoch: 1, clock: new ManualClock() })
+      const boxes = new NotificationQueues({ epoch: 1, clock: new ManualClock() })
       boxes.put(session, { server: 'files' as ServerName, message: cutFromLong(at) })
       return boxes
     },

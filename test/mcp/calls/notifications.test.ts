@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Mail, MailPosition } from '../../../src/mcp/calls/call.ts'
-import { Mailboxes } from '../../../src/mcp/calls/notification-queues.ts'
+import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import type { CloseBox, MailLimits, MailOpening } from '../../../src/mcp/calls/notification-queues.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { ClusterMailroom } from '../../../src/mcp/calls/notification-router.ts'
@@ -16,7 +16,7 @@ const mail = (text: string): { server: ServerName; message: Mail['message'] } =>
 /** The boxes of a node and whoever reads them. */
 function boxes(limits: Partial<MailLimits> = {}, epoch = 7) {
   const clock = new ManualClock()
-  const mailboxes = new Mailboxes({ epoch, clock, limits })
+  const mailboxes = new NotificationQueues({ epoch, clock, limits })
   const open = (given: Partial<MailOpening> = {}, takes = Infinity) => {
     const reading = {
       heard: [] as Mail[],
@@ -208,7 +208,7 @@ class Nodes {
   }
 
   make(self: NodeId, epoch: number) {
-    const mailboxes = new Mailboxes({ epoch, clock: new ManualClock() })
+    const mailboxes = new NotificationQueues({ epoch, clock: new ManualClock() })
     const opened = new Map<string, CloseBox>()
     const to = (node: NodeId, act: (other: ReturnType<Nodes['make']>) => void): void => {
       this.#links.get(`${self} ${node}`)?.push(() => act(this.at(node)))

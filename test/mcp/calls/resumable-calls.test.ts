@@ -2,8 +2,8 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Call, CallEvent, CallOrigin, Flow, Outcome } from '../../../src/mcp/calls/call.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
-import { KeptCalls } from '../../../src/mcp/calls/resumable-calls.ts'
-import type { KeptCallsLimits } from '../../../src/mcp/calls/resumable-calls.ts'
+import { ResumableCalls } from '../../../src/mcp/calls/resumable-calls.ts'
+import type { ResumableCallsLimits } from '../../../src/mcp/calls/resumable-calls.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { Signal } from '../../../src/std/signal.ts'
@@ -25,12 +25,12 @@ type Work = {
 }
 
 /** A node whose upstreams do what the test says, by call id. */
-function node(limits: Partial<KeptCallsLimits> = {}) {
+function node(limits: Partial<ResumableCallsLimits> = {}) {
   const clock = new ManualClock()
   const works = new Map<string, Work>()
   const unattended = { now: 0 }
   const flow = new RecordedFlow()
-  const kept = new KeptCalls({
+  const kept = new ResumableCalls({
     node: 'n1' as NodeId,
     upstreams: {
       call: (call, listener, cancelled) =>
@@ -279,7 +279,7 @@ describe('a call with an origin', () => {
   it('that fails by accident is its caller’s to report', async () => {
     const clock = new ManualClock()
     const upstreams = { call: () => Promise.reject(new Error('by accident')) }
-    const kept = new KeptCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
+    const kept = new ResumableCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
     const call = { id: 'c1' as CallId, server: 'files' as ServerName, method: 'x', params: asJsonText('{}') }
     const caller = { hear: () => undefined, cancelled: new AbortController().signal, left: null }
     await expect(kept.call({ ...call, timeoutMs: null, origin }, caller)).rejects.toThrowError('by accident')

@@ -8,7 +8,7 @@ import type {
   Flow,
   Outcome,
 } from '../../../src/mcp/calls/call.ts'
-import { Mailboxes } from '../../../src/mcp/calls/notification-queues.ts'
+import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import { CallsLane, callsLaneDefaults } from '../../../src/mcp/forwarding/calls-lane.ts'
 import type { CallsLaneOptions } from '../../../src/mcp/forwarding/calls-lane.ts'
 import { PeerLinks } from '../../../src/mcp/forwarding/peer-links.ts'
@@ -65,7 +65,7 @@ export async function startNode(
       serving.push({ call, ref, caller, hear: (event) => caller.hear(event, flow), end })
     })
   const words: { session: SessionId; word: ClientWord }[] = []
-  const boxes = new Mailboxes({ epoch: hello.generation, clock: realClock })
+  const boxes = new NotificationQueues({ epoch: hello.generation, clock: realClock })
   const limits = options.limits?.limits ?? peerLanes.calls
   const transport = new WebSocketTransport({
     listen: { host: '127.0.0.1', port: 0 },

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { MailPosition } from '../../../src/mcp/calls/call.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
-import type { NodeId, QuestionId, ServerName } from '../../../src/model/ids.ts'
+import type { NodeId, ServerRequestId, ServerName } from '../../../src/model/ids.ts'
 import { encodeMailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { waitFor } from '../../wait.ts'
@@ -142,7 +142,7 @@ describe('mail', () => {
 })
 
 describe('what clients say', () => {
-  const question = `q.b.1.1.${'x'.repeat(16)}` as QuestionId
+  const question = `q.b.1.1.${'x'.repeat(16)}` as ServerRequestId
 
   it('arrives as it was said, in order', async () => {
     const [a, b] = await pair()

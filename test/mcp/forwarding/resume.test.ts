@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Outcome } from '../../../src/mcp/calls/call.ts'
 import { WordsHere } from '../../../src/mcp/calls/control-messages.ts'
-import { KeptCalls } from '../../../src/mcp/calls/resumable-calls.ts'
+import { ResumableCalls } from '../../../src/mcp/calls/resumable-calls.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import type { CallsLaneOptions } from '../../../src/mcp/forwarding/calls-lane.ts'
 import { realClock } from '../../../src/std/clock.ts'
@@ -28,7 +28,7 @@ type Work = {
 function keeping() {
   const works: Work[] = []
   const told = { unattended: (): void => undefined }
-  const kept = new KeptCalls({
+  const kept = new ResumableCalls({
     node: 'b' as NodeId,
     upstreams: {
       call: (_, listener, cancelled) =>

@@ -3,11 +3,11 @@ import { SSEClientTransport } from '@modelcontextprotocol/sdk/client/sse.js'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { TakeHanded } from '../../../src/mcp/calls/call.ts'
 import { ClusterMailroom } from '../../../src/mcp/calls/notification-router.ts'
-import { Mailboxes } from '../../../src/mcp/calls/notification-queues.ts'
+import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { deferred } from '../../../src/std/deferred.ts'
-import type { NodeId, QuestionId, SessionId } from '../../../src/model/ids.ts'
+import type { NodeId, ServerRequestId, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
 import {
@@ -24,12 +24,12 @@ import {
 } from './gateway-under-test.ts'
 import { HandingInMemory, SessionsInMemory } from './ports-in-memory.ts'
 
-type TestNode = UnderTest & { boxes: Mailboxes; taking: Map<NodeId, TakeHanded> }
+type TestNode = UnderTest & { boxes: NotificationQueues; taking: Map<NodeId, TakeHanded> }
 
 /** Gateways of one cluster: its sessions are shared, its mail goes from any node to any other. */
 async function startCluster(names: readonly string[], options: GatewayUnderTestOptions = {}): Promise<TestNode[]> {
   const sessions = new SessionsInMemory()
-  const boxes = new Map(names.map((name) => [name as NodeId, new Mailboxes({ epoch: 1, clock: realClock })]))
+  const boxes = new Map(names.map((name) => [name as NodeId, new NotificationQueues({ epoch: 1, clock: realClock })]))
   sessions.onEnded((ids) => {
     for (const box of boxes.values()) box.sessionsEnded(ids)
   })
@@ -150,7 +150,7 @@ describe.each([
     const aborted = new AbortController()
     const call = client.callTool({ name: 'files__wait' }, undefined, { signal: aborted.signal })
     const performed = await waitFor('the call', () => streams.calls[0])
-    const question = 'q.n1.1.1.x' as QuestionId
+    const question = 'q.n1.1.1.x' as ServerRequestId
     performed.hear(`{"jsonrpc":"2.0","id":"${question}","method":"ping"}`)
     const word = await waitFor('the answer', () => streams.words[0]?.word)
     expect(word).toEqual({ kind: 'answer', question, result: '{}' })

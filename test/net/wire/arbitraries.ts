@@ -10,7 +10,7 @@ import type {
   ClusterId,
   NodeId,
   ProposalId,
-  QuestionId,
+  ServerRequestId,
   ServerName,
   SessionId,
 } from '../../../src/model/ids.ts'
@@ -294,7 +294,10 @@ export const mailMessage: fc.Arbitrary<MailMessage> = fc.oneof(
 
 const questionId = fc
   .tuple(nodeId, fc.nat(), fc.nat())
-  .map(([node, generation, counter]) => `q.${node}.${generation}.${counter}.${'a-_Z09'.padEnd(16, 'x')}` as QuestionId)
+  .map(
+    ([node, generation, counter]) =>
+      `q.${node}.${generation}.${counter}.${'a-_Z09'.padEnd(16, 'x')}` as ServerRequestId,
+  )
 export const saidWord: fc.Arbitrary<SaidWord> = fc.record({
   session: sessionId,
   word: fc.oneof(

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
-import type { KeptCalls } from '../../../mcp/calls/resumable-calls.ts'
+import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -208,7 +208,7 @@ export type KeyedCallsOptions = {
   readonly state: ModuleHandle<typeof callKeysState>
   readonly answers: Pick<AnswerStore, 'save' | 'load'>
   readonly rpc: Rpc
-  readonly kept: Pick<KeptCalls, 'call'>
+  readonly kept: Pick<ResumableCalls, 'call'>
   readonly policyOf: (server: ServerName) => RoutingPolicy
   /** Makes a drain wait for the work. */
   readonly during: (work: () => Promise<Outcome>) => Promise<Outcome>

@@ -4,7 +4,7 @@ import { CfWorkerJsonSchemaValidator } from '@modelcontextprotocol/server/valida
 import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { Allowance } from '../../../mcp/upstream/listings/listing-filter.ts'
+import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -54,7 +54,7 @@ const validationMs = 500
 
 function matcherOf(patterns: readonly string[]): (name: string) => boolean {
   const none = { tools: [], resources: [], prompts: [] }
-  const filter = new Allowance({ allow: none, deny: { ...none, tools: patterns } })
+  const filter = new ListingFilter({ allow: none, deny: { ...none, tools: patterns } })
   return (name) => !filter.allows('tools', name)
 }
 

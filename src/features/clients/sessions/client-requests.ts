@@ -1,5 +1,5 @@
 import type { ClientWord } from '../../../mcp/calls/call.ts'
-import type { QuestionId, SessionId } from '../../../model/ids.ts'
+import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
@@ -9,7 +9,10 @@ import { notificationText } from '../../../mcp/protocol/json-rpc.ts'
 /** Requests that the node itself sends to clients. The client's stream and its response may each be on any node. */
 export class ClientRequests {
   readonly #options: ClientRequestsOptions
-  readonly #open = new Map<QuestionId, { readonly session: SessionId | null; readonly response: Deferred<JsonText> }>()
+  readonly #open = new Map<
+    ServerRequestId,
+    { readonly session: SessionId | null; readonly response: Deferred<JsonText> }
+  >()
   #isStopped = false
 
   constructor(options: ClientRequestsOptions) {
@@ -78,7 +81,7 @@ export type ClientRequest = {
 }
 
 export type ClientRequestsOptions = {
-  readonly nextId: () => QuestionId
+  readonly nextId: () => ServerRequestId
   readonly exists: (session: SessionId) => boolean
   readonly send: (session: SessionId, message: JsonText) => void
   readonly clock: Clock

@@ -24,7 +24,7 @@ export class UpstreamMetrics {
     })
     this.#questions = new Gauge({
       name: 'quorate_questions',
-      help: 'Questions of servers on this node that wait for the answer of a client.',
+      help: 'ServerRequests of servers on this node that wait for the answer of a client.',
       registers,
     })
   }

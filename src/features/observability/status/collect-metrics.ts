@@ -1,8 +1,8 @@
 import type { MetricsSample } from '../metrics/metrics-sample.ts'
 import { autopilotSample } from '../../cluster/membership/autopilot-views.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import type { KeptCalls } from '../../../mcp/calls/resumable-calls.ts'
-import type { Mailboxes } from '../../../mcp/calls/notification-queues.ts'
+import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
+import type { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
 import type { ConsensusStatus } from '../../../cluster/consensus/consensus.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { UpstreamStatus } from '../../../mcp/upstream/server/upstream.ts'
@@ -64,8 +64,8 @@ export type SampledParts = {
   readonly upstreamFigures: () => UpstreamFigures
   readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status' | 'counters'>
   readonly peerFigures: () => MetricsSample['peers']
-  readonly kept: Pick<KeptCalls, 'counters'>
-  readonly boxes: Pick<Mailboxes, 'counters'>
+  readonly kept: Pick<ResumableCalls, 'counters'>
+  readonly boxes: Pick<NotificationQueues, 'counters'>
 }
 
 function keptSample({ kept, boxes }: SampledParts): MetricsSample['kept'] {

@@ -7,8 +7,8 @@ import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import { routingPolicies } from '../../../model/routing-policy.ts'
 import { declaredAmounts } from '../../cluster/membership/capacity.ts'
 import { Admission } from '../../../mcp/calls/admission.ts'
-import { KeptCalls } from '../../../mcp/calls/resumable-calls.ts'
-import { Mailboxes } from '../../../mcp/calls/notification-queues.ts'
+import { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
+import { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
 import { withBatchedOutcomes } from '../../../mcp/calls/batched-outcomes.ts'
 import { MeasuredUpstreams, type ServedCalls } from '../../../mcp/calls/measured-upstreams.ts'
 import { Serve } from '../../../mcp/calls/serve.ts'
@@ -52,8 +52,8 @@ export type LocalServers = {
   unmount(server: ServerName): Promise<void>
   readonly admission: Admission
   readonly suspended: SuspendedCalls
-  readonly kept: KeptCalls
-  readonly boxes: Mailboxes
+  readonly kept: ResumableCalls
+  readonly boxes: NotificationQueues
   /** Calls from other nodes. */
   readonly serve: ServeCalls
   /** Calls from other nodes that are in work here. */
@@ -98,7 +98,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     const transport = policy.transport === 'http' ? 'http' : 'stdio'
     publisher().setReplica({ node, generation, server, transport, priority, whenUnavailable, groups, ...status })
   }
-  const boxes = new Mailboxes({ epoch: generation, clock })
+  const boxes = new NotificationQueues({ epoch: generation, clock })
   const upstreams: RunningUpstreams = makeUpstreams({
     node,
     generation,
@@ -152,7 +152,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     clock,
     unattended: traffic,
   })
-  const kept = new KeptCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
+  const kept = new ResumableCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
   sessions.onEnded((ids) => {
     kept.sessionsEnded(ids)
     boxes.sessionsEnded(ids)

@@ -132,7 +132,7 @@ export class ClientCalls {
   }
 
   /** Whatever comes of the first, but for the client's word, which it may have said to another node. */
-  async #askAfter(before: AskedCall, call: Call, caller: Caller): Promise<Outcome> {
+  async #askAfter(before: OutboundCall, call: Call, caller: Caller): Promise<Outcome> {
     const { cancelled } = caller
     const asked = { ...call, ...before, id: this.#options.nextCallId(), timeoutMs: gatherMs }
     const first = await this.#options.calls.call(asked, { hear: () => undefined, cancelled, left: null })
@@ -363,13 +363,13 @@ export type ClientRequest = {
   readonly reply: Reply
 }
 
-export type ClientCall = AskedCall &
+export type ClientCall = OutboundCall &
   Pick<Route, 'result' | 'wantsEvents' | 'confirm'> & {
     /** What the server is to be asked before; told when that is about to happen. */
-    readonly first: () => AskedCall | null
+    readonly first: () => OutboundCall | null
   }
 
-export type ListCall = AskedCall & Pick<Route, 'wantsEvents'> & Pick<OwnList, 'instead'>
+export type ListCall = OutboundCall & Pick<Route, 'wantsEvents'> & Pick<OwnList, 'instead'>
 
 export type SearchCall = {
   /** In the order in which their servers are asked. */
@@ -377,8 +377,8 @@ export type SearchCall = {
 } & Pick<ResourceSearch, 'notFound'>
 
 /** One of the calls that answer a request together. */
-export type Ask = (call: AskedCall) => Promise<Outcome>
-export type AskedCall = Pick<Call, 'server' | 'method' | 'params'>
+export type Ask = (call: OutboundCall) => Promise<Outcome>
+export type OutboundCall = Pick<Call, 'server' | 'method' | 'params'>
 
 /** So long has each of them. */
 const gatherMs = 5000

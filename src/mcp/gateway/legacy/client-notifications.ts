@@ -1,6 +1,6 @@
 import type { ClientWord } from '../../calls/call.ts'
 import { jsonMember, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
-import type { QuestionId } from '../../../model/ids.ts'
+import type { ServerRequestId } from '../../../model/ids.ts'
 import { requestId } from '../../protocol/client-messages.ts'
 import type { Notification, Response } from '../../protocol/client-messages.ts'
 import type { LocalSession } from './local-session.ts'
@@ -32,7 +32,7 @@ export function wordOf(
     case 'notifications/progress': {
       const token = params === null ? undefined : jsonScalarAt(params, 'progressToken')
       if (params === null || typeof token !== 'string') return undefined
-      return { kind: 'progress', question: token as QuestionId, params }
+      return { kind: 'progress', question: token as ServerRequestId, params }
     }
     default:
       return { kind: 'notification', server: session.scope.server, method, params }
@@ -46,7 +46,7 @@ function wordOfAnswer(
 ): ClientWord | undefined {
   // All questions that clients are asked have ids of ours, which are strings.
   if (typeof id !== 'string') return undefined
-  const question = id as QuestionId
+  const question = id as ServerRequestId
   if (error !== null) return { kind: 'refusal', question, error }
   if (result === null) return undefined
   const own = session.scope.server === null ? answerToServer(result, hasServer) : result

@@ -10,7 +10,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { ClientCalls } from './client-calls.ts'
-import type { Ask, AskedCall, ClientCall, ClientRequest } from './client-calls.ts'
+import type { Ask, OutboundCall, ClientCall, ClientRequest } from './client-calls.ts'
 import { findTarget } from '../shared/call-targets.ts'
 import type { TargetCall } from '../shared/call-targets.ts'
 import { failureOf, outcomeError } from '../shared/errors.ts'
@@ -143,7 +143,7 @@ export class LegacyRequests {
     wantsEvents: boolean,
   ): ClientCall & Setting {
     const { before, confirm } = settingOf(this.#options.sessions, session, { method, params }, server)
-    const first = (): AskedCall | null => this.#levelFirst(session, server)
+    const first = (): OutboundCall | null => this.#levelFirst(session, server)
     return { server, method, params: own, result, wantsEvents, before, first, confirm }
   }
 
@@ -155,7 +155,7 @@ export class LegacyRequests {
   }
 
   /** Where several servers are: a level that this one may not know yet. */
-  #levelFirst({ scope, levels }: LocalSession, server: ServerName): AskedCall | null {
+  #levelFirst({ scope, levels }: LocalSession, server: ServerName): OutboundCall | null {
     const level = scope.server === null ? levels.call(server) : null
     const own = level === null ? undefined : this.#options.catalog().servers.get(server)
     if (level === null || own === undefined || !canLog(own)) return null

@@ -1,5 +1,5 @@
 import { isOfTask } from '../../calls/affinity.ts'
-import type { QuestionId, SessionId } from '../../../model/ids.ts'
+import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { FadingMap, type FadingMapOptions } from '../../../std/fading-map.ts'
 import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { paramOf, type ServerRequest } from '../../protocol/server-messages.ts'
@@ -14,14 +14,14 @@ import { withTasks } from './task-list.ts'
  * protocol wants it anyway.
  */
 export class ClientTasks {
-  readonly #byQuestion: FadingMap<QuestionId, ClientTask>
+  readonly #byQuestion: FadingMap<ServerRequestId, ClientTask>
 
   constructor(options: FadingMapOptions) {
     this.#byQuestion = new FadingMap(options)
   }
 
   /** Remembers the task with which the question has been answered, if it was. */
-  answered(id: QuestionId, { asker, session, serverToken }: TaskQuestion, result: JsonText): void {
+  answered(id: ServerRequestId, { asker, session, serverToken }: TaskQuestion, result: JsonText): void {
     const taskId = jsonScalarAt(result, 'task', 'taskId')
     if (typeof taskId !== 'string' || taskId.length + (serverToken?.length ?? 0) > idsLengthMax) return
     const token = serverToken === null ? null : detachJson(serverToken)
@@ -29,7 +29,7 @@ export class ClientTasks {
   }
 
   /** By the question that it answered: the token of its progress. */
-  get(id: QuestionId): TaskQuestion | undefined {
+  get(id: ServerRequestId): TaskQuestion | undefined {
     return this.#byQuestion.get(id)
   }
 

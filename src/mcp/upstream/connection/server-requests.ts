@@ -1,4 +1,4 @@
-import type { QuestionId, SessionId } from '../../../model/ids.ts'
+import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import {
   detachJson,
   editJson,
@@ -23,14 +23,14 @@ import type { ClientTasks } from './client-tasks.ts'
  * What servers on this node ask clients and have no answer to yet. The client sees an id of ours, which finds this node
  * again from everywhere; the server gets its own id back. Only the session that was asked can answer.
  */
-export class Questions {
+export class ServerRequests {
   /** With which some have been answered. */
   readonly tasks: ClientTasks
-  readonly #nextId: () => QuestionId
+  readonly #nextId: () => ServerRequestId
   readonly #openMax: number
-  readonly #open = new Map<QuestionId, Question>()
+  readonly #open = new Map<ServerRequestId, Question>()
 
-  constructor({ nextId, openMax, tasks }: QuestionsOptions) {
+  constructor({ nextId, openMax, tasks }: ServerRequestsOptions) {
     this.#nextId = nextId
     this.#openMax = openMax
     this.tasks = tasks
@@ -67,7 +67,7 @@ export class Questions {
   }
 
   /** Answers on behalf of whichever session was asked. */
-  respond(id: QuestionId, answer: Parameters<Questions['answer']>[2]): void {
+  respond(id: ServerRequestId, answer: Parameters<ServerRequests['answer']>[2]): void {
     const question = this.#open.get(id)
     if (question !== undefined) this.answer(question.session, id, answer)
   }
@@ -75,7 +75,7 @@ export class Questions {
   /** `result`, or else `error`: the client's own. */
   answer(
     session: SessionId,
-    id: QuestionId,
+    id: ServerRequestId,
     answer: { readonly result: JsonText } | { readonly error: JsonText },
   ): void {
     const question = this.#open.get(id)
@@ -89,7 +89,7 @@ export class Questions {
   }
 
   /** The client tells how far it is with its answer, or with the task that was its answer. */
-  progress(session: SessionId, id: QuestionId, params: JsonText): void {
+  progress(session: SessionId, id: ServerRequestId, params: JsonText): void {
     const question = this.#open.get(id) ?? this.tasks.get(id)
     const range = jsonMember(params, 'progressToken')
     if (question?.session !== session || question.serverToken === null || range === undefined) return
@@ -129,14 +129,14 @@ export class Questions {
     return this.#open.size
   }
 
-  #withdraw(id: QuestionId, reason: string): void {
+  #withdraw(id: ServerRequestId, reason: string): void {
     const question = this.#open.get(id)
     if (question === undefined) return
     this.#close(id, null)
     question.deliver(notificationText('notifications/cancelled', toJsonText({ requestId: id, reason })))
   }
 
-  #close(id: QuestionId, answer: ((question: Question) => string) | null): void {
+  #close(id: ServerRequestId, answer: ((question: Question) => string) | null): void {
     const question = this.#open.get(id)
     if (question === undefined) return
     this.#open.delete(id)
@@ -146,8 +146,8 @@ export class Questions {
   }
 }
 
-export type QuestionsOptions = {
-  readonly nextId: () => QuestionId
+export type ServerRequestsOptions = {
+  readonly nextId: () => ServerRequestId
   /** Of one asker. Beyond, its oldest question is taken back. */
   readonly openMax: number
   readonly tasks: ClientTasks
@@ -156,7 +156,7 @@ export type QuestionsOptions = {
 /** One connection, as one that asks. */
 export type Asker = {
   /** By the server's own id, and the stream that it came on. */
-  readonly open: Map<string, QuestionId>
+  readonly open: Map<string, ServerRequestId>
   answer(text: string): void
   /** A notification. */
   tell(text: string): void
@@ -187,7 +187,7 @@ type Question = Asked & {
 const unanswered = -32_603
 
 /** A cancel may come on another stream than its question, where that leaves no doubt which is meant. */
-function onlyOf(asker: Asker, key: string): QuestionId | undefined {
+function onlyOf(asker: Asker, key: string): ServerRequestId | undefined {
   const [only, ...others] = [...asker.open].filter(([known]) => known.endsWith(key))
   return others.length === 0 ? only?.[1] : undefined
 }

@@ -22,7 +22,7 @@ import {
   withMeta,
 } from '../../protocol/modern.ts'
 import { errorCodeOf, readServerMessages } from '../../protocol/server-messages.ts'
-import type { Asker, Questions } from '../connection/server-requests.ts'
+import type { Asker, ServerRequests } from '../connection/server-requests.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 
 /** A legacy client's call to a modern server: each `input_required` result becomes server-initiated requests and a retry. */
@@ -31,7 +31,7 @@ export type InputRounds = {
   readonly capabilities: JsonText
   readonly listener: CallListener
   readonly cancelled: Signal
-  readonly questions: Questions
+  readonly questions: ServerRequests
   readonly clock: Clock
   /** For all rounds together. */
   readonly timeoutMs: number

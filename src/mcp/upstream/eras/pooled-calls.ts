@@ -1,4 +1,4 @@
-import type { CallId, QuestionId, SessionId } from '../../../model/ids.ts'
+import type { CallId, ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -49,7 +49,7 @@ export class PooledCalls {
         this.#options.notifyStream?.(stream, message)
     else if (session.holder !== null) session.holder.hear(message, unpacedFlow)
     else if (typeof question === 'string')
-      this.#options.questions.answer(id, question as QuestionId, { error: noCaller })
+      this.#options.questions.answer(id, question as ServerRequestId, { error: noCaller })
     return true
   }
 

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { NodeId, QuestionId } from '../../../model/ids.ts'
+import type { NodeId, ServerRequestId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
@@ -56,7 +56,7 @@ export class SuspendedCalls implements Upstreams {
 type SuspendedOptions = {
   readonly node: NodeId
   readonly upstreams: Upstreams
-  readonly respond: (question: QuestionId, response: { result: JsonText } | { error: JsonText }) => void
+  readonly respond: (question: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
   /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
   readonly clock: Clock
@@ -80,7 +80,7 @@ class OpenCall implements CallListener {
   readonly #registry: Map<string, OpenCall>
   readonly #call: Call
   readonly #cancelled = new LightSignal()
-  #inputs: Map<QuestionId, JsonText> | null = null
+  #inputs: Map<ServerRequestId, JsonText> | null = null
   #round: Round | null = null
   #suspension: { readonly id: string; readonly timer: Timer } | null = null
   #drainHold: Timer | null = null
@@ -130,9 +130,9 @@ class OpenCall implements CallListener {
   hear(message: JsonText, flow: Flow): void {
     const [id, method] = [jsonScalarAt(message, 'id'), jsonScalarAt(message, 'method')]
     const params = objectAt(message, 'params') ?? emptyObject
-    if (typeof id === 'string') return this.#ask(id as QuestionId, method, params)
+    if (typeof id === 'string') return this.#ask(id as ServerRequestId, method, params)
     if (method === 'notifications/cancelled')
-      return void this.#inputs?.delete(jsonScalarAt(params, 'requestId') as QuestionId)
+      return void this.#inputs?.delete(jsonScalarAt(params, 'requestId') as ServerRequestId)
     if (this.#round === null) return
     const { call, listener } = this.#round
     this.#flow = flow
@@ -143,7 +143,7 @@ class OpenCall implements CallListener {
       listener.hear(patched(message, { params: patched(params, { progressToken }) }), flow)
   }
 
-  #ask(question: QuestionId, method: unknown, params: JsonText): void {
+  #ask(question: ServerRequestId, method: unknown, params: JsonText): void {
     const capability = capabilityFor(method)
     if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted)
       return this.#options.respond(question, { error: rpcError(rpcCodes.methodNotFound, 'Method not found') })

@@ -23,7 +23,7 @@ import type { PinFilter } from './pin-filter.ts'
  */
 type Kind = keyof OfferedNames
 
-export class Allowance {
+export class ListingFilter {
   readonly #rules: Readonly<Record<Kind, Rules>>
   readonly #isEverything: boolean
   readonly #pins: PinFilter | undefined

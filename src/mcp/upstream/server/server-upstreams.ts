@@ -9,8 +9,8 @@ import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import type { PendingCall } from './health-monitor.ts'
-import { Allowance } from '../listings/listing-filter.ts'
-import { OwnUpstreams, type OwnOptions } from './session-upstreams.ts'
+import { ListingFilter } from '../listings/listing-filter.ts'
+import { SessionUpstreams, type OwnOptions } from './session-upstreams.ts'
 import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
 import type { ClientSession, UpstreamStatus } from './upstream.ts'
 import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
@@ -38,9 +38,9 @@ export type ServerOptions = Omit<
 export class ServerUpstreams {
   readonly #options: ServerOptions
   readonly #shared: SharedUpstream
-  readonly #own: OwnUpstreams
+  readonly #own: SessionUpstreams
   readonly #bridge: EraBridge
-  readonly #allowance: Allowance
+  readonly #allowance: ListingFilter
   readonly #pinFilter: PinFilter | undefined
   /** The last listings, including withheld tools. */
   #listed: Offer | null = null
@@ -66,7 +66,7 @@ export class ServerUpstreams {
     const { server, pins } = options
     if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
       this.#pinFilter = new PinFilter(server, pins, () => this.#publish())
-    this.#allowance = new Allowance(server, this.#pinFilter)
+    this.#allowance = new ListingFilter(server, this.#pinFilter)
     const ping = { isSupported: null }
     this.#shared = new SharedUpstream({
       ping,
@@ -74,7 +74,7 @@ export class ServerUpstreams {
       ...options,
       onStatus: (status) => this.#onStatus(status),
     })
-    this.#own = new OwnUpstreams({
+    this.#own = new SessionUpstreams({
       ...options,
       ping,
       keepsState: () => this.#shared.isolation === 'session' && options.server.link.kind === 'stdio',

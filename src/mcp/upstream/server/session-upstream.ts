@@ -17,7 +17,7 @@ import type { ClientSession } from './upstream.ts'
  * One session's own upstream: one connection, made with the client's own words, from its opening to its end. All that the
  * server says is for the session; the level and the subscriptions of its record are said before its first call.
  */
-export class OwnUpstream implements Audience {
+export class SessionUpstream implements Audience {
   readonly session: SessionId
   readonly connection: McpConnection
   /** Never rejects; null: it takes calls. */
@@ -221,11 +221,11 @@ export type OwnUser = { readonly session: SessionId; readonly client: ClientSess
 
 export type OwnEvents = {
   /** It takes calls. */
-  opened(own: OwnUpstream): void
+  opened(own: SessionUpstream): void
   /** Its server says that it offers something else. */
-  listsChanged(own: OwnUpstream, kinds: readonly ListKind[]): void
+  listsChanged(own: SessionUpstream, kinds: readonly ListKind[]): void
   /** Once: it takes no call any more. */
-  ended(own: OwnUpstream, end: OwnEnd): void
+  ended(own: SessionUpstream, end: OwnEnd): void
 }
 
 export type OwnEnd = {

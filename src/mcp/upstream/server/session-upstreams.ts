@@ -15,8 +15,8 @@ import type { LinkSource } from '../connection/link.ts'
 import { isUnknownTask, lostMemory, lostTask, restsOnMemory } from '../connection/lost-session-state.ts'
 import { listAskedBy, offerTooLarge, type ListKind } from '../listings/listings.ts'
 import { OwnLists, type Listed, type OwnListsOptions } from '../listings/session-listings.ts'
-import { OwnUpstream, type OwnEnd, type OwnEvents, type OwnUser } from './session-upstream.ts'
-import type { Questions } from '../connection/server-requests.ts'
+import { SessionUpstream, type OwnEnd, type OwnEvents, type OwnUser } from './session-upstream.ts'
+import type { ServerRequests } from '../connection/server-requests.ts'
 import type { ConnectionOutcome, Party } from '../connection/requests.ts'
 import { callTime, healthyAfter, timeOf } from './supervised-upstream.ts'
 import { notSent } from '../connection/unanswered.ts'
@@ -38,7 +38,7 @@ export type OwnOptions = {
   readonly roots?: RootsSource | undefined
   readonly ping: PingSupport
   readonly clients: Clients
-  readonly questions: Questions
+  readonly questions: ServerRequests
   readonly mask: (text: string) => string
   readonly log: Log
   readonly clock: Clock
@@ -51,12 +51,12 @@ export type OwnOptions = {
   listsChanged(kinds: readonly ListKind[]): void
 } & Pick<OwnListsOptions, 'offered' | 'allowed'>
 
-export class OwnUpstreams {
+export class SessionUpstreams {
   readonly #options: OwnOptions
   /** Those that take calls; the one longest unused is first. */
-  readonly #open = new Map<SessionId, OwnUpstream>()
+  readonly #open = new Map<SessionId, SessionUpstream>()
   /** Those that take none any more, until they are closed. */
-  readonly #leaving = new Set<OwnUpstream>()
+  readonly #leaving = new Set<SessionUpstream>()
   /** Of sessions that lost theirs. */
   readonly #reopenings = new Map<SessionId, Reopening>()
   readonly #lists: OwnLists
@@ -157,7 +157,7 @@ export class OwnUpstreams {
   }
 
   async #callOn(
-    own: OwnUpstream,
+    own: SessionUpstream,
     call: Call,
     { deadline, party, cancelled }: { deadline: number; party: Party; cancelled: Signal },
   ): Promise<ConnectionOutcome> {
@@ -179,7 +179,7 @@ export class OwnUpstreams {
   }
 
   /** The session's upstream, opened if need be, as the one used last. */
-  #use(user: OwnUser): OwnUpstream | OperatingError {
+  #use(user: OwnUser): SessionUpstream | OperatingError {
     const { session } = user
     const known = this.#open.get(session)
     if (known !== undefined) {
@@ -200,7 +200,7 @@ export class OwnUpstreams {
       const message = `server ${server.name} serves ${server.isolatedMax} busy sessions on this node; retry later or raise isolatedMax`
       return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: limits.isolatedRetryAfterMs })
     }
-    const own = new OwnUpstream(user, this.#options, this.#events)
+    const own = new SessionUpstream(user, this.#options, this.#events)
     this.#open.set(session, own)
     const reopening = this.#reopenings.get(session)
     if (reopening?.isTold === true) {
@@ -238,7 +238,7 @@ export class OwnUpstreams {
     return this.#open.size < isolatedMax
   }
 
-  #onEnded(own: OwnUpstream, end: OwnEnd): void {
+  #onEnded(own: SessionUpstream, end: OwnEnd): void {
     const { session } = own
     if (this.#open.get(session) === own) this.#open.delete(session)
     this.#leaving.add(own)
@@ -247,7 +247,7 @@ export class OwnUpstreams {
   }
 
   /** Calls open it again, but not in a hurry; where the session is subscribed to something that needs no call. */
-  #lost({ session, isOpen, callers, owesWord }: OwnUpstream, { isForgotten, livedMs }: OwnEnd): void {
+  #lost({ session, isOpen, callers, owesWord }: SessionUpstream, { isForgotten, livedMs }: OwnEnd): void {
     const { clock, limits, log, server } = this.#options
     const { restartsMax } = limits
     const reopening = this.#reopeningOf(session)

@@ -20,7 +20,7 @@ import { paramOf, type ServerNotification, type ServerRequest } from '../../prot
 import type { Audience, McpConnection } from '../connection/mcp-connection.ts'
 import { isUnknownTask, lostTask } from '../connection/lost-session-state.ts'
 import { listsChangedBy, type ListKind } from '../listings/listings.ts'
-import type { Questions } from '../connection/server-requests.ts'
+import type { ServerRequests } from '../connection/server-requests.ts'
 import type { Party, UnderWay } from '../connection/requests.ts'
 import { SharedLevels } from '../connection/shared-levels.ts'
 import { SharedSubscriptions, type Hearer } from '../connection/shared-subscriptions.ts'
@@ -35,7 +35,7 @@ import type { UpstreamStatus } from './upstream.ts'
  */
 export type SharedOptions = Omit<SupervisedOptions, 'audience' | 'ready' | 'lost' | 'refused'> & {
   readonly clients: Clients
-  readonly questions: Questions
+  readonly questions: ServerRequests
   mail(session: SessionId, message: JsonText): void
 }
 

@@ -22,7 +22,7 @@ import { refreshListMethod, type ListKind } from '../listings/listings.ts'
 import type { CallTime } from '../connection/requests.ts'
 import type { UpstreamStatus } from './upstream.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { Allowance } from '../listings/listing-filter.ts'
+import { ListingFilter } from '../listings/listing-filter.ts'
 import type { RootsSource } from '../connection/roots.ts'
 
 /**
@@ -195,7 +195,7 @@ export class SupervisedUpstream {
 
   #track(connection: McpConnection): ListingTracker {
     const { server, log, clock, limits } = this.#options
-    const allowance = new Allowance(server)
+    const allowance = new ListingFilter(server)
     this.#tracker = new ListingTracker({
       server: server.name,
       log,

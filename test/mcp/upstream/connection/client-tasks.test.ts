@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
 import { ClientTasks } from '../../../../src/mcp/upstream/connection/client-tasks.ts'
 import type { Asker } from '../../../../src/mcp/upstream/connection/server-requests.ts'
-import type { QuestionId, SessionId } from '../../../../src/model/ids.ts'
+import type { ServerRequestId, SessionId } from '../../../../src/model/ids.ts'
 
 const [a, b] = ['a' as SessionId, 'b' as SessionId]
 
@@ -18,8 +18,8 @@ function make() {
     tasks,
     connect,
     wait: (ms: number) => (now += ms),
-    begin: (asker: Asker, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): QuestionId => {
-      const id = `q${(questions += 1)}` as QuestionId
+    begin: (asker: Asker, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): ServerRequestId => {
+      const id = `q${(questions += 1)}` as ServerRequestId
       tasks.answered(id, { asker, session, serverToken }, toJsonText({ task: { taskId } }))
       return id
     },

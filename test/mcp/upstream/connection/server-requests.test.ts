@@ -3,7 +3,7 @@ import { nodeOfQuestion } from '../../../../src/mcp/calls/server-request-ids.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
-import type { QuestionId, ServerName, SessionId } from '../../../../src/model/ids.ts'
+import type { ServerRequestId, ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import {
   addSession,
@@ -43,7 +43,7 @@ async function asked(test: UnderTest, session: SessionId, input: object = questi
   const heard: Heard[] = []
   const call = test.call(name, 'ask', input, { session, heard })
   const first = await waitFor('the question', () => heard[0])
-  return { call, heard, first, id: first.id as QuestionId }
+  return { call, heard, first, id: first.id as ServerRequestId }
 }
 
 const answered = async (call: ReturnType<UnderTest['call']>) => resultOf(await call).structuredContent
@@ -80,7 +80,11 @@ describe('a question of a server to a client', () => {
     const { test, a, b } = await start()
     const { call, id } = await asked(test, a)
     test.upstreams.say(b, { kind: 'answer', question: id, result: asJsonText('{"from":"b"}') })
-    test.upstreams.say(a, { kind: 'answer', question: `${id}x` as QuestionId, result: asJsonText('{"from":"guess"}') })
+    test.upstreams.say(a, {
+      kind: 'answer',
+      question: `${id}x` as ServerRequestId,
+      result: asJsonText('{"from":"guess"}'),
+    })
     test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{"from":"a"}') })
     test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{"from":"a again"}') })
     expect(await answered(call)).toMatchObject({ answer: { result: { from: 'a' } } })
@@ -115,7 +119,7 @@ describe('a question of a server to a client', () => {
       method: 'notifications/cancelled',
       params: { requestId: first?.id, reason: 'changed my mind' },
     })
-    test.upstreams.say(a, { kind: 'answer', question: first?.id as QuestionId, result: asJsonText('{}') })
+    test.upstreams.say(a, { kind: 'answer', question: first?.id as ServerRequestId, result: asJsonText('{}') })
     expect(await answered(call)).toEqual({ answer: 'none' })
   })
 
@@ -123,7 +127,7 @@ describe('a question of a server to a client', () => {
     const { test, a } = await start()
     await test.call(name, 'later', { delayMs: 20 }, { session: a })
     const mail = await waitFor('the mail', () => mailsTo(test, a).find(({ method }) => method === 'roots/list'))
-    test.upstreams.say(a, { kind: 'answer', question: mail.id as QuestionId, result: asJsonText('{"roots":[]}') })
+    test.upstreams.say(a, { kind: 'answer', question: mail.id as ServerRequestId, result: asJsonText('{"roots":[]}') })
     await waitFor('the answer', async () => {
       const { said } = resultOf(await test.call(name, 'who', {}, { session: a })).structuredContent as {
         said: string[]
@@ -152,7 +156,7 @@ describe('a question of a server to a client', () => {
     void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, heard })
     const { id } = await waitFor('the question', () => heard[0])
     await waitFor('more than the time', () => performance.now() > askedAt + 600)
-    test.upstreams.say(a, { kind: 'answer', question: id as QuestionId, result: asJsonText('{"late":1}') })
+    test.upstreams.say(a, { kind: 'answer', question: id as ServerRequestId, result: asJsonText('{"late":1}') })
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
@@ -294,18 +298,18 @@ describe('a task of a client', () => {
     running.push(test)
     await Promise.all([test.ready(name), test.ready(other)])
     const a = addSession(test, 'a', askable)
-    const ids = new Map<ServerName, QuestionId>()
+    const ids = new Map<ServerName, ServerRequestId>()
     for (const server of [name, other]) {
       const heard: Heard[] = []
       const call = test.call(server, 'ask', sampling, { session: a, heard })
-      const id = (await waitFor('the question', () => heard[0])).id as QuestionId
+      const id = (await waitFor('the question', () => heard[0])).id as ServerRequestId
       test.upstreams.say(a, { kind: 'answer', question: id, result: task(`of ${server}`) })
       expect(await answered(call)).toMatchObject({ answer: { result: { task: { taskId: `of ${server}` } } } })
       ids.set(server, id)
     }
     const heardBy = async (server: ServerName) =>
       resultOf(await test.call(server, 'who', {}, { session: a })).structuredContent as Record<string, unknown[]>
-    return { test, a, other, question: ids.get(name) as QuestionId, heardBy }
+    return { test, a, other, question: ids.get(name) as ServerRequestId, heardBy }
   }
 
   it('has its progress and its status told to the server that asked for it, and to no other', async () => {

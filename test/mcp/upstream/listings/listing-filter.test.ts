@@ -1,12 +1,12 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
-import { Allowance } from '../../../../src/mcp/upstream/listings/listing-filter.ts'
+import { ListingFilter } from '../../../../src/mcp/upstream/listings/listing-filter.ts'
 import type { OfferedNames } from '../../../../src/model/configured-server.ts'
 
 const rules = (given: Partial<OfferedNames> = {}): OfferedNames => ({ tools: [], resources: [], prompts: [], ...given })
-const allowance = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): Allowance =>
-  new Allowance({ allow: rules(given.allow), deny: rules(given.deny) })
+const allowance = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>
+  new ListingFilter({ allow: rules(given.allow), deny: rules(given.deny) })
 
 describe('what clients see of a server', () => {
   it.each([

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { deferred } from '../../../../src/std/deferred.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
-import type { QuestionId, ServerName, SessionId } from '../../../../src/model/ids.ts'
+import type { ServerRequestId, ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import { startAskingServer, type AskingServer, type OpenCall } from '../asking-http-server.ts'
 import {
@@ -120,7 +120,7 @@ describe('a question on a connection that sessions share', () => {
     call.send({ id: 'second', method: 'elicitation/create', params: {} })
     await waitFor('the next question', () => heard.length === 2)
     expect(heard.map(({ method }) => method)).toEqual(['elicitation/create', 'elicitation/create'])
-    test.upstreams.say(a, { kind: 'answer', question: heard[0]?.id as QuestionId, result: asJsonText('{"x":1}') })
+    test.upstreams.say(a, { kind: 'answer', question: heard[0]?.id as ServerRequestId, result: asJsonText('{"x":1}') })
     await waitFor('the answer', () => server.heard.some(({ message }) => message.id === 'first'))
     call.end()
     expect((await outcome).kind).toBe('result')
@@ -155,7 +155,7 @@ describe('a question on a connection that sessions share', () => {
     await waitFor('the questions', () => one.heard.length + two.heard.length === 2)
     test.upstreams.say(b, {
       kind: 'answer',
-      question: two.heard[0]?.id as QuestionId,
+      question: two.heard[0]?.id as ServerRequestId,
       result: asJsonText('{"from":"b"}'),
     })
     const answer = await waitFor('the answer', () => server.heard.find(({ what }) => what === 'answer'))
@@ -172,7 +172,7 @@ describe('a question on a connection that sessions share', () => {
     const begin = async ({ call, heard }: typeof one, session: SessionId, taskId: string): Promise<void> => {
       const before = heard.length
       call.send({ id: taskId, method: 'sampling/createMessage', params: { task: {} } })
-      const question = (await waitFor('the question', () => heard[before])).id as QuestionId
+      const question = (await waitFor('the question', () => heard[before])).id as ServerRequestId
       test.upstreams.say(session, { kind: 'answer', question, result: toJsonText({ task: { taskId } }) })
     }
     await begin(one, a, 'of a')
