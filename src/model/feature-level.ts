@@ -1,7 +1,7 @@
 import { OperatingError } from './operating-error.ts'
 
-/** The highest feature level that this build supports. Level 1 is the first release. */
-export const supportedFeatureLevel = 2
+/** The highest feature level that this build supports. Level 1 (0.1.0) and level 2 (0.2.0) are frozen. */
+export const supportedFeatureLevel = 3
 
 /** What a node announces in its handshake. The first release sends neither field. */
 export type LevelSupport = {

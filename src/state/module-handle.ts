@@ -3,6 +3,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { CommandResult } from './machine/result.ts'
 import { inputDepthMax, isDeeperThan } from './machine/frozen-json.ts'
 import type { ModuleCommand, ModuleStore } from './machine/module-store.ts'
+import { commandLevel } from './machine/module.ts'
 import type { CommandName, InputOf, ModuleChange, ReadonlyTables, ResultOf, StateModule } from './machine/module.ts'
 import { keyReusedReason } from './machine/idempotency-cache.ts'
 
@@ -12,6 +13,8 @@ export type ModuleHandle<Module extends StateModule> = {
   readonly tables: ReadonlyTables<Module['tables']>
   /** Whether the cluster has reached the module's feature level. Watchers are called when it does. */
   readonly isEnabled: boolean
+  /** Whether the cluster has reached the command's feature level. */
+  supports(name: CommandName<Module>): boolean
   readonly appliedIndex: number
   /** Log time of the last applied entry. It stands still while the cluster is idle. */
   readonly logTime: number
@@ -57,6 +60,7 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
     get isEnabled() {
       return state.featureLevel >= module.level
     },
+    supports: (name) => state.featureLevel >= commandLevel(module, name),
     get appliedIndex() {
       return state.appliedIndex
     },
@@ -69,7 +73,8 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
         throw new OperatingError('too-large', `${action}: JSON is nested more than ${inputDepthMax} levels deep`)
       }
       const command = { kind: 'module', module: module.name, name, input: JSON.stringify(input ?? null) } as const
-      if (state.featureLevel < module.level) await host.requireLevel(module.level, action, timeoutMs)
+      const level = commandLevel(module, name)
+      if (state.featureLevel < level) await host.requireLevel(level, action, timeoutMs)
       const idempotencyKey = key === null ? null : `${module.name}:${sha256Hex(key)}`
       const result = await host.propose({ command, idempotencyKey }, timeoutMs)
       if (result.kind === 'done') return result.value as never

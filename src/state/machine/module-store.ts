@@ -1,5 +1,6 @@
 import { assert } from '../../std/assert.ts'
 import { freezeJson } from './frozen-json.ts'
+import { commandLevel } from './module.ts'
 import type { ApplyContext, ModuleChange, ReadonlyTables, StateModule, TableSpecs } from './module.ts'
 import { IndexedRows, TableStore } from './table-store.ts'
 import type { Row, RowWrite } from './table-store.ts'
@@ -42,7 +43,7 @@ export class ModuleStore {
   /** The feature level that the command needs, or undefined if it is unknown. */
   levelOf({ module, name }: ModuleCommand): number | undefined {
     const installed = this.#modules.get(module)
-    return installed?.handlers.has(name) === true ? installed.module.level : undefined
+    return installed?.handlers.has(name) === true ? commandLevel(installed.module, name) : undefined
   }
 
   hasTable(name: string): boolean {

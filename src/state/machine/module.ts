@@ -11,6 +11,8 @@ export type StateModule<Specs extends TableSpecs = TableSpecs, Commands = unknow
   readonly level: number
   readonly tables: Specs
   readonly commands: Commands
+  /** Commands that were added after the module's release, with the feature level that each needs. */
+  readonly commandLevels?: { readonly [Name in keyof NoInfer<Commands>]?: number }
   /** Edits the tables when `snapshot restore` or `raft recover` forms a new cluster. By default all records are kept. */
   onRestore?(context: ApplyContext<Specs>): void
 }
@@ -20,6 +22,12 @@ export function defineModule<
   Commands extends Record<string, (context: ApplyContext<Specs>, input: never) => unknown>,
 >(module: StateModule<Specs, Commands>): StateModule<Specs, Commands> {
   return module
+}
+
+/** The feature level that the cluster needs before the command is proposed. */
+export function commandLevel(module: StateModule, name: string): number {
+  const levels: Readonly<Record<string, number | undefined>> = module.commandLevels ?? {}
+  return levels[name] ?? module.level
 }
 
 export function table<Value>(spec: TableSpec<Value> = {}): TableSpec<Value> {
