@@ -15,6 +15,8 @@ export type ConfiguredServer = {
   readonly timeoutMaxMs: number
   readonly protocol: 'auto' | 'legacy' | 'modern'
   readonly isolation: 'auto' | 'shared' | 'session'
+  /** Which calls stay on one replica. Unset means `auto`. */
+  readonly affinity?: Affinity | null
   /** Maximum number of per-session connections. */
   readonly isolatedMax: number
   /** What clients see of it: names, or patterns with `*`. Of `allow` an empty list means all; `deny` wins. */
@@ -63,6 +65,9 @@ export type ConfiguredServer = {
     | { readonly kind: 'in-process' }
 }
 
+export const affinities = ['auto', 'principal', 'none'] as const
+export type Affinity = (typeof affinities)[number]
+
 export type PlacementPolicy = {
   /** Null runs a replica on every eligible node. */
   readonly replicas: number | null
@@ -71,6 +76,8 @@ export type PlacementPolicy = {
   readonly spread: string | null
   readonly exclusive: boolean
   readonly leaseMs: number
+  /** A replica sleeps after this long without a call. Unset means never. */
+  readonly idleMs?: number | null
 }
 
 export type ToolPolicy = {

@@ -15,6 +15,9 @@ export type ModuleHandle<Module extends StateModule> = {
   readonly isEnabled: boolean
   /** Whether the cluster has reached the command's feature level. */
   supports(name: CommandName<Module>): boolean
+  readonly featureLevel: number
+  /** Rejects with `upgrade-required` unless the cluster is at the level or can be raised to it now. */
+  requireLevel(level: number, action: string, timeoutMs?: number): Promise<void>
   readonly appliedIndex: number
   /** Log time of the last applied entry. It stands still while the cluster is idle. */
   readonly logTime: number
@@ -61,6 +64,10 @@ export function moduleHandle<Module extends StateModule>(module: Module, host: M
       return state.featureLevel >= module.level
     },
     supports: (name) => state.featureLevel >= commandLevel(module, name),
+    get featureLevel() {
+      return state.featureLevel
+    },
+    requireLevel: (level, action, timeoutMs = defaultTimeoutMs) => host.requireLevel(level, action, timeoutMs),
     get appliedIndex() {
       return state.appliedIndex
     },

@@ -49,6 +49,7 @@ export function memoryState<Module extends StateModule>(module: Module, { now = 
       const result = commit(envelope(module, name, input), time)
       return (result.kind === 'done' ? result.value : undefined) as ResultOf<Module['commands'][Name]>
     },
+    raiseLevel: (level: number) => void commit(envelope(featureLevelState, 'raise', level)),
     /** Moves log time forward with an empty entry. */
     advanceTo: (time: number) => void commit(null, time),
     capture: () => state.capture(),

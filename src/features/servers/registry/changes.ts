@@ -1,3 +1,4 @@
+import { level3KeysIn } from '../../../model/level-3-keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.ts'
@@ -79,6 +80,8 @@ export class RegistryChanges {
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
   async #prepare(name: string, { disabled, ...entry }: Entry): Promise<Prepared> {
     const checked = checkEntry(name, entry, this.#registry)
+    const newKeys = level3KeysIn(checked.server)
+    if (newKeys.length > 0) await this.#registry.state.requireLevel(3, `server "${name}": ${newKeys.join(', ')}`)
     const registration = await toRegistration(checked, this.#registry)
     const { config, warnings, written } = checked
     return { registration, disabled: disabled === true || config.disabled, warnings, written }

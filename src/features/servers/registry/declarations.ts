@@ -13,7 +13,8 @@ export async function publishDeclarations(
   if (!state.isEnabled) return
   const { declared, profiles } = state.tables
   const changed = [...new Set([...registry.entries.keys(), ...declared.keys()])].flatMap((name) => {
-    const own = registry.own(name)?.declaration
+    const declaration = registry.own(name)?.declaration
+    const own = declaration && registry.awaitedUpgrade(declaration.policy) === null ? declaration : undefined
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
   })
   const profile: NodeProfile = { generation, guards: config.registry, capacity: declaredAmounts(config.node.capacity) }

@@ -3,6 +3,7 @@ import { resolveServer } from '../../../config/servers.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
+import { level3KeysIn } from '../../../model/level-3-keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -53,6 +54,12 @@ export class Registry implements RegistrationContext {
   /** The definition from this node's file or program. */
   own(name: string): OwnServer | undefined {
     return this.#mounted.get(name) ?? this.#fromFile.get(name)
+  }
+
+  /** Why the cluster cannot take this definition yet, or null. Until it can, the node neither declares nor runs it. */
+  awaitedUpgrade(definition: object): string | null {
+    const keys = this.state.featureLevel < 3 ? level3KeysIn(definition) : []
+    return keys.length === 0 ? null : `${keys.join(', ')} needs feature level 3; run "quorate upgrade status"`
   }
 
   configure(config: Config): void {
@@ -120,10 +127,11 @@ export class Registry implements RegistrationContext {
       placement: withReplicas(exclusive ?? agreed.at(-1) ?? policy.placement),
       disabled: override ?? disabled,
       restartedAt: tables.restarts.get(name) ?? 0,
-      exclusion({ id, labels }) {
+      exclusion: ({ id, labels }) => {
         const declaration = byNode.get(id)
         if (declaration === undefined) return 'does not define the server'
-        return (override ?? declaration.disabled) ? 'disabled' : labelMismatch(declaration.policy, labels)
+        if (override ?? declaration.disabled) return 'disabled'
+        return labelMismatch(declaration.policy, labels) ?? this.awaitedUpgrade(declaration.policy)
       },
       resolve: () => this.own(name) ?? new OperatingError('not-here', `this node does not define server ${name}`),
     }

@@ -106,3 +106,20 @@ it.each([
 ])('accepts the patch %j', async (patch, entry) => {
   expect(await patched(entry, patch)).toEqual([])
 })
+
+it('neither declares nor runs a definition with a level-3 key until the cluster is at that level', async () => {
+  const { state, join } = cluster()
+  const a = await join('a')
+  a.mount({ ...inProcessServer('new', a.config.orchestration, {}), affinity: 'principal' })
+  a.mount({ ...inProcessServer('old', a.config.orchestration, {}), affinity: null })
+  const exclusion = () => a.entries.get('new').exclusion({ id: 'a', labels: {} })
+  await publishDeclarations(a, { node: 'a', generation: 1 })
+  expect(state.tables.declared.keys()).toEqual(['old'])
+  expect(JSON.stringify(state.tables.declared.values())).not.toContain('affinity')
+  expect(exclusion()).toContain('affinity needs feature level 3')
+
+  state.raiseLevel(3)
+  await publishDeclarations(a, { node: 'a', generation: 1 })
+  expect(state.tables.declared.has('new')).toBe(true)
+  expect(exclusion()).toBeNull()
+})
