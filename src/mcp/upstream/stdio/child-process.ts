@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import type { Readable } from 'node:stream'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
@@ -12,6 +12,7 @@ import { TurnBudget } from '../connection/turn-budget.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { childEnvironment } from './environment.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
+import { spawnIsolated } from './spawn-isolated.ts'
 
 /**
  * One child process in a group of its own, started without a shell and with a minimal environment. Its record stands
@@ -50,11 +51,9 @@ export class Child {
     this.#options = options
     this.#events = events
     const { command, args, env, cwd } = options.link
-    this.#process = spawn(command, [...args], {
+    this.#process = spawnIsolated(command, args, {
       cwd: cwd ?? undefined,
       env: childEnvironment(process.env, env),
-      detached: true,
-      shell: false,
       stdio: ['pipe', 'pipe', 'pipe'],
     })
     this.#record()
