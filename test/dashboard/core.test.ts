@@ -50,8 +50,20 @@ describe('forms', () => {
       command: 'c',
       args: ['a b', 'c'],
       env: { K: 'a=b' },
+      placement: { replicas: 1 },
     })
     expect(() => serverEntryOf({ command: 'c', env: 'K' })).toThrow('expected NAME=VALUE')
+  })
+
+  it.each([
+    [{ command: 'c', replicas: '' }, { replicas: 1 }],
+    [{ command: 'c', replicas: ' All ' }, undefined],
+    [{ url: 'u', replicas: '' }, undefined],
+    [{ json: '{"command":"c","placement":{"spread":"zone"}}' }, { replicas: 1, spread: 'zone' }],
+    [{ json: '{"command":"c","placement":{"replicas":null}}' }, { replicas: null }],
+    [{ json: '{"url":"u"}' }, undefined],
+  ])('gives a command one replica unless asked otherwise: %j', (fields, placement) => {
+    expect(serverEntryOf(fields).placement).toEqual(placement)
   })
 })
 

@@ -6,7 +6,7 @@ import { connect } from 'node:net'
 import path from 'node:path'
 import { packageRoot } from '../../std/package-root.ts'
 import type { Command } from 'commander'
-import { deriveDevNodes, type DevNode } from '../../config/dev.ts'
+import { deriveDevNodes, withClientDefaults, type DevNode } from '../../config/dev.ts'
 import type { LoadedConfig } from '../../config/load.ts'
 import { valueAt } from '../../config/values.ts'
 import { realClock } from '../../std/clock.ts'
@@ -49,10 +49,12 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   const count = wholeNumberOption('--nodes', options.nodes, 1)
   if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
   const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
-  const base = options.config === undefined ? withOwnPrograms(given) : given
+  const { base, singles } = withClientDefaults(options.config === undefined ? withOwnPrograms(given) : given)
   const nodes = deriveDevNodes({ base, count, dataDir: options.dataDir })
   for (const node of nodes) await refuseTaken(node)
   say(terminal, `starting ${count} ${count === 1 ? 'node' : 'nodes'}, data in ${options.dataDir}`)
+  if (count > 1 && singles.length > 0)
+    say(terminal, `each stdio server gets one replica (${singles.join(', ')}); for more, set its placement.replicas`)
   const processes = nodes.map((node) => startDevNode(node, terminal.env))
   const stopping = new AbortController()
   const signal = AbortSignal.any([terminal.interrupted, stopping.signal])

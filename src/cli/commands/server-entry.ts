@@ -23,7 +23,7 @@ export function takesEntry(command: Command): Command {
     .option('-f, --file <file>', 'read the entry from a YAML, JSON or TOML file; - for stdin')
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
-    .option('--replicas <n>', 'number of nodes that run the server (default: all eligible nodes)')
+    .option('--replicas <n|all>', 'nodes that run the server (default for add: 1 for a command, all for a URL)')
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
     .option('--exclusive', 'stop a replica before starting its replacement')
@@ -44,7 +44,7 @@ export async function entryFrom(
   for (const [key, value] of pairs('--env', given.env, /=/)) set(['env', key], value)
   for (const [key, value] of pairs('--header', given.header, /[:=]/)) set(['headers', key], value.trim())
   for (const [key, value] of pairs('--where', given.where, /=/)) set(['placement', 'where', key], value)
-  if (given.replicas !== undefined) set(['placement', 'replicas'], wholeNumberOption('--replicas', given.replicas, 1))
+  if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
   set(['placement', 'spread'], given.spread)
   set(['placement', 'exclusive'], given.exclusive)
   set(['domains'], given.domain)
@@ -52,6 +52,26 @@ export async function entryFrom(
   if (Object.keys(entry).length === 0)
     throw new OperatingError('bad-request', 'give a URL, a command after --, --file or other options; see --help')
   return entry
+}
+
+/**
+ * The entry with one replica, if it is a command that names no number. Copies of a stdio server do not share their state.
+ * Returns null if the entry needs no default.
+ */
+export function withOneReplica(entry: Entry): Entry | null {
+  const { placement = {}, command, transport } = entry
+  const isCommand = (command ?? (isObject(transport) ? transport['command'] : null) ?? null) !== null
+  if (!isCommand || (placement !== null && !isObject(placement)) || placement?.['replicas'] !== undefined) return null
+  return { ...entry, placement: { ...placement, replicas: 1 } }
+}
+
+/** Null stands for every eligible node. */
+function replicasOption(text: string, { exclusive }: EntryOptions): number | null {
+  if (text === 'all' && exclusive === true)
+    throw new OperatingError('bad-request', 'an exclusive server needs a number of replicas; give --replicas N')
+  if (text === 'all') return null
+  if (!/^\d+$/.test(text)) throw new OperatingError('bad-request', '--replicas takes a whole number from 1, or all')
+  return wholeNumberOption('--replicas', text, 1)
 }
 
 function fromTarget([first, ...args]: readonly string[]): Entry {

@@ -29,7 +29,7 @@ import {
   type NodeOptions,
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
-import { entryFrom, takesEntry, type EntryOptions } from './server-entry.ts'
+import { entryFrom, takesEntry, withOneReplica, type EntryOptions } from './server-entry.ts'
 import { printHeadroom, printLogLine, printMatrix, printServer, printServers } from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { addLoginVerbs } from './server-login.ts'
@@ -115,7 +115,12 @@ async function headroom({ terminal, client, options }: Invocation): Promise<void
 }
 
 async function add(invocation: Invocation): Promise<void> {
-  await awaitStart(invocation, 'registered', await invocation.client.call(serverAdd, await inputOf(invocation)))
+  const { terminal, client, name } = invocation
+  const input = await inputOf(invocation)
+  const single = withOneReplica(input)
+  const added = await client.call(serverAdd, { ...(single ?? input), name })
+  if (single !== null) say(terminal, `server ${name} gets one replica; for more, use --replicas N or --replicas all`)
+  await awaitStart(invocation, 'registered', added)
 }
 
 async function update(invocation: Invocation): Promise<void> {

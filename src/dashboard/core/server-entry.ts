@@ -13,11 +13,20 @@ export function serverEntryOf({
   if (json !== undefined) {
     const entry = parseField('The entry', json)
     if (!isObject(entry)) throw new Error('The entry must be a JSON object with "url" or "command".')
-    return entry
+    const placement = entry['placement'] ?? {}
+    if (!('command' in entry) || !isObject(placement)) return entry
+    return { ...entry, placement: { replicas: 1, ...placement } }
   }
-  const placement = replicas ? { replicas: Number(replicas) } : undefined
+  // Copies of a stdio server do not share their state, so a command gets one unless the form asks for more.
+  const placement = placementOf(replicas?.trim() || (url === undefined ? '1' : 'all'))
   if (url !== undefined) return { url: url.trim(), headers: pairsOf('Headers', ':', headers), placement }
   return { command: command?.trim(), args: linesOf(args), env: pairsOf('Environment', '=', env), placement }
+}
+
+function placementOf(replicas: string): JsonObject | undefined {
+  if (replicas.toLowerCase() === 'all') return undefined
+  if (!/^[1-9]\d*$/.test(replicas)) throw new Error('Replicas: expected a whole number from 1, or "all".')
+  return { replicas: Number(replicas) }
 }
 
 function linesOf(text = ''): string[] {

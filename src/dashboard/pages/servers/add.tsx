@@ -5,6 +5,10 @@ import { ActionButton, Field, Segments } from '../../components/forms.tsx'
 import { serverEntryOf } from '../../core/server-entry.ts'
 import { link } from '../../client/router.ts'
 
+const httpReplicasHint = 'A number, or "all" for one on every eligible node.'
+const stdioReplicasHint =
+  'One by default, because replicas do not share their state. A number, or "all" for every eligible node.'
+
 export function AddServer(): VNode {
   const [kind, setKind] = useState('HTTP')
   return (
@@ -44,12 +48,15 @@ export function AddServer(): VNode {
         </>
       )}
       {kind === 'JSON' ? (
-        <Field label="Entry" hint="One mcpServers entry, with any of its keys.">
+        <Field
+          label="Entry"
+          hint="One mcpServers entry, with any of its keys. A command gets one replica unless it sets placement.replicas."
+        >
           <textarea name="json" rows={10} required />
         </Field>
       ) : (
-        <Field label="Replicas" note="optional">
-          <input name="replicas" type="number" min={1} placeholder="One on every node" />
+        <Field label="Replicas" note="optional" hint={kind === 'stdio' ? stdioReplicasHint : httpReplicasHint}>
+          <input name="replicas" placeholder={kind === 'stdio' ? '1' : 'all'} />
         </Field>
       )}
     </ActionButton>
