@@ -9,7 +9,7 @@ import { objectOf } from './client.ts'
 import { jsonOption, urlOption, type CommandContext, type Work } from './command.ts'
 import { exitCodeOf, exitCodes, type ExitCode } from './exit-codes.ts'
 import { addStart, type StartNode } from './commands/start.ts'
-import { hasColour, harmless, type Terminal } from './printers/terminal.ts'
+import { hasColour, harmless, textOnly, writeStyled, type Terminal } from './printers/terminal.ts'
 
 export type ProgramOptions = {
   /** Arguments behind the program's name. */
@@ -19,7 +19,9 @@ export type ProgramOptions = {
   readonly startNode: StartNode
 }
 
-export async function runProgram({ args, terminal, version, startNode }: ProgramOptions): Promise<ExitCode> {
+export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
+  const { args, version, startNode } = options
+  const terminal = textOnly(options.terminal)
   let work: Work | null = null
   const context: CommandContext = { terminal, version, run: (chosen) => (work = chosen) }
   const program = makeProgram(context)
@@ -86,7 +88,7 @@ function printError(terminal: Terminal, error: unknown): void {
   const detail = typeof theirs === 'string' ? `: ${theirs}` : ''
   const retry = error instanceof OperatingError && error.retryAfterMs !== undefined ? waitText(error.retryAfterMs) : ''
   const message = harmless(terminal.stderr, `${describeError(error)}${detail}${retry}`)
-  terminal.stderr.write(`${colours.red('error')}: ${message}\n`)
+  writeStyled(terminal.stderr, `${colours.red('error')}: ${message}\n`)
 }
 
 function waitText(ms: number): string {

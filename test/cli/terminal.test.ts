@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
-import { shellWord } from '../../src/cli/printers/terminal.ts'
+import { shellWord, textOnly } from '../../src/cli/printers/terminal.ts'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
 const node = new FakeNode()
@@ -50,6 +50,33 @@ it.each([
     expect(stdout + stderr).not.toMatch(/(?!\n)\p{Cc}/u)
   }
   expect(JSON.parse(json.stdout)).toEqual({ result })
+})
+
+it.each([
+  ['kv get k', (printed) => printed],
+  ['kv get k --json', (printed) => printed.value],
+  ['kv list --json', (printed) => printed.entries[0].value],
+])('%s escapes control characters and keeps the value', async (command, valueOf) => {
+  const entry = { key: 'k', revision: 1, value: escapes }
+  node.answers.set('GET /v1/kv/k', { body: entry })
+  node.answers.set('GET /v1/kv', { body: { entries: [entry] } })
+  const { stdout } = await runAgainst(url, command.split(' '), { isTTY: true })
+  expect(stdout).not.toMatch(/(?!\n)\p{Cc}/u)
+  expect(valueOf(JSON.parse(stdout))).toBe(escapes)
+})
+
+it('escapes control characters in a usage error that quotes an argument', async () => {
+  const { stderr } = await runAgainst(url, [escapes], { isTTY: true })
+  expect(stderr).toContain(String.raw`\u001b]0;title\u0007\u009b2J`)
+})
+
+it('keeps any write to a terminal as text, and a write to a pipe exact', () => {
+  const written = []
+  const write = (data) => written.push(data)
+  const { stdout, stderr } = textOnly({ stdout: { write, isTTY: true }, stderr: { write } })
+  stdout.write(Buffer.from('a\u0008\u009B\tb\r\nc\rd'))
+  stderr.write(escapes)
+  expect(written).toEqual(['a\\u0008\\u009b\tb\nc\nd', escapes])
 })
 
 it('points to WSL instead of running a node on Windows, but allows client commands', async () => {

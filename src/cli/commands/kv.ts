@@ -9,8 +9,8 @@ import { fieldText, memberText, objectOf } from '../client.ts'
 import { argumentText, onward, revisionOption, talksToNode, withClient } from '../command.ts'
 import type { CommandContext, NodeOptions } from '../command.ts'
 import { watchKeys, type WatchOptions } from './kv-watch.ts'
-import { printJson, printRows, type Column } from '../printers/printers.ts'
-import { harmless, say } from '../printers/terminal.ts'
+import { printJson, printJsonText, printRows, type Column } from '../printers/printers.ts'
+import { say } from '../printers/terminal.ts'
 
 type ReadOptions = NodeOptions & { readonly stale?: boolean }
 type WriteOptions = NodeOptions & { readonly ifRevision?: string; readonly idempotencyKey?: string }
@@ -43,10 +43,11 @@ export function addKv(program: Command, context: CommandContext): void {
 const idempotencyHelp = 'apply the write once across retries with this key (1 to 255 visible ASCII characters)'
 
 function get(context: CommandContext, key: string, options: ReadOptions): ReturnType<typeof withClient> {
-  const { stdout } = context.terminal
+  const { terminal } = context
   return withClient(context, options, async (client) => {
     const { text } = await client.callWithText(kvGet, { key, consistency: consistencyOf(options) })
-    stdout.write(`${options.json === true ? text.trim() : harmless(stdout, memberText(text, 'value'))}\n`)
+    if (options.json === true) printJsonText(terminal, text.trim())
+    else terminal.stdout.write(`${memberText(text, 'value')}\n`)
   })
 }
 
@@ -97,7 +98,7 @@ function list(context: CommandContext, prefix: string, options: ReadOptions): Re
       else printRows(terminal, entries, entryColumns)
       after = body.next
     } while (typeof after === 'string')
-    if (options.json === true) terminal.stdout.write(`{"entries":[${texts.join(',')}]}\n`)
+    if (options.json === true) printJsonText(terminal, `{"entries":[${texts.join(',')}]}`)
     else if (isEmpty) say(terminal, `no keys found; set one with: ${onward(terminal, options, 'kv put KEY JSON')}`)
   })
 }

@@ -10,7 +10,7 @@ import { exitCodeOf, exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { nextCommands } from '../printers/run-hints.ts'
 import { elapsedText, errorText, stepDetail } from '../printers/run-printers.ts'
-import { hasColour, oneLine, say, type Terminal } from '../printers/terminal.ts'
+import { hasColour, oneLine, say, writeStyled, type Terminal } from '../printers/terminal.ts'
 
 const pollMs = 200
 const outageMaxMs = 60_000
@@ -79,7 +79,7 @@ class Display {
     const steps = Object.values(run.steps).toSorted((left, right) => changedAt(left) - changedAt(right))
     const width = Math.max(...steps.map(({ key }) => key.length))
     const lineOf = (step: StepView): string =>
-      `  ${step.key.padEnd(width)}  ${step.status.padEnd(12)}  ${elapsedText(step.startedAt, step.finishedAt).padStart(7)}  ${oneLine(stepDetail(step))}`.trimEnd()
+      `  ${oneLine(step.key).padEnd(width)}  ${oneLine(step.status).padEnd(12)}  ${elapsedText(step.startedAt, step.finishedAt).padStart(7)}  ${oneLine(stepDetail(step))}`.trimEnd()
     this.note(`run ${run.id} of ${run.workflow}`)
     for (const step of steps) {
       const state = `${step.status} ${stepDetail(step)}`
@@ -90,7 +90,7 @@ class Display {
       )
         continue
       this.#logged.set(step.key, state)
-      stderr.write(`${this.#paint(step, lineOf(step))}\n`)
+      writeStyled(stderr, `${this.#paint(step, lineOf(step))}\n`)
     }
     const elapsed = elapsedText(run.createdAt, run.finishedAt)
     if (run.finishedAt !== undefined)
@@ -106,7 +106,7 @@ class Display {
   }
 
   #erase(): void {
-    if (this.#liveLines > 0) this.#terminal.stderr.write(`\u001B[${this.#liveLines}A\r\u001B[J`)
+    if (this.#liveLines > 0) writeStyled(this.#terminal.stderr, `\u001B[${this.#liveLines}A\r\u001B[J`)
     this.#liveLines = 0
   }
 

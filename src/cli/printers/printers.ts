@@ -1,7 +1,8 @@
 /** Rows for people and for programs: a table on a terminal, tab-separated lines without one, JSON when asked. */
 import Table from 'cli-table3'
 import { createColors } from 'picocolors'
-import { hasColour, oneLine, type Terminal } from './terminal.ts'
+import { escapeControls } from '../../std/escape-controls.ts'
+import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
 
 export type Column<Row> = {
   readonly title: string
@@ -14,10 +15,9 @@ export function printJson(terminal: Terminal, value: unknown): void {
   printJsonText(terminal, JSON.stringify(value ?? null, null, terminal.stdout.isTTY === true ? 2 : undefined))
 }
 
-/** JSON allows raw C1 control characters, which terminals obey. Escaping them keeps the value. */
+/** JSON allows raw C1 control characters, which terminals obey, also behind a pipe. Escaping them keeps the value. */
 export function printJsonText({ stdout }: Terminal, json: string): void {
-  const escape = (character: string): string => `\\u00${character.charCodeAt(0).toString(16)}`
-  stdout.write(`${stdout.isTTY === true ? json.replaceAll(/[\u007F-\u009F]/g, escape) : json}\n`)
+  stdout.write(`${json.replaceAll(/[\u007F-\u009F]/g, escapeControls)}\n`)
 }
 
 /** Tab-separated lines carry no titles, so that they need no cutting off. */
@@ -29,9 +29,9 @@ export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns
     return
   }
   const colours = createColors(hasColour(terminal, stdout))
-  const table = new Table({ head: columns.map((column) => colours.bold(column.title)), chars: noLines, style: noStyle })
+  const table = new Table({ head: columns.map((column) => colours.bold(oneLine(column.title))), chars: noLines, style: noStyle })
   for (const line of cells) table.push(line.map((cell, index) => cut(cell, columns[index]?.max ?? 60)))
-  stdout.write(`${table.toString()}\n`)
+  writeStyled(stdout, `${table.toString()}\n`)
 }
 
 /** Name and value, one a line. */

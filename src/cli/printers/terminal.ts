@@ -1,4 +1,5 @@
 import { deferred } from '../../std/deferred.ts'
+import { escapeControls } from '../../std/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
@@ -25,7 +26,43 @@ export type Terminal = {
 export type Output = {
   write(data: string | Uint8Array): unknown
   readonly isTTY?: boolean
-  readonly columns?: number
+  readonly columns?: number | undefined
+  /** The stream behind a text-only output. */
+  readonly raw?: Output
+}
+
+/**
+ * The terminal that every command gets: whatever it writes to a TTY stays text, so stored values and servers cannot
+ * send escape sequences. Pipes and files get the exact bytes.
+ */
+export function textOnly(terminal: Terminal): Terminal {
+  // Spreading would call the getters, which mark stdin as used.
+  return Object.defineProperties({} as Terminal, {
+    ...Object.getOwnPropertyDescriptors(terminal),
+    stdout: { value: textOutput(terminal.stdout), enumerable: true },
+    stderr: { value: textOutput(terminal.stderr), enumerable: true },
+  })
+}
+
+function textOutput(raw: Output): Output {
+  if (raw.isTTY !== true) return raw
+  return {
+    raw,
+    isTTY: true,
+    get columns() {
+      return raw.columns
+    },
+    write(data) {
+      const text = typeof data === 'string' ? data : Buffer.from(data).toString()
+      return raw.write(escapeControls(text.replaceAll(/\r\n?/g, '\n')))
+    },
+  }
+}
+
+/** Writes the CLI's own colours and cursor movements. Pass any foreign text through `oneLine` or `harmless` first. */
+export function writeStyled(output: Output, text: string): void {
+  const target = output.raw ?? output
+  target.write(text)
 }
 
 /** What comes from stdin, which may be never: an interrupt ends the wait with `cancelled`. */

@@ -4,6 +4,7 @@
  * read does not stop the node.
  */
 import { pino, type DestinationStream, type Logger } from 'pino'
+import { escapeControls } from '../escape-controls.ts'
 import type { Log, LogFields } from './log.ts'
 import { redact } from './redactor.ts'
 
@@ -24,7 +25,8 @@ export function makeLog(options: { level: LogLevel; destination?: DestinationStr
       const lines = lost
       lost = 0
       if (lines > 0) logger.warn({ event: 'log-lines-lost', lines })
-      process.stderr.write(line)
+      // JSON leaves C1 control characters raw, and a log is often read in a terminal.
+      process.stderr.write(escapeControls(line))
     },
   }
   const logger = pino(
