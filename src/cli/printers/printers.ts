@@ -29,7 +29,11 @@ export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns
     return
   }
   const colours = createColors(hasColour(terminal, stdout))
-  const table = new Table({ head: columns.map((column) => colours.bold(oneLine(column.title))), chars: noLines, style: noStyle })
+  const table = new Table({
+    head: columns.map((column) => colours.bold(oneLine(column.title))),
+    chars: noLines,
+    style: noStyle,
+  })
   for (const line of cells) table.push(line.map((cell, index) => cut(cell, columns[index]?.max ?? 60)))
   writeStyled(stdout, `${table.toString()}\n`)
 }

@@ -77,6 +77,7 @@ it('locks out a node that was skipped until it gets the new file', { tags: ['soa
   editConfig(n3, (config) => (config.cluster.secretFile = fileOf('fourth')))
   await n3.restart()
   await untilStates('current,current,current,current')
+  expect(existsSync(path.join(n3.dataDir, 'secrets.json'))).toBe(false)
 
   editConfig(n1, (config) => (config.cluster.secretFile = fileOf('fourth')))
   await n1.restart()

@@ -13,10 +13,12 @@ export class HeldSecrets {
   readonly #file: string
   readonly #listeners: (() => void)[] = []
   #stored: Stored
+  #hasUnusedCopy: boolean
 
-  private constructor(file: string, stored: Stored) {
+  private constructor(file: string, stored: Stored, hasUnusedCopy: boolean) {
     this.#file = file
     this.#stored = stored
+    this.#hasUnusedCopy = hasUnusedCopy
   }
 
   /** A configured secret that this node has never held wins: that is how a node that missed a rotation gets the new one. */
@@ -24,7 +26,18 @@ export class HeldSecrets {
     const file = path.join(dataDir, secretsFileName)
     const stored = await readStored(file)
     const isKnown = stored?.knownIds.includes(idOf(configured)) === true
-    return new HeldSecrets(file, isKnown ? stored : { secret: configured, knownIds: stored?.knownIds ?? [] })
+    // A crash during a write leaves a secret in the temporary file.
+    await rm(`${file}.new`, { force: true })
+    if (isKnown) return new HeldSecrets(file, stored, false)
+    return new HeldSecrets(file, { secret: configured, knownIds: stored?.knownIds ?? [] }, stored !== null)
+  }
+
+  /**
+   * The file holds a secret that the configuration overrides. The configured one may be a mistake, so the file stays
+   * until `replace` confirms it.
+   */
+  get hasUnusedCopy(): boolean {
+    return this.#hasUnusedCopy
   }
 
   get texts(): Secrets<string> {
@@ -41,18 +54,28 @@ export class HeldSecrets {
 
   /** Takes effect once it is durable. Calls must not overlap. */
   async replace(secrets: Secrets<string>): Promise<void> {
-    if (secrets.secret === this.#stored.secret && secrets.nextSecret === this.#stored.nextSecret) return
+    if (secrets.secret === this.#stored.secret && secrets.nextSecret === this.#stored.nextSecret) {
+      if (this.#hasUnusedCopy) await this.#deleteFile()
+      return
+    }
     const knownIds = [...new Set([...this.#stored.knownIds, ...this.ids, ...secretList(secrets).map(idOf)])]
     const stored = { ...secrets, knownIds }
     await writeStored(this.#file, stored)
     this.#stored = stored
+    this.#hasUnusedCopy = false
     for (const listener of this.#listeners) listener()
   }
 
   /** Deletes the stored copy if the configuration has caught up, so that the data directory alone decrypts nothing. */
   async discardCopyOf(configured: string): Promise<void> {
     const stored = await readStored(this.#file)
-    if (stored?.secret === configured && stored.nextSecret === undefined) await rm(this.#file)
+    if (stored?.secret === configured && stored.nextSecret === undefined) await this.#deleteFile()
+  }
+
+  async #deleteFile(): Promise<void> {
+    await rm(this.#file, { force: true })
+    await syncFolder(path.dirname(this.#file))
+    this.#hasUnusedCopy = false
   }
 }
 

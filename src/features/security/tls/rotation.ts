@@ -83,6 +83,7 @@ export class SecretRotation {
     const { keyring, node, secrets } = this.#options
     const state = keyring.tables.progress.get(node)
     if (completedAt === null) return state === undefined || !secrets.ids.includes(to)
+    if (secrets.hasUnusedCopy && secrets.ids.includes(to)) return true
     return state !== 'current' || secrets.texts.nextSecret !== undefined
   }
 

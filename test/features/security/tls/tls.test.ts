@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
@@ -74,6 +74,18 @@ it('prefers the stored secret to every earlier one, but not to an unknown one', 
   for (const each of [a, b, c]) expect(await startWith(each)).toEqual({ secret: c })
   write('secrets.json', c)
   await expect(startWith(a)).rejects.toThrow('(corrupted)')
+})
+
+it('deletes a retired secret once the configured one that replaces it is confirmed', async () => {
+  const dataDir = mkdtempSync(path.join(dir, 'missed-'))
+  const [first, retired, current] = ['a', 'b', 'c'].map((letter) => letter.repeat(32))
+  await (await HeldSecrets.load(dataDir, first)).replace({ secret: retired })
+  writeFileSync(path.join(dataDir, 'secrets.json.new'), retired)
+  const held = await HeldSecrets.load(dataDir, current)
+  await held.discardCopyOf(current)
+  expect(readdirSync(dataDir)).toEqual(['secrets.json'])
+  await held.replace({ secret: current })
+  expect(readdirSync(dataDir)).toEqual([])
 })
 
 it.each([
