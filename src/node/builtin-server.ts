@@ -8,7 +8,7 @@ import { resumingAnywhere } from '../api/mcp-tools/stateless-calls.ts'
 /** Offers the operations as the server `quorate`. Call it after all operations are registered. */
 export function wireBuiltinServer(parts: NodeParts): void {
   const { node, catalog, calls, sessions, reloader } = parts
-  const { kept } = parts.servers
+  const { resumableCalls } = parts.servers
   const requests = parts.sessionSettings.clients
   const options: BuiltinOptions = {
     ...parts,
@@ -25,7 +25,9 @@ export function wireBuiltinServer(parts: NodeParts): void {
     respond: (question, response) =>
       requests.receive(
         null,
-        'result' in response ? { kind: 'answer', question, ...response } : { kind: 'refusal', question, ...response },
+        'result' in response
+          ? { kind: 'answer', serverRequestId: question, ...response }
+          : { kind: 'refusal', serverRequestId: question, ...response },
       ),
     unattended: parts.traffic,
     clock: parts.clock,
@@ -34,7 +36,7 @@ export function wireBuiltinServer(parts: NodeParts): void {
   const stateless = resumingAnywhere(suspended, { self: node, rpc: parts.peers.rpc })
   calls.serveLocally((name) =>
     name === builtinServerName
-      ? (call, caller) => kept.call(call, caller, server.maySuspend(call) ? stateless : server)
+      ? (call, caller) => resumableCalls.call(call, caller, server.maySuspend(call) ? stateless : server)
       : null,
   )
 

@@ -37,7 +37,7 @@ export function wireDraining(base: NodeBase, parts: () => NodeParts, left: () =>
       parts().gateway.abandonSessions()
       parts().toolCalls.abandon()
       parts().peers.abandonServed(abandoned(node))
-      parts().servers.kept.abandon()
+      parts().servers.resumableCalls.abandon()
       parts().servers.suspended.stop()
     },
     leave: () => parts().nodeCommands.leaveConfiguration(changeMs),

@@ -24,7 +24,7 @@ export function wireKeyedCalls(parts: NodeNetwork, router: Router): KeyedCalls {
     state: cluster.module(callKeysState),
     answers: new AnswerStore({ node, peers: reachable, rpc, files, log }),
     rpc,
-    kept: servers.kept,
+    resumableCalls: servers.resumableCalls,
     policyOf: (server) => router.of(server).policy,
     during: (work) => traffic.during(work),
     nextCallId,

@@ -70,15 +70,15 @@ function nodeStatus(parts: NodeParts, alerts: Alerts): NodeStatus {
 function sampledParts(parts: NodeParts, tokens: OperatorTokens): SampledParts {
   const { consensus, peers } = parts
   const { leadership, snapshots, checks } = consensus
-  const { upstreams, kept, boxes } = parts.servers
+  const { upstreams, resumableCalls, notificationQueues } = parts.servers
   return {
     ...parts,
     tokens,
     leadership,
     snapshots,
     checks,
-    kept,
-    boxes,
+    resumableCalls,
+    notificationQueues,
     gossip: peers.gossip,
     consensus: () => consensus.status(),
     upstreamStatuses: () => upstreams.statuses(),

@@ -7,9 +7,9 @@ import type { NodeId } from '../model/ids.ts'
 import { joinPath } from '../model/join.ts'
 import type { OperatingError } from '../model/operating-error.ts'
 import type { MetricsSample } from '../features/observability/metrics/metrics-sample.ts'
-import type { ClientWords, Mailroom, Peers } from '../mcp/calls/call.ts'
-import type { PeerHanding } from '../mcp/forwarding/handoffs.ts'
-import { RoutedWords, WordsHere } from '../mcp/calls/control-messages.ts'
+import type { ControlSink, NotificationSource, Peers } from '../mcp/calls/call.ts'
+import type { LinkedHandoffs } from '../mcp/forwarding/handoffs.ts'
+import { ControlRouter, LocalControl } from '../mcp/calls/control-messages.ts'
 import type { CancellableCalls } from '../mcp/calls/control-messages.ts'
 import type { NotificationQueues } from '../mcp/calls/notification-queues.ts'
 import type { Config } from '../config/schema.ts'
@@ -40,9 +40,9 @@ export type PeerNetwork = {
   readonly calls: Peers
   readonly rpc: Rpc
   /** Takes what clients of this node say, for whichever node it concerns. */
-  readonly words: ClientWords
-  readonly mailroom: Mailroom
-  readonly handing: PeerHanding
+  readonly control: ControlSink
+  readonly notifications: NotificationSource
+  readonly handoffs: LinkedHandoffs
   readonly gossip: GossipDriver
   /** What this node advertises, all three listeners. */
   readonly addresses: Addresses
@@ -124,8 +124,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     for (const hello of linked.values()) if (refuseOutdated(hello, level) !== null) transport.disconnect(hello.node)
   })
   const asked: CancellableCalls = { cancelRequest: (...request) => lane.calls.cancelRequest(...request) }
-  const words = new WordsHere({ calls: [here.kept, asked, waiting], upstreams: here.upstreams })
-  const { serve, boxes } = here
+  const control = new LocalControl({ calls: [here.resumableCalls, asked, waiting], upstreams: here.upstreams })
+  const { serve, notificationQueues } = here
   const limits = peerLanes.calls
   const linkWaitMs = (other: NodeId): number => patience.linkWaitMs(other)
   const lane = new CallsLane({
@@ -136,8 +136,8 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     node,
     transport,
     serve,
-    boxes,
-    words,
+    notificationQueues,
+    control,
     log,
     clock,
     limits,
@@ -206,9 +206,9 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   return {
     calls: lane.calls,
     rpc: lane.rpc,
-    words: new RoutedWords({ self: node, here: words, links: lane.words }),
-    mailroom: lane.mailroom,
-    handing: lane.handing,
+    control: new ControlRouter({ self: node, here: control, links: lane.control }),
+    notifications: lane.notifications,
+    handoffs: lane.handoffs,
     gossip: driver,
     addresses,
     reachable: (other) => links.reachable(other),
@@ -217,11 +217,12 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     isDialing: () => transport.isDialing,
     onLinked: (listener) => listeners.push(listener),
     figures() {
-      const { framesMalformed, eventsDropped, mailsDropped, wordsDropped, peersBehind } = lane.counters
+      const { framesMalformed, eventsDropped, notificationsDropped, controlMessagesDropped, peersBehind } =
+        lane.counters
       return {
         ...transport.counters,
         framesRejected: transport.counters.framesRejected + framesMalformed,
-        notificationsDropped: eventsDropped + mailsDropped + wordsDropped,
+        notificationsDropped: eventsDropped + notificationsDropped + controlMessagesDropped,
         peersBehind,
       }
     },
@@ -244,9 +245,9 @@ export type PeerNetworkOptions = {
   /** What this node does for its peers and their clients. */
   readonly here: {
     readonly serve: ServeCalls
-    readonly kept: CancellableCalls
-    readonly boxes: Pick<NotificationQueues, 'open'>
-    readonly upstreams: ClientWords
+    readonly resumableCalls: CancellableCalls
+    readonly notificationQueues: Pick<NotificationQueues, 'open'>
+    readonly upstreams: ControlSink
   }
   /** Calls of this node's clients that no node has yet. */
   readonly waiting: CancellableCalls

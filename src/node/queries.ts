@@ -6,7 +6,7 @@ import { sourcesOf } from '../features/clients/resources/core/sources.ts'
 import { handleResources } from '../features/clients/resources/handlers.ts'
 import { handleToolDiscovery } from '../features/clients/tools/discovery.ts'
 import { ToolIndex } from '../features/clients/tools/search-index.ts'
-import { evenIfRefused } from '../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeParts } from './parts.ts'
 import { toJsonText } from '../std/json-text.ts'
 
@@ -16,7 +16,7 @@ export function wireQueries(parts: NodeParts): void {
   let { config } = parts
   reloader.handle(['gather', 'llm', 'query', 'orchestration.failFast'], (reloaded) => () => void (config = reloaded))
   const admit = (): void => refuseIfDrained(node, parts.draining)
-  const catchUp = (): Promise<void> => evenIfRefused(sessions.catchUp(catchUpMs))
+  const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(catchUpMs))
   const activity = new Activity({
     admit,
     publish: (kind, data) => events.publish(kind, data),

@@ -47,7 +47,7 @@ export function wireRouting(parts: NodeNetwork): Pick<NodeParts, 'calls' | 'tool
     view,
     router,
     random,
-    here: servers.kept,
+    here: servers.resumableCalls,
     peers: peers.calls,
     linkWaitMs: (other) => peers.linkWaitMs(other),
     sessions,

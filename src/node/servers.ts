@@ -11,7 +11,7 @@ import { handleServerChanges, handleServers } from '../features/servers/registry
 import { ServerQueries } from '../features/servers/registry/queries.ts'
 import { reportServers } from '../features/servers/registry/reporting.ts'
 import type { ServerViewParts } from '../features/servers/registry/views.ts'
-import { evenIfRefused } from '../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { NodeParts } from './parts.ts'
@@ -103,7 +103,7 @@ function serveOperations(parts: NodeParts): void {
   const { nodes, reachable } = views
   const queries = new ServerQueries({
     ...views,
-    catchUp: () => evenIfRefused(sessions.catchUp()),
+    catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
     clock,
   })

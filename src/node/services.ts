@@ -19,7 +19,7 @@ import { wireGateway } from './gateway.ts'
 import { wireApi } from './api.ts'
 import { startFeatures } from './features.ts'
 import { makeAuthorizer, startAccess } from './access.ts'
-import { evenIfRefused } from '../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { readServerCertificate } from '../config/certificates.ts'
 import { watchCertificate } from './https.ts'
 import { wireSessionSettings } from './session-settings.ts'
@@ -73,7 +73,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     async read(timeoutMs) {
       await cluster.barrier(timeoutMs)
       await consensus.levels.reconcile(timeoutMs)
-      await evenIfRefused(access.policies.publish())
+      await ignoreRefusal(access.policies.publish())
     },
     done: () => draining.look(),
   })

@@ -1,7 +1,7 @@
 import { ClientRequests } from '../features/clients/sessions/client-requests.ts'
 import { SessionSettings } from '../features/clients/sessions/session-settings.ts'
 import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
-import { makeQuestionIds } from '../mcp/calls/server-request-ids.ts'
+import { makeServerRequestIds } from '../mcp/calls/server-request-ids.ts'
 import type { ServerName, SessionId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { RpcMethod } from '../net/peers/rpc.ts'
@@ -17,9 +17,9 @@ export function wireSessionSettings(
   const { node, generation, cluster, sessions, servers, peers, isLeader, stops, clock, log } = parts
   const state = cluster.module(sessionSettingsState)
   const clients = new ClientRequests({
-    nextId: makeQuestionIds(node, generation),
+    nextId: makeServerRequestIds(node, generation),
     exists: (session) => sessions.find(session) !== undefined,
-    send: (session, message) => servers.boxes.put(session, { server: sender, message }),
+    send: (session, message) => servers.notificationQueues.put(session, { server: sender, message }),
     clock,
   })
   stops.add('client-requests', () => clients.stop())

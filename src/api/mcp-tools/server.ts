@@ -130,7 +130,7 @@ export class BuiltinServer implements Upstreams {
     const range = jsonAt(call.params, ['_meta', 'progressToken'])
     const progressToken = range && sliceJson(call.params, range)
     const deliver = (message: JsonText, flow = unpaced): void => {
-      if (!signal.aborted) listener.hear(message, flow)
+      if (!signal.aborted) listener.onEvent(message, flow)
     }
     const key = jsonScalarAt(call.params, '_meta', keyMember)
     const mcp: McpCaller = {

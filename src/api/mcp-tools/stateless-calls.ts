@@ -12,7 +12,7 @@ export function resumingAnywhere(
   { self, rpc }: { readonly self: NodeId; readonly rpc: Rpc },
 ): Upstreams {
   rpc.handle(resume, async (call, { signal }) => {
-    const outcome = await suspended.call(call, { hear: () => undefined, hasCaller: true }, signal)
+    const outcome = await suspended.call(call, { onEvent: () => undefined, hasCaller: true }, signal)
     if ('error' in outcome && outcome.kind !== 'error') throw outcome.error
     return outcome
   })

@@ -134,7 +134,7 @@ const noClients = {
   node: 'validate' as NodeId,
   generation: 0,
   sessions: { find: () => undefined, seek: () => Promise.resolve(undefined), all: () => [], logTime: () => 0 },
-  mail: () => undefined,
+  notifySession: () => undefined,
 }
 
 function reportOf(server: string, status: UpstreamStatus | undefined, timeoutMs: number): Omit<Report, 'stderr'> {

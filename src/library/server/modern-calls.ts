@@ -59,7 +59,7 @@ export class ModernCalls {
       timeoutMs: null,
       origin: null,
     }
-    return this.#suspended.call(call, { hear: notify, hasCaller: true }, signal)
+    return this.#suspended.call(call, { onEvent: notify, hasCaller: true }, signal)
   }
 
   stop(): void {
@@ -70,7 +70,7 @@ export class ModernCalls {
     const controller = new AbortController()
     cancelled.addEventListener('abort', () => controller.abort())
     const params = JSON.parse(call.params) as Request['params']
-    const send = (message: object): void => listener.hear(toJsonText(message), { hold: nothing, release: nothing })
+    const send = (message: object): void => listener.onEvent(toJsonText(message), { hold: nothing, release: nothing })
     let isFinished = false
     const extra: Extra = {
       requestId: call.id,

@@ -69,7 +69,7 @@ export type Flow = { hold(): void; release(): void }
 
 /** Who waits for a call. Nothing is told after the outcome has settled, and nothing of its flow is held any more. */
 export type Caller = {
-  hear(event: CallEvent, flow: Flow): void
+  onEvent(event: CallEvent, flow: Flow): void
   /** Before each try: where it goes now. What follows, and what is kept of it, comes from that node. */
   routed?(node: NodeId): void
   /** The client does not want it any more; what it said is the reason, see `cancellationOf`. */
@@ -105,7 +105,7 @@ export type Upstreams = {
 }
 
 export type CallListener = {
-  hear(message: JsonText, flow: Flow): void
+  onEvent(message: JsonText, flow: Flow): void
   /** Somebody waits for the call now. Else what is heard is kept for who comes back, if anybody does. */
   readonly hasCaller: boolean
 }
@@ -138,12 +138,12 @@ export type Peers = {
 }
 
 /** What a client says that is no request: of its session, on whichever node it says so. */
-export type ClientWord =
+export type ControlMessage =
   /** To the question's node: `{"result":...}` or `{"error":...}`, members as the client wrote them. */
-  | { readonly kind: 'answer'; readonly question: ServerRequestId; readonly result: JsonText }
-  | { readonly kind: 'refusal'; readonly question: ServerRequestId; readonly error: JsonText }
+  | { readonly kind: 'answer'; readonly serverRequestId: ServerRequestId; readonly result: JsonText }
+  | { readonly kind: 'refusal'; readonly serverRequestId: ServerRequestId; readonly error: JsonText }
   /** Of its answer to a question; params with the question's id as `progressToken`. To the question's node. */
-  | { readonly kind: 'progress'; readonly question: ServerRequestId; readonly params: JsonText }
+  | { readonly kind: 'progress'; readonly serverRequestId: ServerRequestId; readonly params: JsonText }
   /** To every node: the one that has the request ends it. `params`: the whole of what the client said. */
   | { readonly kind: 'cancel'; readonly requestId: JsonText; readonly params: JsonText }
   /**
@@ -159,32 +159,36 @@ export type ClientWord =
     }
 
 /** Takes what a client says; unknown questions and requests are ignored. */
-export type ClientWords = {
-  say(session: SessionId, word: ClientWord): void
+export type ControlSink = {
+  sendControl(session: SessionId, message: ControlMessage): void
 }
 
 /**
  * Messages of clients whose one stream is on another node than the one that took them: the stream's node does with them all
  * that is to be done, and what it answers is the answer to the client.
  */
-export type Handing = {
+export type Handoffs = {
   /** Rejects with an OperatingError; with `outcome-unknown` when the node may have taken it. */
-  hand(node: NodeId, session: SessionId, message: Uint8Array, context?: RequestContext): Promise<HandAnswer>
+  handOff(node: NodeId, session: SessionId, message: Uint8Array, context?: RequestContext): Promise<HandoffResponse>
   /** Takes what other nodes hand to this one; the bytes are its own until it returns. Answers how to stop. */
-  onHanded(take: TakeHanded): () => void
+  onHandoff(take: HandoffHandler): () => void
 }
 
-export type TakeHanded = (session: SessionId, message: Uint8Array, context?: RequestContext) => Promise<HandAnswer>
+export type HandoffHandler = (
+  session: SessionId,
+  message: Uint8Array,
+  context?: RequestContext,
+) => Promise<HandoffResponse>
 
 /** In terms of HTTP. A body of null: accepted. */
-export type HandAnswer = {
+export type HandoffResponse = {
   readonly status: number
   readonly retryAfterS: number | null
   readonly body: JsonText | null
 }
 
 /** A server's message to a client outside of any call: a whole JSON-RPC message, as in `CallEvent`. */
-export type Mail = {
+export type QueuedNotification = {
   /** Rises from mail to mail in the session's box on its node, within one life (`epoch`) of that node's process. */
   readonly seq: number
   readonly server: ServerName
@@ -192,16 +196,16 @@ export type Mail = {
 }
 
 /** Up to where a client has a node's mail. A box of another epoch is read from its start. */
-export type MailPosition = { readonly epoch: number; readonly seq: number }
+export type QueuePosition = { readonly epoch: number; readonly seq: number }
 
-export type MailReader = {
+export type NotificationReader = {
   /**
    * From where on a node's mail comes, before its first: what the client has of it. To stand in the event id from now on, so
    * that a mail that gets lost on its way to the client is not taken for read.
    */
-  at(node: NodeId, position: MailPosition): void
+  at(node: NodeId, position: QueuePosition): void
   /** In order, per node. */
-  mail(node: NodeId, epoch: number, mail: Mail): void
+  onNotification(node: NodeId, epoch: number, notification: QueuedNotification): void
   /** Another stream of the session, perhaps on another node, reads the mail now; nothing more comes here. */
   displaced(): void
 }
@@ -211,7 +215,7 @@ export type MailReader = {
  * behind them, and of a node that is not among them all that came since the client had none. So the first event id that a
  * client is given has this node's position in it, as told by `at`.
  */
-export type Mailroom = {
+export type NotificationSource = {
   /** Answers how to stop. Nothing is told before this has returned. */
-  read(session: SessionId, positions: ReadonlyMap<NodeId, MailPosition>, reader: MailReader): () => void
+  read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void
 }

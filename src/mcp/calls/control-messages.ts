@@ -1,61 +1,61 @@
 import type { JsonText } from '../../std/json-text.ts'
 import type { NodeId, SessionId } from '../../model/ids.ts'
-import type { ClientWord, ClientWords } from './call.ts'
-import { nodeOfQuestion } from './server-request-ids.ts'
+import type { ControlMessage, ControlSink } from './call.ts'
+import { nodeOfServerRequest } from './server-request-ids.ts'
 
 /** What clients of this node say goes to the node that it concerns: a question's own, or every node when none is known. */
-export class RoutedWords implements ClientWords {
-  readonly #options: RoutedWordsOptions
+export class ControlRouter implements ControlSink {
+  readonly #options: ControlRouterOptions
 
-  constructor(options: RoutedWordsOptions) {
+  constructor(options: ControlRouterOptions) {
     this.#options = options
   }
 
-  say(session: SessionId, word: ClientWord): void {
+  sendControl(session: SessionId, message: ControlMessage): void {
     const { self, here, links } = this.#options
-    if (word.kind === 'cancel' || word.kind === 'notification') {
-      here.say(session, word)
-      links.sayToAll(session, word)
+    if (message.kind === 'cancel' || message.kind === 'notification') {
+      here.sendControl(session, message)
+      links.broadcastControl(session, message)
       return
     }
-    const node = nodeOfQuestion(word.question)
-    if (node === self) here.say(session, word)
-    else if (node !== undefined) links.say(node, session, word)
+    const node = nodeOfServerRequest(message.serverRequestId)
+    if (node === self) here.sendControl(session, message)
+    else if (node !== undefined) links.sendControl(node, session, message)
   }
 }
 
-export type RoutedWordsOptions = {
+export type ControlRouterOptions = {
   readonly self: NodeId
   /** What is said to this node. */
-  readonly here: ClientWords
-  readonly links: WordLinks
+  readonly here: ControlSink
+  readonly links: ControlLinks
 }
 
 /** The other nodes. What is said while the link to one is broken arrives when there is a new one, if that is soon. */
-export type WordLinks = {
-  say(node: NodeId, session: SessionId, word: ClientWord): void
+export type ControlLinks = {
+  sendControl(node: NodeId, session: SessionId, message: ControlMessage): void
   /** To each that there is a link to, or was lately. */
-  sayToAll(session: SessionId, word: ClientWord): void
+  broadcastControl(session: SessionId, message: ControlMessage): void
 }
 
 /** What clients of any node say to this one: a cancellation ends the calls that it means, the rest is for the upstreams. */
-export class WordsHere implements ClientWords {
-  readonly #options: WordsHereOptions
+export class LocalControl implements ControlSink {
+  readonly #options: LocalControlOptions
 
-  constructor(options: WordsHereOptions) {
+  constructor(options: LocalControlOptions) {
     this.#options = options
   }
 
-  say(session: SessionId, word: ClientWord): void {
-    if (word.kind !== 'cancel') return this.#options.upstreams.say(session, word)
-    for (const calls of this.#options.calls) calls.cancelRequest(session, word.requestId, word.params)
+  sendControl(session: SessionId, message: ControlMessage): void {
+    if (message.kind !== 'cancel') return this.#options.upstreams.sendControl(session, message)
+    for (const calls of this.#options.calls) calls.cancelRequest(session, message.requestId, message.params)
   }
 }
 
-export type WordsHereOptions = {
+export type LocalControlOptions = {
   /** Those that this node performs, those that it has others perform, and those that wait for that. */
   readonly calls: readonly CancellableCalls[]
-  readonly upstreams: ClientWords
+  readonly upstreams: ControlSink
 }
 
 export type CancellableCalls = {

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../std/clock.ts'
 import { detachJson, type JsonText } from '../../std/json-text.ts'
 import type { ServerName, SessionId } from '../../model/ids.ts'
-import type { Mail, MailPosition } from './call.ts'
+import type { QueuedNotification, QueuePosition } from './call.ts'
 import { lossNotice } from './loss-notice.ts'
 
 /**
@@ -12,13 +12,13 @@ import { lossNotice } from './loss-notice.ts'
  */
 export class NotificationQueues {
   readonly #options: NotificationQueuesOptions
-  readonly #limits: MailLimits
+  readonly #limits: QueueLimits
   /** Of sessions that have mail or are read. */
-  readonly #boxes = new Map<SessionId, Box>()
+  readonly #queues = new Map<SessionId, Box>()
   /** All mail of all boxes, oldest first. */
   readonly #letters = new Set<Letter>()
   /** By session, in place of the last mail that is kept no more and that its client is not known to have; the oldest first. */
-  readonly #losses = new Map<SessionId, Mail>()
+  readonly #losses = new Map<SessionId, QueuedNotification>()
   #bytes = 0
   #lost = 0
   /** No box that is gone went beyond it: a new one goes on behind, so that a position never means another mail. */
@@ -27,12 +27,12 @@ export class NotificationQueues {
 
   constructor(options: NotificationQueuesOptions) {
     this.#options = options
-    this.#limits = { ...mailDefaults, ...options.limits }
+    this.#limits = { ...queueDefaults, ...options.limits }
   }
 
   /** Gauges, but `lost`: mail that nobody had read when it expired or had to make room. */
-  get counters(): MailCounters {
-    return { boxes: this.#boxes.size, mails: this.#letters.size, bytes: this.#bytes, lost: this.#lost }
+  get counters(): QueueCounters {
+    return { queues: this.#queues.size, notifications: this.#letters.size, bytes: this.#bytes, lost: this.#lost }
   }
 
   put(session: SessionId, { server, message }: { readonly server: ServerName; readonly message: JsonText }): void {
@@ -40,19 +40,19 @@ export class NotificationQueues {
     box.lastSeq += 1
     const bytes = message.length + mailBytes
     const putAtMs = this.#options.clock.monotonic()
-    const mail = { seq: box.lastSeq, server, message: detachJson(message) }
-    const letter: Letter = { box, mail, bytes, putAtMs }
+    const notification = { seq: box.lastSeq, server, message: detachJson(message) }
+    const letter: Letter = { box, notification, bytes, putAtMs }
     box.letters.push(letter)
     box.bytes += bytes
     this.#letters.add(letter)
     this.#bytes += bytes
-    this.#hand(box, letter.mail)
+    this.#handOff(box, letter.notification)
     this.#keepWithinLimits(box)
     this.#expireLater()
   }
 
   /** Closing what is displaced or closed does nothing. */
-  open(opening: MailOpening, reader: BoxReader): CloseBox {
+  open(opening: QueueOpening, reader: QueueReader): CloseQueue {
     const box = this.#boxOf(opening.session)
     if (box.reader !== null && opening.isAgain) {
       reader.displaced()
@@ -64,10 +64,10 @@ export class NotificationQueues {
     const from = this.#startOf(box, opening)
     reader.at({ epoch: this.#options.epoch, seq: from })
     const loss = this.#losses.get(opening.session)
-    if (loss !== undefined && loss.seq > from && opening.position !== null) this.#hand(box, loss)
-    for (const { mail } of box.letters.filter((letter) => letter.mail.seq > from)) {
+    if (loss !== undefined && loss.seq > from && opening.position !== null) this.#handOff(box, loss)
+    for (const { notification } of box.letters.filter((letter) => letter.notification.seq > from)) {
       if (box.reader !== reader) break
-      this.#hand(box, mail)
+      this.#handOff(box, notification)
     }
     return (arrived) => {
       if (box.reader !== reader) return
@@ -81,7 +81,7 @@ export class NotificationQueues {
   sessionsEnded(ids: readonly SessionId[]): void {
     for (const id of ids) {
       this.#losses.delete(id)
-      const box = this.#boxes.get(id)
+      const box = this.#queues.get(id)
       if (box === undefined) continue
       box.reader = null
       this.#dropUpTo(box, box.lastSeq)
@@ -92,19 +92,19 @@ export class NotificationQueues {
   stop(): void {
     this.#expiry?.cancel()
     this.#expiry = null
-    this.#boxes.clear()
+    this.#queues.clear()
     this.#letters.clear()
     this.#losses.clear()
     this.#bytes = 0
   }
 
   /** What the client is known to have is kept no more; a reading that goes on only knows what came to it. */
-  #startOf(box: Box, { position, isFresh, isAgain }: MailOpening): number {
+  #startOf(box: Box, { position, isFresh, isAgain }: QueueOpening): number {
     if (position === null) {
       if (isFresh) box.freshSeq = box.readSeq
       return box.freshSeq
     }
-    const oldest = box.letters[0]?.mail.seq ?? box.lastSeq + 1
+    const oldest = box.letters[0]?.notification.seq ?? box.lastSeq + 1
     if (position.epoch !== this.#options.epoch) return oldest - 1
     const from = Math.min(position.seq, box.lastSeq)
     box.readSeq = Math.max(box.readSeq, from)
@@ -112,16 +112,16 @@ export class NotificationQueues {
     return from
   }
 
-  #hand(box: Box, mail: Mail): void {
+  #handOff(box: Box, notification: QueuedNotification): void {
     if (box.reader === null) return
-    if (box.reader.mail(mail)) box.readSeq = Math.max(box.readSeq, mail.seq)
+    if (box.reader.onNotification(notification)) box.readSeq = Math.max(box.readSeq, notification.seq)
     else box.reader = null
   }
 
   /** One mail alone may be as long as it is: it waits for an answer perhaps. */
   #keepWithinLimits(box: Box): void {
-    const { boxMailsMax, boxBytesMax, bytesMax } = this.#limits
-    while (box.letters.length > boxMailsMax || (box.bytes > boxBytesMax && box.letters.length > 1)) {
+    const { queueLengthMax, queueBytesMax, bytesMax } = this.#limits
+    while (box.letters.length > queueLengthMax || (box.bytes > queueBytesMax && box.letters.length > 1)) {
       const [oldest] = box.letters
       if (oldest === undefined) break
       this.#lose(oldest)
@@ -133,10 +133,10 @@ export class NotificationQueues {
   }
 
   #lose(letter: Letter): void {
-    const { box, mail } = letter
-    if (mail.seq > box.readSeq) this.#lost += 1
+    const { box, notification } = letter
+    if (notification.seq > box.readSeq) this.#lost += 1
     this.#losses.delete(box.session)
-    this.#losses.set(box.session, { ...mail, message: lossNotice })
+    this.#losses.set(box.session, { ...notification, message: lossNotice })
     const [oldest] = this.#losses.keys()
     if (oldest !== undefined && this.#losses.size > this.#limits.lossesMax) this.#losses.delete(oldest)
     this.#drop(letter)
@@ -144,7 +144,7 @@ export class NotificationQueues {
   }
 
   #dropUpTo(box: Box, seq: number): void {
-    for (let [oldest] = box.letters; oldest !== undefined && oldest.mail.seq <= seq; [oldest] = box.letters)
+    for (let [oldest] = box.letters; oldest !== undefined && oldest.notification.seq <= seq; [oldest] = box.letters)
       this.#drop(oldest)
   }
 
@@ -157,17 +157,17 @@ export class NotificationQueues {
   }
 
   #boxOf(session: SessionId): Box {
-    const known = this.#boxes.get(session)
+    const known = this.#queues.get(session)
     if (known !== undefined) return known
     const lastSeq = this.#lastSeq
     const box: Box = { session, letters: [], bytes: 0, lastSeq, readSeq: lastSeq, freshSeq: lastSeq, reader: null }
-    this.#boxes.set(session, box)
+    this.#queues.set(session, box)
     return box
   }
 
   #closeIfEmpty(box: Box): void {
-    if (box.reader !== null || box.letters.length > 0 || this.#boxes.get(box.session) !== box) return
-    this.#boxes.delete(box.session)
+    if (box.reader !== null || box.letters.length > 0 || this.#queues.get(box.session) !== box) return
+    this.#queues.delete(box.session)
     this.#lastSeq = Math.max(this.#lastSeq, box.lastSeq)
   }
 
@@ -188,10 +188,10 @@ export class NotificationQueues {
   }
 }
 
-export type MailOpening = {
+export type QueueOpening = {
   readonly session: SessionId
   /** Null: the client was not told one yet. */
-  readonly position: MailPosition | null
+  readonly position: QueuePosition | null
   /**
    * Without a position: the client begins anew, with what nobody has read yet. Else it has got nothing of this box since it
    * began anew, whatever was handed to its streams.
@@ -202,14 +202,14 @@ export type MailOpening = {
 }
 
 /** `arrived`: up to which mail it has come to the reading, when not all that was handed out has. */
-export type CloseBox = (arrived?: number) => void
+export type CloseQueue = (arrived?: number) => void
 
 /** Whoever reads a box, on this node or over a link. */
-export type BoxReader = {
+export type QueueReader = {
   /** From where on mail comes, before the first. */
-  at(position: MailPosition): void
+  at(position: QueuePosition): void
   /** False: it can take no more now. It is forgotten then, and opens again. */
-  mail(mail: Mail): boolean
+  onNotification(notification: QueuedNotification): boolean
   /** Another reading has the box now. */
   displaced(): void
 }
@@ -218,13 +218,13 @@ export type NotificationQueuesOptions = {
   /** This life of the process: its generation. */
   readonly epoch: number
   readonly clock: Pick<Clock, 'monotonic' | 'after'>
-  readonly limits?: Partial<MailLimits>
+  readonly limits?: Partial<QueueLimits>
 }
 
-export type MailLimits = {
+export type QueueLimits = {
   /** Of one session; beyond, its oldest mail is lost. */
-  readonly boxMailsMax: number
-  readonly boxBytesMax: number
+  readonly queueLengthMax: number
+  readonly queueBytesMax: number
   /** Of all sessions; beyond, the oldest of all is lost. */
   readonly bytesMax: number
   /** Mail is kept so long, read or not. */
@@ -235,17 +235,17 @@ export type MailLimits = {
 
 const MiB = 1024 * 1024
 
-export const mailDefaults: MailLimits = {
-  boxMailsMax: 256,
-  boxBytesMax: 1 * MiB,
+export const queueDefaults: QueueLimits = {
+  queueLengthMax: 256,
+  queueBytesMax: 1 * MiB,
   bytesMax: 64 * MiB,
   keptMs: 300_000,
   lossesMax: 65_536,
 }
 
-export type MailCounters = {
-  readonly boxes: number
-  readonly mails: number
+export type QueueCounters = {
+  readonly queues: number
+  readonly notifications: number
   readonly bytes: number
   readonly lost: number
 }
@@ -261,10 +261,15 @@ type Box = {
   readSeq: number
   /** Where the client began anew. */
   freshSeq: number
-  reader: BoxReader | null
+  reader: QueueReader | null
 }
 
-type Letter = { readonly box: Box; readonly mail: Mail; readonly bytes: number; readonly putAtMs: number }
+type Letter = {
+  readonly box: Box
+  readonly notification: QueuedNotification
+  readonly bytes: number
+  readonly putAtMs: number
+}
 
 /** What a mail costs beside its text, roughly. */
 const mailBytes = 200

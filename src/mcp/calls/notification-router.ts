@@ -1,18 +1,18 @@
 import type { NodeId, SessionId } from '../../model/ids.ts'
-import type { Mail, MailPosition, MailReader, Mailroom } from './call.ts'
-import type { BoxReader, NotificationQueues, MailOpening } from './notification-queues.ts'
+import type { QueuedNotification, QueuePosition, NotificationReader, NotificationSource } from './call.ts'
+import type { QueueReader, NotificationQueues, QueueOpening } from './notification-queues.ts'
 
 /**
  * The mail of all nodes for the sessions whose stream is on this one: reads the boxes of this node and of every node that
  * there is a link to, opens them again where it stood when a link comes back, and ends when another stream of the session
  * takes over, here too: the box tells it so.
  */
-export class ClusterMailroom implements Mailroom {
-  readonly #options: MailroomOptions
+export class NotificationRouter implements NotificationSource {
+  readonly #options: NotificationRouterOptions
   readonly #readings = new Map<number, Reading>()
   #lastNumber = 0
 
-  constructor(options: MailroomOptions) {
+  constructor(options: NotificationRouterOptions) {
     this.#options = options
   }
 
@@ -22,7 +22,7 @@ export class ClusterMailroom implements Mailroom {
   }
 
   /** Nothing is told before this has returned. */
-  read(session: SessionId, positions: ReadonlyMap<NodeId, MailPosition>, reader: MailReader): () => void {
+  read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void {
     this.#lastNumber += 1
     const reading: Reading = {
       number: this.#lastNumber,
@@ -45,16 +45,20 @@ export class ClusterMailroom implements Mailroom {
   }
 
   /** What comes from the node's boxes, each under the number of its reading; of readings that are over it is ignored. */
-  opened(node: NodeId, number: number, position: MailPosition): void {
+  opened(node: NodeId, number: number, position: QueuePosition): void {
     const reading = this.#readings.get(number)
     reading?.positions.set(node, position)
     reading?.reader.at(node, position)
   }
 
-  mail(node: NodeId, number: number, { epoch, mail }: { readonly epoch: number; readonly mail: Mail }): void {
+  onNotification(
+    node: NodeId,
+    number: number,
+    { epoch, notification }: { readonly epoch: number; readonly notification: QueuedNotification },
+  ): void {
     const reading = this.#readings.get(number)
-    reading?.positions.set(node, { epoch, seq: mail.seq })
-    reading?.reader.mail(node, epoch, mail)
+    reading?.positions.set(node, { epoch, seq: notification.seq })
+    reading?.reader.onNotification(node, epoch, notification)
   }
 
   /** The node could not send all and has closed the box. */
@@ -69,23 +73,23 @@ export class ClusterMailroom implements Mailroom {
   }
 
   #open(reading: Reading): void {
-    const { self, boxes, links } = this.#options
+    const { self, notificationQueues, links } = this.#options
     if (this.#readings.get(reading.number) !== reading) return
     reading.isOpen = true
     const { number } = reading
     let epoch = 0
-    const box: BoxReader = {
+    const box: QueueReader = {
       at: (position) => {
         epoch = position.epoch
         this.opened(self, number, position)
       },
-      mail: (mail) => {
-        this.mail(self, number, { epoch, mail })
+      onNotification: (notification) => {
+        this.onNotification(self, number, { epoch, notification })
         return true
       },
       displaced: () => this.displaced(number),
     }
-    reading.closeHere = boxes.open(openingOf(self, reading, false), box)
+    reading.closeHere = notificationQueues.open(openingOf(self, reading, false), box)
     for (const node of links.nodes()) this.#openAt(node, reading, false)
   }
 
@@ -107,17 +111,17 @@ export class ClusterMailroom implements Mailroom {
   }
 }
 
-export type MailroomOptions = {
+export type NotificationRouterOptions = {
   readonly self: NodeId
-  readonly boxes: Pick<NotificationQueues, 'open'>
-  readonly links: MailLinks
+  readonly notificationQueues: Pick<NotificationQueues, 'open'>
+  readonly links: QueueLinks
 }
 
 /** The boxes of other nodes. What comes of them is told to the mailroom. */
-export type MailLinks = {
+export type QueueLinks = {
   /** To which there is a link now. */
   nodes(): Iterable<NodeId>
-  open(node: NodeId, reading: number, opening: MailOpening): void
+  open(node: NodeId, reading: number, opening: QueueOpening): void
   /** `arrived`: up to which of its mail has come; null: none, nor from where on it would. */
   close(node: NodeId, reading: number, arrived: number | null): void
 }
@@ -126,9 +130,9 @@ export type MailLinks = {
 type Reading = {
   readonly number: number
   readonly session: SessionId
-  readonly reader: MailReader
+  readonly reader: NotificationReader
   /** Up to where mail has come, by node. */
-  readonly positions: Map<NodeId, MailPosition>
+  readonly positions: Map<NodeId, QueuePosition>
   /** Its client came with an event id. */
   readonly hasPositions: boolean
   /** Nodes whose boxes it has asked for. */
@@ -138,7 +142,11 @@ type Reading = {
   closeHere: () => void
 }
 
-function openingOf(node: NodeId, { session, positions, hasPositions, opened }: Reading, isAgain: boolean): MailOpening {
+function openingOf(
+  node: NodeId,
+  { session, positions, hasPositions, opened }: Reading,
+  isAgain: boolean,
+): QueueOpening {
   const isFresh = !hasPositions && !opened.has(node)
   return { session, position: positions.get(node) ?? null, isFresh, isAgain }
 }

@@ -73,7 +73,7 @@ export class ResumableCall implements CallListener {
   }
 
   /** From the server. */
-  hear(message: JsonText, flow: Flow): void {
+  onEvent(message: JsonText, flow: Flow): void {
     if (this.#outcome !== null) return
     this.#flow = flow
     this.#lastSeq += 1
@@ -81,7 +81,7 @@ export class ResumableCall implements CallListener {
     this.#events.push(event)
     this.#eventBytes += bytesOf(message)
     this.#owner.grew(this, bytesOf(message))
-    this.#attached?.hear(event)
+    this.#attached?.onEvent(event)
   }
 
   /** The caller takes the call over: hears what is kept behind `after`, and where not all is, and then what comes. */
@@ -92,11 +92,11 @@ export class ResumableCall implements CallListener {
       this.#attached = attached
       attached.watch()
       if (after < this.#droppedSeq && this.#attached === attached)
-        attached.hear({ seq: this.#droppedSeq, message: lossNotice })
+        attached.onEvent({ seq: this.#droppedSeq, message: lossNotice })
       for (const event of this.#events.slice(indexAfter(this.#events, after))) {
         // Who can take no more leaves while it is told.
         if (this.#attached !== attached) return
-        attached.hear(event)
+        attached.onEvent(event)
       }
       if (this.#outcome !== null && this.#attached === attached) this.#settle(this.#outcome)
     })
@@ -197,8 +197,8 @@ class Attached implements Flow {
     left?.addEventListener('abort', this.#leave)
   }
 
-  hear(event: CallEvent): void {
-    this.caller.hear(event, this)
+  onEvent(event: CallEvent): void {
+    this.caller.onEvent(event, this)
   }
 
   hold(): void {

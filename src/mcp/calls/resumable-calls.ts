@@ -17,7 +17,7 @@ export class ResumableCalls implements Calls, Resumable {
   readonly #options: ResumableCallsOptions
   readonly #limits: ResumableCallsLimits
   /** Those with an origin; as many as the upstreams take. */
-  readonly #inWork = new ChurningMap<CallId, ResumableCall>()
+  readonly #inFlight = new ChurningMap<CallId, ResumableCall>()
   /** Calls in work that nobody waits for, by session, the one left first before the others. */
   readonly #unattended = new Map<SessionId, Set<ResumableCall>>()
   /** Ended ones, least recently used first. */
@@ -28,15 +28,15 @@ export class ResumableCalls implements Calls, Resumable {
 
   constructor(options: ResumableCallsOptions) {
     this.#options = options
-    this.#limits = { ...keptCallsDefaults, ...options.limits }
+    this.#limits = { ...resumableCallsDefaults, ...options.limits }
   }
 
-  /** `inWork`, `unattended`, `ended`, `bytes` are gauges. */
+  /** `inFlight`, `unattended`, `ended`, `bytes` are gauges. */
   get counters(): ResumableCallsCounters {
     const unattended = this.#allUnattended().length
     return {
       ...this.#counters,
-      inWork: this.#inWork.size,
+      inFlight: this.#inFlight.size,
       unattended,
       ended: this.#ended.size,
       bytes: this.#bytes,
@@ -48,17 +48,17 @@ export class ResumableCalls implements Calls, Resumable {
     const { id, origin } = call
     if (origin === null) {
       let seq = 0
-      const hear = (message: JsonText, flow: Flow): void => caller.hear({ seq: (seq += 1), message }, flow)
-      return upstreams.call(call, { hear, hasCaller: true }, caller.cancelled)
+      const onEvent = (message: JsonText, flow: Flow): void => caller.onEvent({ seq: (seq += 1), message }, flow)
+      return upstreams.call(call, { onEvent, hasCaller: true }, caller.cancelled)
     }
-    if (this.#inWork.has(id)) {
+    if (this.#inFlight.has(id)) {
       const error = new OperatingError('internal', `${call.method} on ${call.server}: call ${id} is already running`)
       return Promise.resolve({ kind: 'rejected', error })
     }
     const earlierAttempt = this.#ended.get(id)
     if (earlierAttempt !== undefined) this.#forget(earlierAttempt.call)
     const kept = new ResumableCall({ id, origin, startedAtMs: clock.monotonic() }, this.#owner)
-    this.#inWork.set(id, kept)
+    this.#inFlight.set(id, kept)
     const outcome = kept.attach(caller, 0)
     if (!kept.isEnded)
       void upstreams.call(call, kept, kept.cancelled).then(
@@ -69,7 +69,7 @@ export class ResumableCalls implements Calls, Resumable {
   }
 
   resume(ref: CallRef, caller: Caller): Promise<Outcome> {
-    const kept = this.#inWork.get(ref.id) ?? this.#ended.get(ref.id)?.call
+    const kept = this.#inFlight.get(ref.id) ?? this.#ended.get(ref.id)?.call
     if (kept === undefined || kept.origin.session !== ref.session) {
       const message = `call ${ref.id} can no longer be resumed on node ${this.#options.node}; it may have completed`
       return Promise.resolve({ kind: 'unknown', error: new OperatingError('outcome-unknown', message) })
@@ -83,14 +83,14 @@ export class ResumableCalls implements Calls, Resumable {
 
   /** The client does not want that request any more, on whichever node it says so. */
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
-    for (const call of this.#inWork.values())
+    for (const call of this.#inFlight.values())
       if (call.origin.session === session && call.origin.requestId === requestId) call.cancel(params)
   }
 
   /** Nobody can ask for theirs any more. */
   sessionsEnded(ids: readonly SessionId[]): void {
     const ended = new Set(ids)
-    for (const call of this.#inWork.values()) if (ended.has(call.origin.session)) call.endWithSession()
+    for (const call of this.#inFlight.values()) if (ended.has(call.origin.session)) call.endWithSession()
     for (const { call } of this.#ended.values()) if (ended.has(call.origin.session)) this.#forget(call)
   }
 
@@ -130,7 +130,7 @@ export class ResumableCalls implements Calls, Resumable {
       first.cancel()
     },
     ended: (call, outcome) => {
-      this.#inWork.delete(call.id)
+      this.#inFlight.delete(call.id)
       this.#attend(call)
       this.#bytes -= call.eventBytes
       if (!this.#isToBeKept(call, outcome)) return
@@ -224,7 +224,7 @@ export type ResumableCallsLimits = {
 
 const MiB = 1024 * 1024
 
-export const keptCallsDefaults: ResumableCallsLimits = {
+export const resumableCallsDefaults: ResumableCallsLimits = {
   sessionUnattendedMax: 256,
   keepAfterMs: 250,
   keptMs: 300_000,
@@ -234,7 +234,7 @@ export const keptCallsDefaults: ResumableCallsLimits = {
 }
 
 export type ResumableCallsCounters = {
-  readonly inWork: number
+  readonly inFlight: number
   readonly unattended: number
   readonly ended: number
   readonly bytes: number

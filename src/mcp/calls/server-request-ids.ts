@@ -5,7 +5,7 @@ import { isNodeId, type NodeId, type ServerRequestId } from '../../model/ids.ts'
  * Ids of the questions that servers on this node ask clients. They name the node, so that an answer finds its way from
  * wherever it is given, and nobody can guess one: whoever answers has been asked.
  */
-export function makeQuestionIds(node: NodeId, generation: number): () => ServerRequestId {
+export function makeServerRequestIds(node: NodeId, generation: number): () => ServerRequestId {
   let counter = 0
   return () => {
     counter += 1
@@ -14,7 +14,7 @@ export function makeQuestionIds(node: NodeId, generation: number): () => ServerR
 }
 
 /** Undefined: no id of a question. */
-export function nodeOfQuestion(id: string): NodeId | undefined {
+export function nodeOfServerRequest(id: string): NodeId | undefined {
   const node = questionPattern.exec(id)?.[1]
   return node !== undefined && isNodeId(node) ? node : undefined
 }

@@ -1,7 +1,7 @@
-import type { ClientWords, Peers } from '../calls/call.ts'
-import type { CancellableCalls, WordLinks } from '../calls/control-messages.ts'
+import type { ControlSink, Peers } from '../calls/call.ts'
+import type { CancellableCalls, ControlLinks } from '../calls/control-messages.ts'
 import type { NotificationQueues } from '../calls/notification-queues.ts'
-import { ClusterMailroom } from '../calls/notification-router.ts'
+import { NotificationRouter } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import { unreachable } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
@@ -10,19 +10,19 @@ import type { NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { decodeCallMessage, encodeCallMessage } from './call-codec.ts'
 import { frameTypes, isHandFrame, isMailFrame, isRpcFrame, isWordFrame } from '../../net/wire/frame-types.ts'
-import { decodeHandMessage } from './handoff-codec.ts'
+import { decodeHandoffMessage } from './handoff-codec.ts'
 import type { LaneLimits } from '../../net/wire/limits.ts'
-import { decodeMailMessage } from './notification-codec.ts'
-import { decodeWord } from './control-codec.ts'
+import { decodeQueueMessage } from './notification-codec.ts'
+import { decodeControlMessage } from './control-codec.ts'
 import type { Transport } from '../../net/transport/transport.ts'
 import { OutboundCalls } from './outbound-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
-import { HandedMessages, type PeerHanding } from './handoffs.ts'
+import { PeerHandoffs, type LinkedHandoffs } from './handoffs.ts'
 import { LinkWaits } from './link-waits.ts'
 import { LaneSender } from '../../net/peers/lane-sender.ts'
 import { PeerRpc } from '../../net/peers/rpc.ts'
-import { PeerMail } from './peer-notifications.ts'
-import { ServedCalls } from './inbound-calls.ts'
+import { PeerNotifications } from './peer-notifications.ts'
+import { InboundCalls } from './inbound-calls.ts'
 import type { ServeCalls } from './inbound-calls.ts'
 
 /**
@@ -32,13 +32,13 @@ import type { ServeCalls } from './inbound-calls.ts'
  */
 export class CallsLane {
   /** Of sessions whose stream is on this node. */
-  readonly mailroom: ClusterMailroom
+  readonly notifications: NotificationRouter
   readonly rpc: PeerRpc
   readonly #options: CallsLaneOptions
-  readonly #asked: OutboundCalls
-  readonly #served: ServedCalls
-  readonly #mail: PeerMail
-  readonly #handed: HandedMessages
+  readonly #outbound: OutboundCalls
+  readonly #inbound: InboundCalls
+  readonly #peerNotifications: PeerNotifications
+  readonly #handoffs: PeerHandoffs
   readonly #linkWaits: LinkWaits
   readonly #sender: LaneSender
   readonly #unreadable: Paced
@@ -47,14 +47,14 @@ export class CallsLane {
   constructor(options: CallsLaneOptions) {
     this.#options = options
     this.#unreadable = new Paced(options.clock)
-    const { node, boxes, expectsLink, rpcLinkWaitMs = 1000 } = options
+    const { node, notificationQueues, expectsLink, rpcLinkWaitMs = 1000 } = options
     this.#sender = new LaneSender(options)
     const sender = this.#sender
-    this.#asked = new OutboundCalls({ ...options, sender })
-    this.#served = new ServedCalls({ ...options, sender })
-    this.#mail = new PeerMail({ ...options, sender, mailroom: () => this.mailroom })
+    this.#outbound = new OutboundCalls({ ...options, sender })
+    this.#inbound = new InboundCalls({ ...options, sender })
+    this.#peerNotifications = new PeerNotifications({ ...options, sender, notifications: () => this.notifications })
     this.#linkWaits = new LinkWaits(options)
-    this.#handed = new HandedMessages({ sender, linkWaits: this.#linkWaits, clock: options.clock })
+    this.#handoffs = new PeerHandoffs({ sender, linkWaits: this.#linkWaits, clock: options.clock })
     this.rpc = new PeerRpc({
       ...options,
       sender,
@@ -64,70 +64,70 @@ export class CallsLane {
         return this.#linkWaits.wait(peer, { cancelled, left: null }, () => (expectsLink(peer) ? waitMs : 0))
       },
     })
-    this.mailroom = new ClusterMailroom({ self: node, boxes, links: this.#mail })
+    this.notifications = new NotificationRouter({ self: node, notificationQueues, links: this.#peerNotifications })
   }
 
   get calls(): Peers & CancellableCalls {
-    return this.#asked
+    return this.#outbound
   }
 
-  get words(): WordLinks {
-    return this.#mail
+  get control(): ControlLinks {
+    return this.#peerNotifications
   }
 
-  get handing(): PeerHanding {
-    return this.#handed
+  get handoffs(): LinkedHandoffs {
+    return this.#handoffs
   }
 
   get counters(): CallsLaneCounters {
-    const { eventsDropped, peersBehind } = this.#served.counters
-    const mail = this.#mail.counters
-    return { ...this.#counters, eventsDropped, ...mail, peersBehind: peersBehind + mail.peersBehind }
+    const { eventsDropped, peersBehind } = this.#inbound.counters
+    const notification = this.#peerNotifications.counters
+    return { ...this.#counters, eventsDropped, ...notification, peersBehind: peersBehind + notification.peersBehind }
   }
 
   /** `generation`: of the peer's process. */
   peerOpened(peer: NodeId, generation: number): void {
-    this.#asked.peerOpened(peer)
+    this.#outbound.peerOpened(peer)
     this.#linkWaits.opened(peer)
-    this.#mail.peerOpened(peer, generation)
+    this.#peerNotifications.peerOpened(peer, generation)
   }
 
   /** The lane to the peer is gone, and with it every question in either direction. */
   peerClosed(peer: NodeId): void {
     this.#sender.closed(peer)
-    this.#asked.peerClosed(peer)
-    this.#served.peerClosed(peer)
-    this.#mail.peerClosed(peer)
-    this.#handed.peerClosed(peer)
+    this.#outbound.peerClosed(peer)
+    this.#inbound.peerClosed(peer)
+    this.#peerNotifications.peerClosed(peer)
+    this.#handoffs.peerClosed(peer)
     this.rpc.peerClosed(peer)
   }
 
   /** Nobody waits for a link that may come back any more. */
   stop(): void {
-    this.#asked.stop()
+    this.#outbound.stop()
     this.#linkWaits.stop()
     this.rpc.stop()
   }
 
   /** Ends what this node performs for its peers: they are told that the outcome is unknown. */
   abandonServed(why: OperatingError): void {
-    this.#served.abandon(why)
+    this.#inbound.abandon(why)
   }
 
   /** A frame of the lane has come from the peer. */
   receive(peer: NodeId, type: number, payload: Uint8Array): void {
     if (isWordFrame(type)) {
-      const word = decodeWord(type, payload)
-      if ('malformed' in word) this.#malformed(peer, word.malformed)
-      else this.#mail.receiveWord(word)
-    } else if (isMailFrame(type)) {
-      const mail = decodeMailMessage(type, payload)
-      if ('malformed' in mail) this.#malformed(peer, mail.malformed)
-      else this.#mail.receiveMail(peer, mail)
-    } else if (isHandFrame(type)) {
-      const message = decodeHandMessage(type, payload)
+      const message = decodeControlMessage(type, payload)
       if ('malformed' in message) this.#malformed(peer, message.malformed)
-      else this.#handed.receive(peer, message)
+      else this.#peerNotifications.receiveControl(message)
+    } else if (isMailFrame(type)) {
+      const notification = decodeQueueMessage(type, payload)
+      if ('malformed' in notification) this.#malformed(peer, notification.malformed)
+      else this.#peerNotifications.receiveNotification(peer, notification)
+    } else if (isHandFrame(type)) {
+      const message = decodeHandoffMessage(type, payload)
+      if ('malformed' in message) this.#malformed(peer, message.malformed)
+      else this.#handoffs.receive(peer, message)
     } else if (isRpcFrame(type)) {
       if (!this.rpc.receive(peer, type, payload)) this.#malformed(peer, `frame type ${type}: bad fields`)
     } else this.#receiveCall(peer, type, payload)
@@ -139,28 +139,28 @@ export class CallsLane {
       this.#malformed(peer, message.malformed)
       const { id } = message
       if (id === null) return
-      if (type === frameTypes['call-start']) this.#served.refuseUnreadable(peer, id, 'rejected')
-      if (type === frameTypes['call-resume']) this.#served.refuseUnreadable(peer, id, 'unknown')
-      if (type === frameTypes['call-end']) this.#asked.endUnreadable(peer, id)
+      if (type === frameTypes['call-start']) this.#inbound.refuseUnreadable(peer, id, 'rejected')
+      if (type === frameTypes['call-resume']) this.#inbound.refuseUnreadable(peer, id, 'unknown')
+      if (type === frameTypes['call-end']) this.#outbound.endUnreadable(peer, id)
       return
     }
     switch (message.kind) {
       case 'call-start':
-        return this.#count(this.#served.start(peer, message.call, payload.length))
+        return this.#count(this.#inbound.start(peer, message.call, payload.length))
       case 'call-resume':
-        return this.#count(this.#served.resume(peer, message, payload.length))
+        return this.#count(this.#inbound.resume(peer, message, payload.length))
       case 'call-cancel':
-        return this.#count(this.#served.cancel(peer, message.id, message.params))
+        return this.#count(this.#inbound.cancel(peer, message.id, message.params))
       case 'call-read':
-        return this.#count(this.#served.read(peer, message.id, message.chars))
+        return this.#count(this.#inbound.read(peer, message.id, message.chars))
       case 'call-leave':
-        return this.#count(this.#served.leave(peer, message.id))
+        return this.#count(this.#inbound.leave(peer, message.id))
       case 'call-event':
       case 'call-end':
-        return this.#count(this.#asked.receive(peer, message))
+        return this.#count(this.#outbound.receive(peer, message))
       case 'call-behind':
         // Who does not wait any more does not come back either.
-        if (!this.#asked.receive(peer, message))
+        if (!this.#outbound.receive(peer, message))
           this.#sender.send(peer, encodeCallMessage({ kind: 'call-leave', id: message.id }))
         return
       default:
@@ -191,9 +191,9 @@ export type CallsLaneOptions = CallLimits & {
   readonly rpcLinkWaitMs?: number
   readonly serve: ServeCalls
   /** Of this node. */
-  readonly boxes: Pick<NotificationQueues, 'open'>
+  readonly notificationQueues: Pick<NotificationQueues, 'open'>
   /** What clients of other nodes say to this one. */
-  readonly words: ClientWords
+  readonly control: ControlSink
   readonly log: Log
   readonly clock: Clock
   /** Of the lane `calls`: wire/limits. */
@@ -223,9 +223,9 @@ export type CallsLaneCounters = {
   /** Events too large for a frame, or of calls that can not be resumed. */
   readonly eventsDropped: number
   /** Mail too large for a frame. */
-  readonly mailsDropped: number
+  readonly notificationsDropped: number
   /** Too large, too many, or for a node whose process was not there again in time. */
-  readonly wordsDropped: number
+  readonly controlMessagesDropped: number
   /** Times that a peer was told to come again, because it took events or mail too slowly. */
   readonly peersBehind: number
 }

@@ -1,7 +1,7 @@
 import { unreachable } from '../../std/assert.ts'
 import { asJsonText } from '../../std/json-text.ts'
-import type { ClientWord } from '../calls/call.ts'
-import { nodeOfQuestion } from '../calls/server-request-ids.ts'
+import type { ControlMessage } from '../calls/call.ts'
+import { nodeOfServerRequest } from '../calls/server-request-ids.ts'
 import { isServerName, isSessionId } from '../../model/ids.ts'
 import type { ServerRequestId, SessionId } from '../../model/ids.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
@@ -10,48 +10,51 @@ import { isText, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
 
 /** What a client says that is no request, as bytes: `[session, kind, ...fields]`. JSON travels as the text it is. */
-export type SaidWord = { readonly session: SessionId; readonly word: ClientWord }
+export type SessionControlMessage = { readonly session: SessionId; readonly message: ControlMessage }
 
-export function encodeWord({ session, word }: SaidWord): { type: number; payload: Uint8Array } {
-  return { type: frameTypes['client-word'], payload: pack([session, word.kind, ...fieldsOf(word)]) }
+export function encodeControlMessage({ session, message }: SessionControlMessage): {
+  type: number
+  payload: Uint8Array
+} {
+  return { type: frameTypes['client-word'], payload: pack([session, message.kind, ...fieldsOf(message)]) }
 }
 
-export function decodeWord(type: number, payload: Uint8Array): SaidWord | Malformed {
+export function decodeControlMessage(type: number, payload: Uint8Array): SessionControlMessage | Malformed {
   if (type !== frameTypes['client-word']) return { malformed: `frame type ${type} is not a client control message` }
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [session, kind, ...rest] = fields
-  const word = wordOf(kind, rest)
-  if (word === null || typeof session !== 'string' || !isSessionId(session))
+  const message = wordOf(kind, rest)
+  if (message === null || typeof session !== 'string' || !isSessionId(session))
     return { malformed: 'client control message: bad fields' }
-  return { session, word }
+  return { session, message }
 }
 
-function fieldsOf(word: ClientWord): readonly PackedValue[] {
-  switch (word.kind) {
+function fieldsOf(message: ControlMessage): readonly PackedValue[] {
+  switch (message.kind) {
     case 'answer':
-      return [word.question, word.result]
+      return [message.serverRequestId, message.result]
     case 'refusal':
-      return [word.question, word.error]
+      return [message.serverRequestId, message.error]
     case 'progress':
-      return [word.question, word.params]
+      return [message.serverRequestId, message.params]
     case 'cancel':
-      return [word.requestId, word.params]
+      return [message.requestId, message.params]
     case 'notification':
-      return [word.server, word.method, word.params]
+      return [message.server, message.method, message.params]
     default:
-      return unreachable(word)
+      return unreachable(message)
   }
 }
 
-function wordOf(kind: unknown, [a, b, c]: readonly unknown[]): ClientWord | null {
+function wordOf(kind: unknown, [a, b, c]: readonly unknown[]): ControlMessage | null {
   switch (kind) {
     case 'answer':
-      return isQuestionId(a) && typeof b === 'string' ? { kind, question: a, result: asJsonText(b) } : null
+      return isServerRequestId(a) && typeof b === 'string' ? { kind, serverRequestId: a, result: asJsonText(b) } : null
     case 'refusal':
-      return isQuestionId(a) && typeof b === 'string' ? { kind, question: a, error: asJsonText(b) } : null
+      return isServerRequestId(a) && typeof b === 'string' ? { kind, serverRequestId: a, error: asJsonText(b) } : null
     case 'progress':
-      return isQuestionId(a) && typeof b === 'string' ? { kind, question: a, params: asJsonText(b) } : null
+      return isServerRequestId(a) && typeof b === 'string' ? { kind, serverRequestId: a, params: asJsonText(b) } : null
     case 'cancel':
       if (typeof a !== 'string' || typeof b !== 'string') return null
       return { kind, requestId: asJsonText(a), params: asJsonText(b) }
@@ -67,6 +70,6 @@ function wordOf(kind: unknown, [a, b, c]: readonly unknown[]): ClientWord | null
 
 const methodCharsMax = 256
 
-function isQuestionId(value: unknown): value is ServerRequestId {
-  return typeof value === 'string' && nodeOfQuestion(value) !== undefined
+function isServerRequestId(value: unknown): value is ServerRequestId {
+  return typeof value === 'string' && nodeOfServerRequest(value) !== undefined
 }

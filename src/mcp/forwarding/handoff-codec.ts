@@ -1,5 +1,5 @@
 import { asJsonText } from '../../std/json-text.ts'
-import type { HandAnswer } from '../calls/call.ts'
+import type { HandoffResponse } from '../calls/call.ts'
 import { isSessionId } from '../../model/ids.ts'
 import type { SessionId } from '../../model/ids.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
@@ -7,13 +7,13 @@ import { frameTypes } from '../../net/wire/frame-types.ts'
 import { isIndex, pack, unpack } from '../../net/wire/pack.ts'
 
 /** A client's message on its way to the node of its stream, and that node's answer, as bytes: by the number of the asking node. */
-export type HandMessage =
+export type HandoffMessage =
   /** `message`: the client's bytes, a view of the payload when read. */
   | { readonly kind: 'hand'; readonly number: number; readonly session: SessionId; readonly message: Uint8Array }
   /** Null: the node takes no messages now. */
-  | { readonly kind: 'handed'; readonly number: number; readonly answer: HandAnswer | null }
+  | { readonly kind: 'handed'; readonly number: number; readonly answer: HandoffResponse | null }
 
-export function encodeHandMessage(message: HandMessage): { type: number; payload: Uint8Array } {
+export function encodeHandoffMessage(message: HandoffMessage): { type: number; payload: Uint8Array } {
   const type = frameTypes[message.kind]
   const { number } = message
   if (message.kind === 'hand') return { type, payload: pack([number, message.session, message.message]) }
@@ -21,7 +21,7 @@ export function encodeHandMessage(message: HandMessage): { type: number; payload
   return { type, payload: pack([number, status, retryAfterS, body]) }
 }
 
-export function decodeHandMessage(type: number, payload: Uint8Array): HandMessage | Malformed {
+export function decodeHandoffMessage(type: number, payload: Uint8Array): HandoffMessage | Malformed {
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [number, ...rest] = fields
@@ -29,7 +29,7 @@ export function decodeHandMessage(type: number, payload: Uint8Array): HandMessag
   return message ?? { malformed: `frame type ${type}: bad fields` }
 }
 
-function messageOf(type: number, number: number, [a, b, c]: readonly unknown[]): HandMessage | null {
+function messageOf(type: number, number: number, [a, b, c]: readonly unknown[]): HandoffMessage | null {
   if (type === frameTypes.hand) {
     if (typeof a !== 'string' || !isSessionId(a) || !(b instanceof Uint8Array)) return null
     return { kind: 'hand', number, session: a, message: b }

@@ -1,9 +1,9 @@
-import type { HandAnswer, Handing, TakeHanded } from '../calls/call.ts'
+import type { HandoffResponse, Handoffs, HandoffHandler } from '../calls/call.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 import type { NodeId, SessionId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { encodeHandMessage } from './handoff-codec.ts'
-import type { HandMessage } from './handoff-codec.ts'
+import { encodeHandoffMessage } from './handoff-codec.ts'
+import type { HandoffMessage } from './handoff-codec.ts'
 import type { LaneSender } from '../../net/peers/lane-sender.ts'
 import type { LinkWaits } from './link-waits.ts'
 
@@ -11,16 +11,16 @@ import type { LinkWaits } from './link-waits.ts'
  * Clients' messages between nodes: hands those of this node's clients to the nodes of their streams, and waits for each
  * answer no longer than the link stands; has those that peers hand over taken here, and answers each once.
  */
-export class HandedMessages implements PeerHanding {
-  readonly #options: HandedMessagesOptions
+export class PeerHandoffs implements LinkedHandoffs {
+  readonly #options: PeerHandoffsOptions
   /** At most `handsMax`. */
   readonly #waiting = new Map<number, Waiting>()
   #lastNumber = 0
   /** Of peers, not answered yet and to be answered. */
   readonly #taken = new Set<{ readonly peer: NodeId }>()
-  #take: TakeHanded | null = null
+  #take: HandoffHandler | null = null
 
-  constructor(options: HandedMessagesOptions) {
+  constructor(options: PeerHandoffsOptions) {
     this.#options = options
   }
 
@@ -29,13 +29,13 @@ export class HandedMessages implements PeerHanding {
     if (!sender.isOpen(node)) await linkWaits.wait(node, null)
   }
 
-  async hand(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandAnswer> {
+  async handOff(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandoffResponse> {
     await this.waitForLink(node)
     const { sender, clock } = this.#options
     if (this.#waiting.size >= handsMax)
       throw new OperatingError('overloaded', `${handsMax} messages are already queued for other nodes`, soonAgain)
     const number = (this.#lastNumber += 1)
-    const frame = encodeHandMessage({ kind: 'hand', number, session, message })
+    const frame = encodeHandoffMessage({ kind: 'hand', number, session, message })
     if (frame.payload.length > sender.payloadBytesMax || !sender.sendWithin(node, frame)) throw unreachable(node)
     return new Promise((resolve, reject) => {
       const timer = clock.after(handMs, () => this.#end(number)?.reject(unknown(node)))
@@ -43,14 +43,14 @@ export class HandedMessages implements PeerHanding {
     })
   }
 
-  onHanded(take: TakeHanded): () => void {
+  onHandoff(take: HandoffHandler): () => void {
     this.#take = take
     return () => {
       if (this.#take === take) this.#take = null
     }
   }
 
-  receive(peer: NodeId, message: HandMessage): void {
+  receive(peer: NodeId, message: HandoffMessage): void {
     if (message.kind === 'hand') return this.#takeFrom(peer, message)
     const { number, answer } = message
     if (this.#waiting.get(number)?.node !== peer) return
@@ -65,12 +65,12 @@ export class HandedMessages implements PeerHanding {
     for (const taken of this.#taken) if (taken.peer === peer) this.#taken.delete(taken)
   }
 
-  #takeFrom(peer: NodeId, { number, session, message }: HandMessage & { readonly kind: 'hand' }): void {
+  #takeFrom(peer: NodeId, { number, session, message }: HandoffMessage & { readonly kind: 'hand' }): void {
     const taken = { peer }
     this.#taken.add(taken)
-    const answer = (of: HandAnswer | null): void => {
+    const answer = (of: HandoffResponse | null): void => {
       if (this.#taken.delete(taken))
-        this.#options.sender.send(peer, encodeHandMessage({ kind: 'handed', number, answer: of }))
+        this.#options.sender.send(peer, encodeHandoffMessage({ kind: 'handed', number, answer: of }))
     }
     if (this.#take === null) answer(null)
     else void this.#take(session, message).then(answer)
@@ -84,12 +84,12 @@ export class HandedMessages implements PeerHanding {
   }
 }
 
-export type PeerHanding = Handing & {
+export type LinkedHandoffs = Handoffs & {
   /** Waits a bounded time for the link, which may open just after a restarted node reports ready. */
   waitForLink(node: NodeId): Promise<void>
 }
 
-export type HandedMessagesOptions = {
+export type PeerHandoffsOptions = {
   readonly sender: LaneSender
   readonly linkWaits: LinkWaits
   readonly clock: Clock
@@ -98,7 +98,7 @@ export type HandedMessagesOptions = {
 type Waiting = {
   readonly node: NodeId
   readonly timer: Timer
-  resolve(answer: HandAnswer): void
+  resolve(answer: HandoffResponse): void
   reject(error: OperatingError): void
 }
 

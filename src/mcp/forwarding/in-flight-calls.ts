@@ -2,7 +2,7 @@ import { ChurningMap } from '../../std/churning-map.ts'
 import type { CallId } from '../../model/ids.ts'
 
 /** The calls under way with one peer in one direction, and whether one more may be, by number and by the bytes they came in. */
-export class CallsUnderWay<T> {
+export class InFlightCalls<T> {
   readonly #limits: CallLimits
   readonly #calls = new ChurningMap<CallId, { readonly call: T; readonly bytes: number }>()
   #bytes = 0

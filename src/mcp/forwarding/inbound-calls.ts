@@ -9,7 +9,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { encodeCallMessage } from './call-codec.ts'
 import type { CallMessage } from './call-codec.ts'
 import { callWindowChars } from '../../net/wire/limits.ts'
-import { CallsUnderWay } from './in-flight-calls.ts'
+import { InFlightCalls } from './in-flight-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
 import type { LaneSender } from '../../net/peers/lane-sender.ts'
 
@@ -18,16 +18,16 @@ import type { LaneSender } from '../../net/peers/lane-sender.ts'
  * what nobody can come back for, and leaves the rest. When events come faster than a peer takes them, it is told once that
  * it is behind, and resumes the call where it stands; so nothing is missed and little waits.
  */
-export class ServedCalls {
-  readonly #options: ServedCallsOptions
-  readonly #served = new Map<NodeId, CallsUnderWay<Served>>()
+export class InboundCalls {
+  readonly #options: InboundCallsOptions
+  readonly #served = new Map<NodeId, InFlightCalls<Served>>()
   readonly #counters = { eventsDropped: 0, peersBehind: 0 }
 
-  constructor(options: ServedCallsOptions) {
+  constructor(options: InboundCallsOptions) {
     this.#options = options
   }
 
-  get counters(): Readonly<ServedCallsCounters> {
+  get counters(): Readonly<InboundCallsCounters> {
     return this.#counters
   }
 
@@ -139,7 +139,7 @@ export class ServedCalls {
     }
     served.add(id, each, bytes)
     const caller: Caller = {
-      hear: (event, flow) => {
+      onEvent: (event, flow) => {
         if (each.isSilent) return
         this.#send(peer, id, { each, event })
         this.#pace(each, flow)
@@ -203,7 +203,7 @@ export class ServedCalls {
     if (ref === null) return
     const cancelled = new LightSignal()
     cancelled.abort(params)
-    const caller: Caller = { hear: () => undefined, cancelled, left: null }
+    const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
     void this.#options.serve.resume({ ...ref, after: Number.MAX_SAFE_INTEGER }, caller)
   }
 
@@ -223,10 +223,10 @@ export class ServedCalls {
     sender.send(peer, encodeCallMessage({ kind: 'call-end', id, outcome: told } satisfies CallMessage))
   }
 
-  #underWay(node: NodeId): CallsUnderWay<Served> {
+  #underWay(node: NodeId): InFlightCalls<Served> {
     const known = this.#served.get(node)
     if (known !== undefined) return known
-    const made = new CallsUnderWay<Served>(this.#options)
+    const made = new InFlightCalls<Served>(this.#options)
     this.#served.set(node, made)
     return made
   }
@@ -235,7 +235,7 @@ export class ServedCalls {
 /** Performs peers' calls here; given by calls/serve. It never routes further: `rejected` with `not-here` instead. */
 export type ServeCalls = Calls & Resumable
 
-export type ServedCallsOptions = CallLimits & {
+export type InboundCallsOptions = CallLimits & {
   readonly sender: LaneSender
   readonly serve: ServeCalls
   readonly log: Log
@@ -244,7 +244,7 @@ export type ServedCallsOptions = CallLimits & {
 }
 
 /** Events too large for a frame, or of calls that can not be resumed. */
-export type ServedCallsCounters = { eventsDropped: number; peersBehind: number }
+export type InboundCallsCounters = { eventsDropped: number; peersBehind: number }
 
 type Question = {
   /** Of its frames. */

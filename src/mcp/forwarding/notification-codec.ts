@@ -1,6 +1,6 @@
 import { unreachable } from '../../std/assert.ts'
 import { asJsonText } from '../../std/json-text.ts'
-import type { Mail, MailPosition } from '../calls/call.ts'
+import type { QueuedNotification, QueuePosition } from '../calls/call.ts'
 import { isServerName, isSessionId } from '../../model/ids.ts'
 import type { SessionId } from '../../model/ids.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
@@ -12,19 +12,24 @@ import type { PackedValue } from '../../net/wire/pack.ts'
  * Mail on its way from the node that keeps it to the node that has the client's stream, as bytes. `reading` is the number
  * that the reading node gave it, the first field of each.
  */
-export type MailMessage =
+export type QueueMessage =
   /** Fields as in calls/mailboxes. */
   | {
       readonly kind: 'mail-open'
       readonly reading: number
       readonly session: SessionId
-      readonly position: MailPosition | null
+      readonly position: QueuePosition | null
       readonly isFresh: boolean
       readonly isAgain: boolean
     }
   /** The answer to `mail-open`, before any mail: from where on it comes. */
-  | { readonly kind: 'mail-opened'; readonly reading: number; readonly position: MailPosition }
-  | { readonly kind: 'mail'; readonly reading: number; readonly epoch: number; readonly mail: Mail }
+  | { readonly kind: 'mail-opened'; readonly reading: number; readonly position: QueuePosition }
+  | {
+      readonly kind: 'mail'
+      readonly reading: number
+      readonly epoch: number
+      readonly notification: QueuedNotification
+    }
   /** Mail waits that could not be sent: nothing more comes until it is opened again. */
   | { readonly kind: 'mail-behind'; readonly reading: number }
   /** Another reading of the session has taken its place. */
@@ -32,11 +37,11 @@ export type MailMessage =
   /** `arrived`: up to which mail; null: nothing was told. */
   | { readonly kind: 'mail-close'; readonly reading: number; readonly arrived: number | null }
 
-export function encodeMailMessage(message: MailMessage): { type: number; payload: Uint8Array } {
+export function encodeQueueMessage(message: QueueMessage): { type: number; payload: Uint8Array } {
   return { type: frameTypes[message.kind], payload: pack([message.reading, ...fieldsOf(message)]) }
 }
 
-export function decodeMailMessage(type: number, payload: Uint8Array): MailMessage | Malformed {
+export function decodeQueueMessage(type: number, payload: Uint8Array): QueueMessage | Malformed {
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [reading, ...rest] = fields
@@ -44,7 +49,7 @@ export function decodeMailMessage(type: number, payload: Uint8Array): MailMessag
   return message ?? { malformed: `frame type ${type}: bad fields` }
 }
 
-function fieldsOf(message: MailMessage): readonly PackedValue[] {
+function fieldsOf(message: QueueMessage): readonly PackedValue[] {
   switch (message.kind) {
     case 'mail-open': {
       const { session, position, isFresh, isAgain } = message
@@ -53,7 +58,7 @@ function fieldsOf(message: MailMessage): readonly PackedValue[] {
     case 'mail-opened':
       return [message.position.epoch, message.position.seq]
     case 'mail':
-      return [message.epoch, message.mail.seq, message.mail.server, message.mail.message]
+      return [message.epoch, message.notification.seq, message.notification.server, message.notification.message]
     case 'mail-close':
       return [message.arrived]
     case 'mail-behind':
@@ -64,7 +69,7 @@ function fieldsOf(message: MailMessage): readonly PackedValue[] {
   }
 }
 
-function messageOf(type: number, reading: number, fields: readonly unknown[]): MailMessage | null {
+function messageOf(type: number, reading: number, fields: readonly unknown[]): QueueMessage | null {
   const [a, b, c, d, e] = fields
   switch (type) {
     case frameTypes['mail-open']: {
@@ -79,7 +84,7 @@ function messageOf(type: number, reading: number, fields: readonly unknown[]): M
     case frameTypes.mail: {
       if (!isIndex(a) || !isIndex(b) || typeof d !== 'string') return null
       if (typeof c !== 'string' || !isServerName(c)) return null
-      return { kind: 'mail', reading, epoch: a, mail: { seq: b, server: c, message: asJsonText(d) } }
+      return { kind: 'mail', reading, epoch: a, notification: { seq: b, server: c, message: asJsonText(d) } }
     }
     case frameTypes['mail-behind']:
       return { kind: 'mail-behind', reading }

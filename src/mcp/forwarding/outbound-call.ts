@@ -7,7 +7,7 @@ import { callWindowChars } from '../../net/wire/limits.ts'
 /** A call that a peer performs for this node, from this node's question on until its caller has an outcome. */
 export class OutboundCall implements Flow {
   readonly node: NodeId
-  readonly question: CallQuestion
+  readonly request: CallRequest
   readonly caller: Caller
   readonly #owner: OutboundCallOwner
   readonly #resolve: (outcome: Outcome) => void
@@ -19,16 +19,16 @@ export class OutboundCall implements Flow {
   #saidChars = 0
 
   constructor(
-    { node, question, caller }: Pick<OutboundCall, 'node' | 'question' | 'caller'>,
+    { node, request, caller }: Pick<OutboundCall, 'node' | 'request' | 'caller'>,
     owner: OutboundCallOwner,
     resolve: (outcome: Outcome) => void,
   ) {
     this.node = node
-    this.question = question
+    this.request = request
     this.caller = caller
     this.#owner = owner
     this.#resolve = resolve
-    this.#heardSeq = question.after
+    this.#heardSeq = request.after
   }
 
   get isSettled(): boolean {
@@ -37,7 +37,7 @@ export class OutboundCall implements Flow {
 
   /** What is left of it at its node; null: nobody can come back for it. */
   get rest(): CallRef | null {
-    return this.question.ref && { ...this.question.ref, after: this.#heardSeq }
+    return this.request.ref && { ...this.request.ref, after: this.#heardSeq }
   }
 
   /** Follows what becomes of its caller. */
@@ -48,10 +48,10 @@ export class OutboundCall implements Flow {
     left?.addEventListener('abort', this.#leave)
   }
 
-  hear(event: CallEvent): void {
+  onEvent(event: CallEvent): void {
     this.#heardSeq = event.seq
     this.#heardChars += event.message.length
-    this.caller.hear(event, this)
+    this.caller.onEvent(event, this)
     this.#sayRead()
   }
 
@@ -98,7 +98,7 @@ export class OutboundCall implements Flow {
   }
 }
 
-export type CallQuestion = {
+export type CallRequest = {
   /** Of its frames. */
   readonly id: CallId
   readonly what: string

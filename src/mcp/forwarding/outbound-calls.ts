@@ -5,8 +5,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { encodeCallMessage } from './call-codec.ts'
 import type { CallMessage } from './call-codec.ts'
 import { OutboundCall } from './outbound-call.ts'
-import type { OutboundCallOwner, CallQuestion } from './outbound-call.ts'
-import { CallsUnderWay } from './in-flight-calls.ts'
+import type { OutboundCallOwner, CallRequest } from './outbound-call.ts'
+import { InFlightCalls } from './in-flight-calls.ts'
 import type { CallLimits } from './in-flight-calls.ts'
 import type { EncodedFrame, LaneSender } from '../../net/peers/lane-sender.ts'
 import { LinkWaits } from './link-waits.ts'
@@ -20,7 +20,7 @@ import type { LinkWaitsOptions } from './link-waits.ts'
  */
 export class OutboundCalls implements Peers {
   readonly #options: OutboundCallsOptions
-  readonly #asked = new Map<NodeId, CallsUnderWay<OutboundCall>>()
+  readonly #asked = new Map<NodeId, InFlightCalls<OutboundCall>>()
   /** Those that wait for the link to their node. */
   readonly #away = new Set<OutboundCall>()
   readonly #links: LinkWaits
@@ -36,9 +36,9 @@ export class OutboundCalls implements Peers {
   call(node: NodeId, call: Call, caller: Caller): Promise<Outcome> {
     if (caller.cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const { id, method, server, origin } = call
-    const question: CallQuestion = { id, what: `${method} on ${server}`, ref: null, requestId: null, after: 0 }
+    const request: CallRequest = { id, what: `${method} on ${server}`, ref: null, requestId: null, after: 0 }
     const asking =
-      origin === null ? question : { ...question, ref: { id, session: origin.session }, requestId: origin.requestId }
+      origin === null ? request : { ...request, ref: { id, session: origin.session }, requestId: origin.requestId }
     const frame = encodeCallMessage({ kind: 'call-start', call })
     const refused = this.#refusal(node, asking, frame)
     if (refused !== null) return Promise.resolve({ kind: 'not-sent', error: refused })
@@ -52,7 +52,7 @@ export class OutboundCalls implements Peers {
     if (caller.left?.aborted === true) return { kind: 'left' }
     const id = this.#nextResumption()
     const { session, after } = ref
-    const asking: CallQuestion = { id, what: `call ${ref.id}`, ref: { id: ref.id, session }, requestId: null, after }
+    const asking: CallRequest = { id, what: `call ${ref.id}`, ref: { id: ref.id, session }, requestId: null, after }
     const frame = encodeCallMessage({ kind: 'call-resume', id, ref })
     const refused = this.#refusal(node, asking, frame)
     if (refused === null) return this.#ask(node, asking, { caller, bytes: frame.payload.length })
@@ -63,7 +63,7 @@ export class OutboundCalls implements Peers {
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
     const all = [...this.#away, ...[...this.#asked.values()].flatMap((asked) => asked.all())]
     for (const each of all)
-      if (each.question.requestId === requestId && each.question.ref?.session === session) each.cancel(params)
+      if (each.request.requestId === requestId && each.request.ref?.session === session) each.cancel(params)
   }
 
   /** False: nobody waits for that. */
@@ -71,7 +71,7 @@ export class OutboundCalls implements Peers {
     const asked = this.#asked.get(peer)?.get(message.id)
     if (asked === undefined) return false
     if (message.kind === 'call-end') asked.settle(message.outcome)
-    else if (message.kind === 'call-event') asked.hear(message.event)
+    else if (message.kind === 'call-event') asked.onEvent(message.event)
     else if (asked.rest !== null) {
       this.#options.sender.send(peer, encodeCallMessage({ kind: 'call-resume', id: message.id, ref: asked.rest }))
       asked.askedAgain()
@@ -82,7 +82,7 @@ export class OutboundCalls implements Peers {
   /** The call is over, but how can not be read: waiting longer would tell nothing more. */
   endUnreadable(peer: NodeId, id: CallId): void {
     const asked = this.#asked.get(peer)?.get(id)
-    asked?.settle(unknown(`${asked.question.what}: cannot decode the response from node ${peer}`))
+    asked?.settle(unknown(`${asked.request.what}: cannot decode the response from node ${peer}`))
   }
 
   peerOpened(peer: NodeId): void {
@@ -102,8 +102,8 @@ export class OutboundCalls implements Peers {
 
   /** The link broke while the call was there. */
   async #goOn(node: NodeId, each: OutboundCall): Promise<void> {
-    const { question, caller } = each
-    const { id, what, ref } = question
+    const { request, caller } = each
+    const { id, what, ref } = request
     const broke = `${what}: the link to node ${node} broke while the call was in flight`
     if (ref === null) return each.settle(unknown(broke))
     this.#away.add(each)
@@ -112,7 +112,7 @@ export class OutboundCalls implements Peers {
     const { rest, isSettled } = each
     if (isSettled || rest === null) return undefined
     const frame = encodeCallMessage({ kind: 'call-resume', id, ref: rest })
-    const refused = this.#refusal(node, question, frame)
+    const refused = this.#refusal(node, request, frame)
     if (refused !== null) return each.settle(unknown(broke, refused))
     each.askedAgain()
     return this.#underWay(node).add(id, each, frame.payload.length)
@@ -137,7 +137,7 @@ export class OutboundCalls implements Peers {
   }
 
   /** Null: the question has left this node. */
-  #refusal(node: NodeId, { id, what }: CallQuestion, frame: EncodedFrame): OperatingError | null {
+  #refusal(node: NodeId, { id, what }: CallRequest, frame: EncodedFrame): OperatingError | null {
     const { sender } = this.#options
     const doing = `cannot send ${what} to node ${node}`
     const { length } = frame.payload
@@ -158,10 +158,10 @@ export class OutboundCalls implements Peers {
     return new OperatingError('overloaded', `${doing}: the send buffer is full`, { retry: 'elsewhere' })
   }
 
-  #ask(node: NodeId, question: CallQuestion, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
+  #ask(node: NodeId, request: CallRequest, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
     return new Promise((resolve) => {
-      const each = new OutboundCall({ node, question, caller }, this.#owner, resolve)
-      this.#underWay(node).add(question.id, each, bytes)
+      const each = new OutboundCall({ node, request, caller }, this.#owner, resolve)
+      this.#underWay(node).add(request.id, each, bytes)
       each.watch()
     })
   }
@@ -169,22 +169,21 @@ export class OutboundCalls implements Peers {
   readonly #owner: OutboundCallOwner = {
     cancelled: (each, params) => {
       const { sender } = this.#options
-      const { node, question, rest } = each
+      const { node, request, rest } = each
       if (sender.isOpen(node) && !this.#away.has(each))
-        sender.send(node, encodeCallMessage({ kind: 'call-cancel', id: question.id, params }))
+        sender.send(node, encodeCallMessage({ kind: 'call-cancel', id: request.id, params }))
       else if (rest !== null) void this.#cancelLater(node, rest, params)
     },
-    left: ({ node, question: { id } }) =>
-      this.#options.sender.send(node, encodeCallMessage({ kind: 'call-leave', id })),
-    read: ({ node, question: { id } }, chars) =>
+    left: ({ node, request: { id } }) => this.#options.sender.send(node, encodeCallMessage({ kind: 'call-leave', id })),
+    read: ({ node, request: { id } }, chars) =>
       this.#options.sender.send(node, encodeCallMessage({ kind: 'call-read', id, chars })),
-    settled: ({ node, question: { id } }) => this.#asked.get(node)?.delete(id),
+    settled: ({ node, request: { id } }) => this.#asked.get(node)?.delete(id),
   }
 
-  #underWay(node: NodeId): CallsUnderWay<OutboundCall> {
+  #underWay(node: NodeId): InFlightCalls<OutboundCall> {
     const known = this.#asked.get(node)
     if (known !== undefined) return known
-    const made = new CallsUnderWay<OutboundCall>(this.#options)
+    const made = new InFlightCalls<OutboundCall>(this.#options)
     this.#asked.set(node, made)
     return made
   }

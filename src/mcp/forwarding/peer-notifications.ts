@@ -1,41 +1,44 @@
-import type { ClientWord, ClientWords } from '../calls/call.ts'
-import type { WordLinks } from '../calls/control-messages.ts'
+import type { ControlMessage, ControlSink } from '../calls/call.ts'
+import type { ControlLinks } from '../calls/control-messages.ts'
 import { lossNotice } from '../calls/loss-notice.ts'
-import type { CloseBox, NotificationQueues, MailOpening } from '../calls/notification-queues.ts'
-import type { ClusterMailroom, MailLinks } from '../calls/notification-router.ts'
+import type { CloseQueue, NotificationQueues, QueueOpening } from '../calls/notification-queues.ts'
+import type { NotificationRouter, QueueLinks } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Clock } from '../../std/clock.ts'
 import { Paced } from '../../std/paced.ts'
 import type { NodeId, SessionId } from '../../model/ids.ts'
-import { encodeMailMessage } from './notification-codec.ts'
-import type { MailMessage } from './notification-codec.ts'
-import { encodeWord } from './control-codec.ts'
-import type { SaidWord } from './control-codec.ts'
+import { encodeQueueMessage } from './notification-codec.ts'
+import type { QueueMessage } from './notification-codec.ts'
+import { encodeControlMessage } from './control-codec.ts'
+import type { SessionControlMessage } from './control-codec.ts'
 import type { EncodedFrame, LaneSender } from '../../net/peers/lane-sender.ts'
-import { WaitingWords } from './pending-control-messages.ts'
+import { PendingControlMessages } from './pending-control-messages.ts'
 
 /**
  * Mail and clients' words between nodes: opens the boxes of this node to peers, and theirs to this node's mailroom. A peer
  * that does not take mail as fast as it comes is told once that it is behind, and opens the box again where it stands. What
  * a client says for a node to which there is no link waits for the next one.
  */
-export class PeerMail implements MailLinks, WordLinks {
-  readonly #options: PeerMailOptions
+export class PeerNotifications implements QueueLinks, ControlLinks {
+  readonly #options: PeerNotificationsOptions
   /** With the generation of the process that the link leads to. */
   readonly #peers = new Map<NodeId, number>()
   /** How to close the boxes that peers read, by the peer's number of its reading; as many as there are sessions. */
-  readonly #opened = new Map<NodeId, Map<number, CloseBox>>()
-  readonly #waiting: WaitingWords
+  readonly #opened = new Map<NodeId, Map<number, CloseQueue>>()
+  readonly #waiting: PendingControlMessages
   readonly #dropped: Paced
-  readonly #counters = { wordsDropped: 0, mailsDropped: 0, peersBehind: 0 }
+  readonly #counters = { controlMessagesDropped: 0, notificationsDropped: 0, peersBehind: 0 }
 
-  constructor(options: PeerMailOptions) {
+  constructor(options: PeerNotificationsOptions) {
     this.#options = options
-    this.#waiting = new WaitingWords({ clock: options.clock, dropped: (node, frame) => this.#drop(node, frame) })
+    this.#waiting = new PendingControlMessages({
+      clock: options.clock,
+      dropped: (node, frame) => this.#drop(node, frame),
+    })
     this.#dropped = new Paced(options.clock)
   }
 
-  get counters(): Readonly<PeerMailCounters> {
+  get counters(): Readonly<PeerNotificationsCounters> {
     return this.#counters
   }
 
@@ -43,7 +46,7 @@ export class PeerMail implements MailLinks, WordLinks {
     return this.#peers.keys()
   }
 
-  open(node: NodeId, reading: number, opening: MailOpening): void {
+  open(node: NodeId, reading: number, opening: QueueOpening): void {
     this.#send(node, { kind: 'mail-open', reading, ...opening })
   }
 
@@ -51,19 +54,19 @@ export class PeerMail implements MailLinks, WordLinks {
     this.#send(node, { kind: 'mail-close', reading, arrived })
   }
 
-  say(node: NodeId, session: SessionId, word: ClientWord): void {
-    this.#say(node, encodeWord({ session, word }))
+  sendControl(node: NodeId, session: SessionId, message: ControlMessage): void {
+    this.#sendControlFrame(node, encodeControlMessage({ session, message }))
   }
 
-  sayToAll(session: SessionId, word: ClientWord): void {
-    const frame = encodeWord({ session, word })
-    for (const node of [...this.#peers.keys(), ...this.#waiting.nodes()]) this.#say(node, frame)
+  broadcastControl(session: SessionId, message: ControlMessage): void {
+    const frame = encodeControlMessage({ session, message })
+    for (const node of [...this.#peers.keys(), ...this.#waiting.nodes()]) this.#sendControlFrame(node, frame)
   }
 
   peerOpened(peer: NodeId, generation: number): void {
     this.#peers.set(peer, generation)
-    for (const frame of this.#waiting.returned(peer, generation)) this.#say(peer, frame)
-    this.#options.mailroom().linked(peer)
+    for (const frame of this.#waiting.returned(peer, generation)) this.#sendControlFrame(peer, frame)
+    this.#options.notifications().linked(peer)
   }
 
   peerClosed(peer: NodeId): void {
@@ -75,12 +78,12 @@ export class PeerMail implements MailLinks, WordLinks {
     for (const close of opened?.values() ?? []) close()
   }
 
-  receiveWord({ session, word }: SaidWord): void {
-    this.#options.words.say(session, word)
+  receiveControl({ session, message }: SessionControlMessage): void {
+    this.#options.control.sendControl(session, message)
   }
 
-  receiveMail(peer: NodeId, message: MailMessage): void {
-    const mailroom = this.#options.mailroom()
+  receiveNotification(peer: NodeId, message: QueueMessage): void {
+    const notifications = this.#options.notifications()
     switch (message.kind) {
       case 'mail-open':
         return this.#openBox(peer, message.reading, message)
@@ -89,17 +92,17 @@ export class PeerMail implements MailLinks, WordLinks {
         this.#opened.get(peer)?.delete(message.reading)
         return
       case 'mail-opened':
-        return mailroom.opened(peer, message.reading, message.position)
+        return notifications.opened(peer, message.reading, message.position)
       case 'mail':
-        return mailroom.mail(peer, message.reading, message)
+        return notifications.onNotification(peer, message.reading, message)
       case 'mail-behind':
-        return mailroom.behind(peer, message.reading)
+        return notifications.behind(peer, message.reading)
       case 'mail-displaced':
-        return mailroom.displaced(message.reading)
+        return notifications.displaced(message.reading)
     }
   }
 
-  #say(node: NodeId, frame: EncodedFrame): void {
+  #sendControlFrame(node: NodeId, frame: EncodedFrame): void {
     const { sender } = this.#options
     if (frame.payload.length > sender.payloadBytesMax) this.#drop(node, frame)
     else if (!sender.isOpen(node)) this.#waiting.add(node, frame, this.#peers.get(node))
@@ -107,35 +110,40 @@ export class PeerMail implements MailLinks, WordLinks {
   }
 
   #drop(node: NodeId, { payload }: EncodedFrame): void {
-    this.#counters.wordsDropped += 1
+    this.#counters.controlMessagesDropped += 1
     // Clients choose to which node they answer, and how often.
     const count = this.#dropped.count()
     if (count !== null) this.#options.log.warn('client-word-dropped', { peer: node, bytes: payload.length, count })
   }
 
-  #openBox(peer: NodeId, reading: number, opening: MailOpening): void {
-    const opened = this.#opened.get(peer) ?? new Map<number, CloseBox>()
+  #openBox(peer: NodeId, reading: number, opening: QueueOpening): void {
+    const opened = this.#opened.get(peer) ?? new Map<number, CloseQueue>()
     this.#opened.set(peer, opened)
     opened.get(reading)?.()
     opened.delete(reading)
     let epoch = 0
     let isOver = false
-    const over = (message: MailMessage): void => {
+    const over = (message: QueueMessage): void => {
       isOver = true
       opened.delete(reading)
       this.#send(peer, message)
     }
-    const close = this.#options.boxes.open(opening, {
+    const close = this.#options.notificationQueues.open(opening, {
       at: (position) => {
         epoch = position.epoch
         this.#send(peer, { kind: 'mail-opened', reading, position })
       },
-      mail: (mail) => {
+      onNotification: (notification) => {
         const { sender } = this.#options
-        let frame = encodeMailMessage({ kind: 'mail', reading, epoch, mail })
+        let frame = encodeQueueMessage({ kind: 'mail', reading, epoch, notification })
         if (frame.payload.length > sender.payloadBytesMax) {
-          this.#counters.mailsDropped += 1
-          frame = encodeMailMessage({ kind: 'mail', reading, epoch, mail: { ...mail, message: lossNotice } })
+          this.#counters.notificationsDropped += 1
+          frame = encodeQueueMessage({
+            kind: 'mail',
+            reading,
+            epoch,
+            notification: { ...notification, message: lossNotice },
+          })
         }
         if (sender.sendIfRoom(peer, frame)) return true
         this.#counters.peersBehind += 1
@@ -147,22 +155,26 @@ export class PeerMail implements MailLinks, WordLinks {
     if (!isOver) opened.set(reading, close)
   }
 
-  #send(peer: NodeId, message: MailMessage): void {
-    this.#options.sender.send(peer, encodeMailMessage(message))
+  #send(peer: NodeId, message: QueueMessage): void {
+    this.#options.sender.send(peer, encodeQueueMessage(message))
   }
 }
 
-export type PeerMailOptions = {
+export type PeerNotificationsOptions = {
   readonly sender: LaneSender
   /** Of this node. */
-  readonly boxes: Pick<NotificationQueues, 'open'>
+  readonly notificationQueues: Pick<NotificationQueues, 'open'>
   /** What clients of other nodes say to this one. */
-  readonly words: ClientWords
+  readonly control: ControlSink
   /** Known once there is a link at all: the mailroom reads over this. */
-  mailroom(): Pick<ClusterMailroom, 'linked' | 'opened' | 'mail' | 'behind' | 'displaced'>
+  notifications(): Pick<NotificationRouter, 'linked' | 'opened' | 'onNotification' | 'behind' | 'displaced'>
   readonly log: Log
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
 /** Mail too large for a frame, words that could not be sent. */
-export type PeerMailCounters = { wordsDropped: number; mailsDropped: number; peersBehind: number }
+export type PeerNotificationsCounters = {
+  controlMessagesDropped: number
+  notificationsDropped: number
+  peersBehind: number
+}

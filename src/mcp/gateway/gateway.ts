@@ -66,25 +66,27 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     modern.catalogChanged()
   })
   let refusedAtDoor = 0
-  let accidents = 0
+  let internalErrors = 0
 
   const accident = (error: unknown): Refusal => {
     if (error instanceof InvariantError) throw error
-    accidents += 1
+    internalErrors += 1
     const traceId = options.nextCallId()
     options.log.error('mcp-request-accident', { traceId, error })
     return { status: 500, message: `internal error (trace ${traceId})`, code: rpcCodes.internalError }
   }
-  const stopTaking = options.handing.onHanded(
+  const stopTaking = options.handoffs.onHandoff(
     (session, message, context = anonymousContext) =>
       new Promise((resolve) => {
-        sse.takeHanded(session, message, context, resolve).catch((error: unknown) => resolve(answerOf(accident(error))))
+        sse
+          .acceptHandoff(session, message, context, resolve)
+          .catch((error: unknown) => resolve(answerOf(accident(error))))
       }),
   )
   const serve = (req: IncomingMessage, res: ServerResponse, context: RequestContext): Promise<void> | undefined => {
     const path = pathOf(req)
     const scope = scopeOfPath(path)
-    const isDrained = options.takes() === 'nothing'
+    const isDrained = options.accepts() === 'nothing'
     cors.allow(req, res)
     if (cors.answersPreflight(req, res)) return undefined
     if (!era.isStopped && !isDrained) {
@@ -132,7 +134,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
         ...era.counters,
         ...calls.counters,
         refused: era.counters.refused + refusedAtDoor,
-        accidents: calls.counters.accidents + accidents,
+        internalErrors: calls.counters.internalErrors + internalErrors,
         activeCalls: calls.active + modern.counters.active,
         streams: era.locals.listening + modern.counters.streams,
       }

@@ -82,7 +82,7 @@ export class StreamableHttp {
       return this.#era.refuse(res, { status: 400, message: body.message, code: body.code, id: body.id })
     if (isModern(body, res.req.headers)) return this.#modern.serve(client, body, res)
     if (body.kind === 'request' && body.method === 'initialize') return this.#initialize(client, body, res)
-    if (beginsSomething(body) && !this.#era.takes('known-sessions'))
+    if (beginsSomething(body) && !this.#era.accepts('known-sessions'))
       return this.#era.refuse(res, { ...drainingRefusal, id: body.kind === 'request' ? body.id : null })
     const record = await this.#recordOf(client, res.req, res)
     if (record === undefined) return
@@ -92,7 +92,7 @@ export class StreamableHttp {
     this.#era.counters.messages += 1
     if (body.kind === 'request')
       return this.#era.answer({ session, context, request: body, reply: this.#postReply(record, body, res) })
-    this.#era.hear(session, body)
+    this.#era.receive(session, body)
     res.writeHead(202).end()
   }
 
@@ -116,7 +116,7 @@ export class StreamableHttp {
       return refuseAll('initialize must not be part of a batch')
     this.#era.counters.messages += messages.length
     for (const message of messages)
-      if (message.kind === 'notification' || message.kind === 'response') this.#era.hear(session, message)
+      if (message.kind === 'notification' || message.kind === 'response') this.#era.receive(session, message)
     if (requests.length === 0) {
       res.writeHead(202).end()
       return
@@ -127,7 +127,7 @@ export class StreamableHttp {
   }
 
   async #initialize(client: Client, { id, params }: Request, res: ServerResponse): Promise<void> {
-    if (!this.#era.takes('everything')) return this.#era.refuse(res, { ...drainingRefusal, id })
+    if (!this.#era.accepts('everything')) return this.#era.refuse(res, { ...drainingRefusal, id })
     this.#era.counters.messages += 1
     const opened = await this.#era.open({ ...client, transport: 'streamable-http', params })
     if (opened.kind === 'refused') return this.#era.refuse(res, { ...opened.refusal, id })
@@ -139,7 +139,7 @@ export class StreamableHttp {
   async #get(client: Client, req: IncomingMessage, res: ServerResponse): Promise<void> {
     if (!accepts(req, 'text/event-stream'))
       return this.#era.refuse(res, { status: 406, message: 'Accept must list text/event-stream' })
-    if (!this.#era.takes('known-sessions')) return this.#era.refuse(res, drainingRefusal)
+    if (!this.#era.accepts('known-sessions')) return this.#era.refuse(res, drainingRefusal)
     const lastId = req.headers['last-event-id']
     const from = lastId === undefined ? null : readEventId(String(lastId))
     if (from === undefined)

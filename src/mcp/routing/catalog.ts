@@ -9,8 +9,8 @@ import { serverCapabilities, sharedCapabilities } from './capabilities.ts'
 import type { Capabilities } from './capabilities.ts'
 import { Listing, sameListing } from './listing.ts'
 import type { ListingEntry, ListKind } from './listing.ts'
-import { offerContents } from './listing-contents.ts'
-import type { OfferContents, OfferFault } from './listing-contents.ts'
+import { listingContents } from './listing-contents.ts'
+import type { ListingContents, ListingFault } from './listing-contents.ts'
 import { comparePriority, publicLists } from './public-lists.ts'
 import type { Collision, PublicLists, Speaker } from './public-lists.ts'
 import { TemplateMatcher } from './resource-template.ts'
@@ -55,7 +55,7 @@ export type ServerCatalog = CatalogScope & {
   readonly isolations: readonly Isolation[]
 }
 
-export type CatalogFault = OfferFault & { readonly server: ServerName; readonly node: NodeId }
+export type CatalogFault = ListingFault & { readonly server: ServerName; readonly node: NodeId }
 
 export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'always'): Catalog {
   const servers = new Map<ServerName, ServerCatalog>()
@@ -175,7 +175,7 @@ export const emptyScope: CatalogScope = {
 }
 
 /** What a server offers now, and what it said of itself when it last was ready. */
-type Offered = { readonly speaker: Speaker | null; readonly said: OfferContents | null }
+type Offered = { readonly speaker: Speaker | null; readonly said: ListingContents | null }
 
 function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> {
   const groups = new Map<ServerName, Replica[]>()
@@ -198,7 +198,7 @@ function findOffered(own: readonly Replica[]): Offered {
   const withTools = own.find((replica) => isSpeaking(replica) && replica.offer?.tools !== '[]')
   const chosen = withTools ?? own.find(isSpeaking) ?? own.find(isKept)
   const past = (chosen ?? own.find((replica) => replica.offer !== null))?.offer ?? null
-  const said = past === null ? null : offerContents(past)
+  const said = past === null ? null : listingContents(past)
   if (chosen === undefined || said === null) return { speaker: null, said }
   return { speaker: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: said }, said }
 }

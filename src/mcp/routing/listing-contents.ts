@@ -11,13 +11,13 @@ import { repairEntry, type RepairedEntry } from './entry-repair.ts'
  * An offer taken apart: what of a server's word can be shown. An offer is a foreign server's text, so whatever is not
  * usable (wrong types, no name, a name twice) is left out and reported, never thrown. Parsed once per offer.
  */
-export type OfferContents = {
+export type ListingContents = {
   readonly capabilities: Capabilities
   readonly instructions: string | null
   /** Initialize's result; null when it is no object. */
   readonly initialize: JsonText | null
   readonly lists: Readonly<Record<ListKind, readonly OwnEntry[]>>
-  readonly faults: readonly OfferFault[]
+  readonly faults: readonly ListingFault[]
 }
 
 export type OwnEntry = {
@@ -27,7 +27,7 @@ export type OwnEntry = {
   readonly shared: RepairedEntry
 }
 
-export type OfferFault = { readonly list: ListKind | 'initialize'; readonly reason: string }
+export type ListingFault = { readonly list: ListKind | 'initialize'; readonly reason: string }
 
 const namingMember: Readonly<Record<ListKind, string>> = {
   tools: 'name',
@@ -40,9 +40,9 @@ const namingMember: Readonly<Record<ListKind, string>> = {
 const faultsMax = 100
 
 // Offers are never changed once published, so the taken-apart form lives as long as the offer does.
-const known = new WeakMap<Offer, OfferContents>()
+const known = new WeakMap<Offer, ListingContents>()
 
-export function offerContents(offer: Offer): OfferContents {
+export function listingContents(offer: Offer): ListingContents {
   let contents = known.get(offer)
   if (contents === undefined) {
     contents = takeApart(offer)
@@ -51,9 +51,9 @@ export function offerContents(offer: Offer): OfferContents {
   return contents
 }
 
-function takeApart(offer: Offer): OfferContents {
-  const faults: OfferFault[] = []
-  const report = (fault: OfferFault): void => {
+function takeApart(offer: Offer): ListingContents {
+  const faults: ListingFault[] = []
+  const report = (fault: ListingFault): void => {
     if (faults.length < faultsMax) faults.push(fault)
   }
   const parsed = parse(offer.initialize)
@@ -79,7 +79,7 @@ function takeApart(offer: Offer): OfferContents {
   }
 }
 
-function ownEntries(list: ListKind, text: JsonText, report: (fault: OfferFault) => void): OwnEntry[] {
+function ownEntries(list: ListKind, text: JsonText, report: (fault: ListingFault) => void): OwnEntry[] {
   const values = parse(text)
   if (!Array.isArray(values)) {
     report({ list, reason: 'the list is not an array' })

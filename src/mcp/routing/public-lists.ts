@@ -11,7 +11,7 @@ import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { Listing } from './listing.ts'
 import type { ListingEntry, ListKind } from './listing.ts'
-import type { OfferContents } from './listing-contents.ts'
+import type { ListingContents } from './listing-contents.ts'
 import { fittedName, publicName, literalName } from './public-name.ts'
 
 /**
@@ -25,7 +25,7 @@ export type Speaker = {
   readonly server: ServerName
   readonly node: NodeId
   readonly priority: number
-  readonly contents: OfferContents
+  readonly contents: ListingContents
 }
 
 export type Collision = {

@@ -6,8 +6,8 @@ import { assert, unreachable } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
 import { asJsonText, type JsonText } from '../../std/json-text.ts'
 import type { Random } from '../../std/random.ts'
-import type { ClientWord, ClientWords, Upstreams } from '../calls/call.ts'
-import { makeQuestionIds } from '../calls/server-request-ids.ts'
+import type { ControlMessage, ControlSink, Upstreams } from '../calls/call.ts'
+import { makeServerRequestIds } from '../calls/server-request-ids.ts'
 import type { Log } from '../../std/log/log.ts'
 import { ChildRecords } from './stdio/child-records.ts'
 import { ClientTasks } from './connection/client-tasks.ts'
@@ -21,7 +21,7 @@ import { ServerRequests } from './connection/server-requests.ts'
 import type { LinkSource } from './connection/link.ts'
 import { ServerInstance } from './server/server-instance.ts'
 import { StderrTail, type StderrLine } from './stdio/stderr-tail.ts'
-import { StartTurns } from './server/start-queue.ts'
+import { StartQueue } from './server/start-queue.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
 import type { ClientSessions, UpstreamStatus } from './server/upstream.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
@@ -49,14 +49,14 @@ export type UpstreamsOptions = {
   readonly limits?: Partial<UpstreamLimits>
   readonly sessions: ClientSessions
   /** What a server says to a session outside of any call. */
-  mail(session: SessionId, mail: { readonly server: ServerName; readonly message: JsonText }): void
+  notifySession(session: SessionId, notifySession: { readonly server: ServerName; readonly message: JsonText }): void
   /** Called for every change, from `start` on until `stop` is called. */
   onStatus(server: ServerName, status: UpstreamStatus): void
   readonly onStartFailed?: (server: ServerName) => void
 }
 
 export type RunningUpstreams = Upstreams &
-  ClientWords & {
+  ControlSink & {
     /** Ends what a killed process of this node left behind, then starts every server and waits for none. */
     start(): Promise<void>
     stop(): Promise<void>
@@ -87,7 +87,7 @@ export type RunningUpstreams = Upstreams &
     provideTokens(lookup: TokensLookup): void
     providePins(pins: ToolPins): void
     /** Also passes the listener the clients' responses and notifications that reach this node. */
-    onClientMessage(listener: ClientWords['say']): void
+    onClientMessage(listener: ControlSink['sendControl']): void
     /** Sets where resource updates for stateless clients go. */
     onStreamMessage(listener: StreamListener): void
     readonly respond: ServerRequests['respond']
@@ -130,10 +130,10 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   const { node, generation, log, clock, random, version, dataDir } = options
   const limits = { ...defaultLimits, ...options.limits }
   const records = new ChildRecords(dataDir)
-  const turns = new StartTurns()
+  const turns = new StartQueue()
   const clients = new Clients(options.sessions)
   const questions = new ServerRequests({
-    nextId: makeQuestionIds(node, generation),
+    nextId: makeServerRequestIds(node, generation),
     openMax: limits.questionsOpenMax,
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),
   })
@@ -144,7 +144,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   /** Kept after a removal: the lines may explain why the replica was moved. */
   const tails = new Map<ServerName, StderrTail>()
   const endpointListeners: EndpointListener[] = []
-  const messageListeners: ClientWords['say'][] = []
+  const messageListeners: ControlSink['sendControl'][] = []
   let tokensOf: TokensLookup | undefined
   let pins: ToolPins | undefined
   let rootsOf: RootsLookup | undefined
@@ -199,7 +199,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
         node,
         clients,
         questions,
-        mail: (session, message) => options.mail(session, { server: name, message }),
+        notifySession: (session, message) => options.notifySession(session, { server: name, message }),
         onStatus: (status) => options.onStatus(name, status),
         notifyStream: (stream, message) => streamListener?.(stream, message),
         onEndpoint: (state) => endpointListeners.forEach((listener) => listener(name, state)),
@@ -232,27 +232,27 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   }
   for (const server of options.servers) set(server)
 
-  const say = (session: SessionId, word: ClientWord): void => {
-    for (const listener of messageListeners) listener(session, word)
-    switch (word.kind) {
+  const sendControl = (session: SessionId, message: ControlMessage): void => {
+    for (const listener of messageListeners) listener(session, message)
+    switch (message.kind) {
       case 'answer':
-        return questions.answer(session, word.question, { result: word.result })
+        return questions.answer(session, message.serverRequestId, { result: message.result })
       case 'refusal':
-        return questions.answer(session, word.question, { error: word.error })
+        return questions.answer(session, message.serverRequestId, { error: message.error })
       case 'progress':
-        return questions.progress(session, word.question, word.params)
+        return questions.progress(session, message.serverRequestId, message.params)
       case 'cancel':
         // A call's own signal says so.
         return
       case 'notification': {
-        if (word.method === 'notifications/tasks/status')
-          return questions.tasks.tellStatus(session, word.params ?? asJsonText('{}'))
+        if (message.method === 'notifications/tasks/status')
+          return questions.tasks.tellStatus(session, message.params ?? asJsonText('{}'))
         for (const [name, { upstream }] of instances)
-          if (word.server === null || word.server === name) upstream.tell(session, word)
+          if (message.server === null || message.server === name) upstream.notify(session, message)
         return
       }
       default:
-        return unreachable(word)
+        return unreachable(message)
     }
   }
 
@@ -303,7 +303,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       })
       return Promise.resolve({ kind: 'not-sent', error })
     },
-    say,
+    sendControl,
     sessionsEnded(ids) {
       const ended = new Set(ids)
       questions.sessionsEnded(ended)
@@ -315,7 +315,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       else upstream?.release(pin.session)
     },
     figures: () => ({
-      own: new Map([...instances].map(([name, { upstream }]) => [name, upstream.ownCount])),
+      own: new Map([...instances].map(([name, { upstream }]) => [name, upstream.perSessionCount])),
       questions: questions.count,
     }),
   }

@@ -28,7 +28,7 @@ function use(operations, name, input) {
     clock: realClock,
     log: silentLog,
   })
-  return server.call(callOf(name, input), { hear() {} }, new LightSignal())
+  return server.call(callOf(name, input), { onEvent() {} }, new LightSignal())
 }
 
 // An idempotency key keeps a result or a JSON-RPC error. A refusal releases it, so that the call can run again.

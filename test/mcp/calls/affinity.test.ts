@@ -16,7 +16,7 @@ const failed: Outcome = { kind: 'error', error: asJsonText('{"code":-32603,"mess
 const gone: Outcome = { kind: 'not-sent', error: new OperatingError('server-unavailable', 'no') }
 const refused: Outcome = { kind: 'rejected', error: new OperatingError('server-failed', 'too many requests') }
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5']
-const caller: Caller = { hear: () => undefined, cancelled: new AbortController().signal, left: null }
+const caller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 
 /**
  * A server on five nodes, or `on` these; `tried` says where each call went, `pins` where its session is, `outcomes` what came of it. There is

@@ -27,7 +27,7 @@ const refused = (kind: 'not-sent' | 'rejected' | 'unknown'): Outcome => ({
   kind,
   error: new OperatingError('server-unavailable', 'no'),
 })
-const caller: Caller = { hear: () => undefined, cancelled: new AbortController().signal, left: null }
+const caller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 
 /**
  * A dispatch on n1 in a cluster whose nodes answer as scripted; `tried` says who was asked, in order, `timesMs` within which

@@ -36,7 +36,7 @@ function keeperOf(at: number, makeOutcome: () => Outcome): ResumableCalls {
     log: silentLog,
   })
   const what = { server: 'files' as ServerName, method: 'tools/call', params: asJsonText('{}'), timeoutMs: null }
-  const caller = { hear: () => undefined, cancelled: new LightSignal(), left: null }
+  const caller = { onEvent: () => undefined, cancelled: new LightSignal(), left: null }
   void kept.call({ id: `c${at}` as CallId, origin, ...what }, caller)
   return kept
 }
@@ -46,7 +46,7 @@ it.each<[string, (at: number) => unknown]>([
     'an event of a call',
     (at) => {
       const call = makeCall(at)
-      call.hear(cutFromLong(at), new RecordedFlow())
+      call.onEvent(cutFromLong(at), new RecordedFlow())
       return call
     },
   ],
@@ -55,9 +55,9 @@ it.each<[string, (at: number) => unknown]>([
   [
     'a mail',
     (at) => {
-      const boxes = new NotificationQueues({ epoch: 1, clock: new ManualClock() })
-      boxes.put(session, { server: 'files' as ServerName, message: cutFromLong(at) })
-      return boxes
+      const notificationQueues = new NotificationQueues({ epoch: 1, clock: new ManualClock() })
+      notificationQueues.put(session, { server: 'files' as ServerName, message: cutFromLong(at) })
+      return notificationQueues
     },
   ],
   [

@@ -35,7 +35,7 @@ async function after(calls: readonly (readonly [string, Outcome['kind'], number]
       timeoutMs: null,
       origin: null,
     }
-    expect(await measured.call(call, { hear: () => undefined, hasCaller: true }, new AbortController().signal)).toBe(
+    expect(await measured.call(call, { onEvent: () => undefined, hasCaller: true }, new AbortController().signal)).toBe(
       outcomes[kind],
     )
   }

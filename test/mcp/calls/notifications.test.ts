@@ -1,56 +1,59 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import type { Mail, MailPosition } from '../../../src/mcp/calls/call.ts'
+import type { QueuedNotification, QueuePosition } from '../../../src/mcp/calls/call.ts'
 import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
-import type { CloseBox, MailLimits, MailOpening } from '../../../src/mcp/calls/notification-queues.ts'
+import type { CloseQueue, QueueLimits, QueueOpening } from '../../../src/mcp/calls/notification-queues.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
-import { ClusterMailroom } from '../../../src/mcp/calls/notification-router.ts'
+import { NotificationRouter } from '../../../src/mcp/calls/notification-router.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 
 const session = 's1' as SessionId
 const server = 'files' as ServerName
-const mail = (text: string): { server: ServerName; message: Mail['message'] } => ({ server, message: asJsonText(text) })
+const onNotification = (text: string): { server: ServerName; message: QueuedNotification['message'] } => ({
+  server,
+  message: asJsonText(text),
+})
 
 /** The boxes of a node and whoever reads them. */
-function boxes(limits: Partial<MailLimits> = {}, epoch = 7) {
+function queues(limits: Partial<QueueLimits> = {}, epoch = 7) {
   const clock = new ManualClock()
   const mailboxes = new NotificationQueues({ epoch, clock, limits })
-  const open = (given: Partial<MailOpening> = {}, takes = Infinity) => {
+  const open = (given: Partial<QueueOpening> = {}, takes = Infinity) => {
     const reading = {
-      heard: [] as Mail[],
-      at: null as MailPosition | null,
+      heard: [] as QueuedNotification[],
+      at: null as QueuePosition | null,
       displaced: 0,
-      close: (() => undefined) as CloseBox,
+      close: (() => undefined) as CloseQueue,
     }
     const box = { session, position: null, isFresh: true, isAgain: false, ...given }
     reading.close = mailboxes.open(box, {
       at: (position) => (reading.at = position),
-      mail: (each) => reading.heard.length < takes && reading.heard.push(each) > 0,
+      onNotification: (each) => reading.heard.length < takes && reading.heard.push(each) > 0,
       displaced: () => (reading.displaced += 1),
     })
     return { ...reading, texts: () => reading.heard.map(({ message }) => message as string), now: () => reading }
   }
   const put = (...texts: string[]): void => {
-    for (const text of texts) mailboxes.put(session, mail(text))
+    for (const text of texts) mailboxes.put(session, onNotification(text))
   }
-  const at = (seq: number, of = epoch): Partial<MailOpening> => ({ position: { epoch: of, seq } })
+  const at = (seq: number, of = epoch): Partial<QueueOpening> => ({ position: { epoch: of, seq } })
   return { mailboxes, clock, open, put, at }
 }
 
 describe('a box', () => {
   it('hands what waits and what comes to its reading, in order, and tells before from where on', () => {
-    const { put, open } = boxes()
+    const { put, open } = queues()
     put('1', '2')
     const reading = open()
     put('3')
     expect(reading.now().at).toEqual({ epoch: 7, seq: 0 })
-    expect(reading.now().heard).toEqual(['1', '2', '3'].map((text, at) => ({ seq: at + 1, ...mail(text) })))
+    expect(reading.now().heard).toEqual(['1', '2', '3'].map((text, at) => ({ seq: at + 1, ...onNotification(text) })))
   })
 
   it('without a position gives only what nobody has read yet, and with one what is behind it', () => {
-    const { put, open, at } = boxes()
+    const { put, open, at } = queues()
     put('1', '2')
     open().close()
     put('3')
@@ -61,7 +64,7 @@ describe('a box', () => {
   })
 
   it('that is closed while mail is on its way keeps that for who begins anew', () => {
-    const { put, open } = boxes()
+    const { put, open } = queues()
     const reading = open()
     put('1', '2', '3')
     reading.now().close(1)
@@ -69,7 +72,7 @@ describe('a box', () => {
   })
 
   it('without a position of its own in an event id gives what came since the client had none, handed out or not', () => {
-    const { put, open } = boxes()
+    const { put, open } = queues()
     put('1')
     open().close()
     const fresh = open()
@@ -81,22 +84,22 @@ describe('a box', () => {
   })
 
   it('read by another life of the node, is read from its start', () => {
-    const { put, open, at } = boxes()
+    const { put, open, at } = queues()
     put('1', '2')
     open().close()
     expect(open(at(99, 6)).texts()).toEqual(['1', '2'])
   })
 
   it('keeps no more what the client is known to have', () => {
-    const { mailboxes, put, open, at } = boxes()
+    const { mailboxes, put, open, at } = queues()
     put('1', '2', '3')
     open(at(2)).close()
-    expect(mailboxes.counters.mails).toBe(1)
+    expect(mailboxes.counters.notifications).toBe(1)
     expect(open(at(0)).texts()).toEqual(['3'])
   })
 
   it('has one reading: a later one displaces it, but one that goes on after a gap does not', () => {
-    const { put, open, at } = boxes()
+    const { put, open, at } = queues()
     const first = open()
     const second = open()
     const again = open({ ...at(0), isAgain: true })
@@ -109,7 +112,7 @@ describe('a box', () => {
   })
 
   it('forgets a reading that can take no more, which goes on where it stood when it opens again', () => {
-    const { put, open, at } = boxes()
+    const { put, open, at } = queues()
     const slow = open({}, 2)
     put('1', '2', '3', '4')
     expect(slow.texts()).toEqual(['1', '2'])
@@ -117,10 +120,10 @@ describe('a box', () => {
   })
 
   it('that was empty and is there again does not use a position twice', () => {
-    const { mailboxes, put, open, at, clock } = boxes()
+    const { mailboxes, put, open, at, clock } = queues()
     put('1', '2')
     clock.advance(302_000)
-    expect(mailboxes.counters).toMatchObject({ boxes: 0, mails: 0, bytes: 0, lost: 2 })
+    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0, lost: 2 })
     put('3')
     expect(open(at(2)).texts()).toEqual(['3'])
   })
@@ -128,11 +131,11 @@ describe('a box', () => {
 
 describe('mail is bounded', () => {
   it('in number and bytes of a session: the oldest is lost', () => {
-    const few = boxes({ boxMailsMax: 3 })
+    const few = queues({ queueLengthMax: 3 })
     few.put('1', '2', '3', '4', '5')
     expect(few.open().texts()).toEqual(['3', '4', '5'])
     expect(few.mailboxes.counters.lost).toBe(2)
-    const short = boxes({ boxBytesMax: 1000 })
+    const short = queues({ queueBytesMax: 1000 })
     for (let n = 0; n < 9; n += 1) short.put(`"${n}${'x'.repeat(200)}"`)
     expect(short.mailboxes.counters.bytes).toBeLessThanOrEqual(1000)
     const long = `"${'x'.repeat(5000)}"`
@@ -141,17 +144,17 @@ describe('mail is bounded', () => {
   })
 
   it('in bytes of all sessions: the oldest of all is lost, and what is read counts as none that is lost', () => {
-    const { mailboxes, put, open } = boxes({ bytesMax: 2000 })
+    const { mailboxes, put, open } = queues({ bytesMax: 2000 })
     open()
     put('"read"')
-    for (let n = 0; n < 20; n += 1) mailboxes.put(`other ${n}` as SessionId, mail(`"${'x'.repeat(98)}"`))
+    for (let n = 0; n < 20; n += 1) mailboxes.put(`other ${n}` as SessionId, onNotification(`"${'x'.repeat(98)}"`))
     expect(mailboxes.counters.bytes).toBeLessThanOrEqual(2000)
-    expect(mailboxes.counters.lost).toBe(20 - mailboxes.counters.mails)
+    expect(mailboxes.counters.lost).toBe(20 - mailboxes.counters.notifications)
     expect(open({ position: { epoch: 7, seq: 0 } }).texts()).toEqual([lossNotice])
   })
 
   it('and who comes back for what is kept no more is told so in its place, once it has been, no more', () => {
-    const { put, open, at } = boxes({ boxMailsMax: 2 })
+    const { put, open, at } = queues({ queueLengthMax: 2 })
     put('1', '2', '3', '4', '5')
     const back = open(at(1))
     expect(back.now().heard.map(({ seq, message }) => [seq, message])).toEqual([
@@ -166,18 +169,18 @@ describe('mail is bounded', () => {
   })
 
   it('and a loss is told when nothing else is left, to so many sessions', () => {
-    const { mailboxes, put, open, at, clock } = boxes({ lossesMax: 1 })
+    const { mailboxes, put, open, at, clock } = queues({ lossesMax: 1 })
     put('1')
     clock.advance(302_000)
-    expect(mailboxes.counters).toMatchObject({ boxes: 0, mails: 0 })
+    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0 })
     expect(open(at(0)).texts()).toEqual([lossNotice])
-    mailboxes.put('other' as SessionId, mail('1'))
+    mailboxes.put('other' as SessionId, onNotification('1'))
     clock.advance(302_000)
     expect(open(at(0)).texts()).toEqual([])
   })
 
   it('in time, and nothing is left of a session that has ended, or after the stop', () => {
-    const { mailboxes, put, open, clock } = boxes()
+    const { mailboxes, put, open, clock } = queues()
     put('1')
     clock.advance(200_000)
     put('2')
@@ -185,15 +188,15 @@ describe('mail is bounded', () => {
     const reading = open()
     expect(reading.texts()).toEqual(['2'])
     clock.advance(200_000)
-    expect(mailboxes.counters.mails).toBe(0)
+    expect(mailboxes.counters.notifications).toBe(0)
     put('3')
     mailboxes.sessionsEnded([session])
-    expect(mailboxes.counters).toMatchObject({ boxes: 0, mails: 0, bytes: 0 })
+    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0 })
     reading.now().close()
     put('4')
     mailboxes.stop()
     expect(clock.timers).toBe(0)
-    expect(mailboxes.counters.boxes).toBe(0)
+    expect(mailboxes.counters.queues).toBe(0)
   })
 })
 
@@ -209,7 +212,7 @@ class Nodes {
 
   make(self: NodeId, epoch: number) {
     const mailboxes = new NotificationQueues({ epoch, clock: new ManualClock() })
-    const opened = new Map<string, CloseBox>()
+    const opened = new Map<string, CloseQueue>()
     const to = (node: NodeId, act: (other: ReturnType<Nodes['make']>) => void): void => {
       this.#links.get(`${self} ${node}`)?.push(() => act(this.at(node)))
     }
@@ -217,31 +220,31 @@ class Nodes {
       opened.get(key)?.(arrived ?? undefined)
       opened.delete(key)
     }
-    const mailroom: ClusterMailroom = new ClusterMailroom({
+    const notifications: NotificationRouter = new NotificationRouter({
       self,
-      boxes: mailboxes,
+      notificationQueues: mailboxes,
       links: {
         nodes: () => [...this.#nodes.keys()].filter((node) => this.#links.has(`${self} ${node}`)),
         open: (node, reading, opening) => to(node, (other) => other.serve(self, reading, opening)),
         close: (node, reading, arrived) => to(node, (other) => other.close(`${self} ${reading}`, arrived)),
       },
     })
-    const serve = (peer: NodeId, number: number, opening: MailOpening): void => {
+    const serve = (peer: NodeId, number: number, opening: QueueOpening): void => {
       close(`${peer} ${number}`)
       const box = mailboxes.open(opening, {
-        at: (position) => to(peer, (other) => other.mailroom.opened(self, number, position)),
-        mail: (each) => {
-          to(peer, (other) => other.mailroom.mail(self, number, { epoch, mail: each }))
+        at: (position) => to(peer, (other) => other.notifications.opened(self, number, position)),
+        onNotification: (each) => {
+          to(peer, (other) => other.notifications.onNotification(self, number, { epoch, notification: each }))
           return true
         },
-        displaced: () => to(peer, (other) => other.mailroom.displaced(number)),
+        displaced: () => to(peer, (other) => other.notifications.displaced(number)),
       })
       opened.set(`${peer} ${number}`, box)
     }
     const unlinked = (peer: NodeId): void => {
       for (const key of opened.keys()) if (key.startsWith(`${peer} `)) close(key)
     }
-    return { mailboxes, mailroom, serve, close, unlinked, epoch }
+    return { mailboxes, notifications, serve, close, unlinked, epoch }
   }
 
   at(id: string): ReturnType<Nodes['make']> {
@@ -252,8 +255,8 @@ class Nodes {
     if (this.#links.has(`${a} ${b}`)) return
     this.#links.set(`${a} ${b}`, [])
     this.#links.set(`${b} ${a}`, [])
-    this.at(a).mailroom.linked(b as NodeId)
-    this.at(b).mailroom.linked(a as NodeId)
+    this.at(a).notifications.linked(b as NodeId)
+    this.at(b).notifications.linked(a as NodeId)
   }
 
   unlink(a: string, b: string): void {
@@ -275,22 +278,22 @@ class Nodes {
 }
 
 /** A stream of the session at a node; `has`: what a client would send as Last-Event-ID after each thing it was told. */
-function listen(nodes: Nodes, at: string, from: ReadonlyMap<NodeId, MailPosition> = new Map()) {
+function listen(nodes: Nodes, at: string, from: ReadonlyMap<NodeId, QueuePosition> = new Map()) {
   const stream = {
     heard: [] as { node: NodeId; text: string; seq: number }[],
     has: [new Map(from)],
     displaced: 0,
     stop: (): void => undefined,
   }
-  const note = (node: NodeId, position: MailPosition): void => {
+  const note = (node: NodeId, position: QueuePosition): void => {
     stream.has.push(new Map(stream.has.at(-1)).set(node, position))
   }
-  stream.stop = nodes.at(at).mailroom.read(session, from, {
+  stream.stop = nodes.at(at).notifications.read(session, from, {
     at: (node, position) => {
       note(node, position)
       stream.heard.push({ node, text: '', seq: position.seq })
     },
-    mail: (node, epoch, { seq, message }) => {
+    onNotification: (node, epoch, { seq, message }) => {
       note(node, { epoch, seq })
       stream.heard.push({ node, text: message, seq })
     },
@@ -304,7 +307,7 @@ const textsOf = (stream: ReturnType<typeof listen>): string[] =>
 describe('the mailroom', () => {
   it('reads the boxes of this node and of all others', async () => {
     const nodes = new Nodes('a', 'b', 'c')
-    nodes.at('b').mailboxes.put(session, mail('1'))
+    nodes.at('b').mailboxes.put(session, onNotification('1'))
     const stream = listen(nodes, 'a')
     expect(stream.heard).toEqual([])
     await nodes.carry()
@@ -312,27 +315,27 @@ describe('the mailroom', () => {
       ['a', '2'],
       ['c', '3'],
     ] as const)
-      nodes.at(at).mailboxes.put(session, mail(text))
-    nodes.at('c').mailboxes.put('another' as SessionId, mail('0'))
+      nodes.at(at).mailboxes.put(session, onNotification(text))
+    nodes.at('c').mailboxes.put('another' as SessionId, onNotification('0'))
     await nodes.carry()
     expect(textsOf(stream).toSorted()).toEqual(['1', '2', '3'])
     stream.stop()
     await nodes.carry()
-    nodes.at('c').mailboxes.put(session, mail('4'))
+    nodes.at('c').mailboxes.put(session, onNotification('4'))
     await nodes.carry()
     expect(textsOf(stream).length).toBe(3)
-    for (const id of ['a', 'b', 'c']) expect(nodes.at(id).mailroom.size).toBe(0)
+    for (const id of ['a', 'b', 'c']) expect(nodes.at(id).notifications.size).toBe(0)
   })
 
   it('goes on where it stood when a link comes back, and reads a node that comes later', async () => {
     const nodes = new Nodes('a', 'b')
     const stream = listen(nodes, 'a')
     await nodes.carry()
-    nodes.at('b').mailboxes.put(session, mail('1'))
+    nodes.at('b').mailboxes.put(session, onNotification('1'))
     await nodes.carry()
-    nodes.at('b').mailboxes.put(session, mail('2'))
+    nodes.at('b').mailboxes.put(session, onNotification('2'))
     nodes.unlink('a', 'b')
-    nodes.at('b').mailboxes.put(session, mail('3'))
+    nodes.at('b').mailboxes.put(session, onNotification('3'))
     nodes.link('a', 'b')
     await nodes.carry()
     expect(textsOf(stream)).toEqual(['1', '2', '3'])
@@ -349,7 +352,7 @@ describe('the mailroom', () => {
       ['b', '2'],
       ['c', '3'],
     ] as const)
-      nodes.at(node).mailboxes.put(session, mail(text))
+      nodes.at(node).mailboxes.put(session, onNotification(text))
     await nodes.carry()
     expect([first.displaced, second.displaced]).toEqual([1, 0])
     expect([textsOf(first), textsOf(second).toSorted()]).toEqual([[], ['1', '2', '3']])
@@ -373,7 +376,7 @@ describe('the mailroom', () => {
     const first = listen(nodes, 'a')
     await nodes.carry()
     const has = first.has.at(-1)
-    nodes.at('b').mailboxes.put(session, mail('1'))
+    nodes.at('b').mailboxes.put(session, onNotification('1'))
     await nodes.carry()
     expect(textsOf(first)).toEqual(['1'])
     const second = listen(nodes, 'c', has)
@@ -383,7 +386,7 @@ describe('the mailroom', () => {
 
   it('that came to a stream whose link broke is kept until the client is known to have it', async () => {
     const nodes = new Nodes('a', 'b')
-    nodes.at('b').mailboxes.put(session, mail('1'))
+    nodes.at('b').mailboxes.put(session, onNotification('1'))
     const first = listen(nodes, 'a')
     await nodes.carry()
     const has = first.has[1]
@@ -429,7 +432,7 @@ describe('the mailroom', () => {
         for (const each of steps) {
           if (each.kind === 'put') {
             sent += 1
-            nodes.at(id(each.at)).mailboxes.put(session, mail(`${id(each.at)} ${sent}`))
+            nodes.at(id(each.at)).mailboxes.put(session, onNotification(`${id(each.at)} ${sent}`))
           }
           if (each.kind === 'move') {
             // Of a stream that was told nothing yet the client has no event id that says more than the one before.

@@ -22,7 +22,7 @@ const ok = { kind: 'result', result: '{}' }
 const internal = { kind: 'error', error: '{"code":-32603}' }
 const unknown = { kind: 'unknown', error: new OperatingError('outcome-unknown', 'lost') }
 const notSent = { kind: 'not-sent', error: new OperatingError('server-unavailable', 'down') }
-const caller = { hear: () => undefined, cancelled: new LightSignal(), left: null }
+const caller = { onEvent: () => undefined, cancelled: new LightSignal(), left: null }
 const callOf = (tool, more = {}) => ({
   id: 'c',
   server: 's',

@@ -19,7 +19,7 @@ const rejected: Outcome = { kind: 'rejected', error: new OperatingError('overloa
 const keptMs = 300_000
 
 type Work = {
-  readonly hear: (message: string) => void
+  readonly onEvent: (message: string) => void
   readonly end: (outcome: Outcome) => void
   cancelled: Signal
 }
@@ -35,7 +35,7 @@ function node(limits: Partial<ResumableCallsLimits> = {}) {
     upstreams: {
       call: (call, listener, cancelled) =>
         new Promise((end) => {
-          works.set(call.id, { hear: (text) => listener.hear(asJsonText(text), flow), end, cancelled })
+          works.set(call.id, { onEvent: (text) => listener.onEvent(asJsonText(text), flow), end, cancelled })
           cancelled.addEventListener('abort', () => end({ kind: 'cancelled' }))
         }),
     },
@@ -77,7 +77,7 @@ class Client {
 
   flow: Flow | null = null
 
-  hear(event: CallEvent, flow: Flow): void {
+  onEvent(event: CallEvent, flow: Flow): void {
     if (this.outcome !== null) throw new Error('nothing is heard after the outcome')
     this.heard.push(event)
     this.flow = flow
@@ -102,11 +102,11 @@ describe('a call with an origin', () => {
   it('tells its events in order, numbered from 1, before its outcome, and nothing that comes after it', async () => {
     const { start, work, resume } = node()
     const client = start()
-    work().hear('"a"')
-    work().hear('"b"')
+    work().onEvent('"a"')
+    work().onEvent('"b"')
     work().end(done)
     expect(await client.ended).toEqual(done)
-    work().hear('"late"')
+    work().onEvent('"late"')
     const again = resume(0)
     expect(await again.ended).toEqual(done)
     const heard = ['1 "a"', '2 "b"']
@@ -118,14 +118,14 @@ describe('a call with an origin', () => {
     const client = start()
     work().end(done)
     await client.ended
-    expect(kept.counters).toMatchObject({ inWork: 0, ended: 0, bytes: 0, unattended: 0 })
+    expect(kept.counters).toMatchObject({ inFlight: 0, ended: 0, bytes: 0, unattended: 0 })
     expect(clock.timers).toBe(0)
     expect(await resume(0).ended).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
   })
 
   it.each<[string, Partial<CallOrigin>, (given: ReturnType<typeof node>) => void]>([
     ['that is to be kept', { isKept: true }, () => undefined],
-    ['with an event', {}, ({ work }) => work().hear('"a"')],
+    ['with an event', {}, ({ work }) => work().onEvent('"a"')],
     ['that took a second', {}, ({ clock }) => clock.advance(1000)],
   ])('%s is kept with its outcome for five minutes', async (_, given, during) => {
     const at = node()
@@ -154,15 +154,15 @@ describe('a call with an origin', () => {
   it('goes on without its caller, and tells who resumes it what that one has missed, and then what comes', async () => {
     const { start, work, resume, unattended, kept } = node()
     const first = start()
-    work().hear('"a"')
-    work().hear('"b"')
+    work().onEvent('"a"')
+    work().onEvent('"b"')
     first.leave()
     expect(await first.ended).toEqual({ kind: 'left' })
     expect([work().cancelled.aborted, unattended.now]).toEqual([false, 1])
-    work().hear('"c"')
+    work().onEvent('"c"')
     const second = resume(1)
     expect(unattended.now).toBe(0)
-    work().hear('"d"')
+    work().onEvent('"d"')
     work().end(done)
     expect(await second.ended).toEqual(done)
     expect(second.texts).toEqual(['2 "b"', '3 "c"', '4 "d"'])
@@ -174,7 +174,7 @@ describe('a call with an origin', () => {
     const { start, work, resume } = node()
     const first = start()
     first.leave()
-    work().hear('"a"')
+    work().onEvent('"a"')
     work().end(done)
     await settled()
     for (const after of [0, 0, 1]) {
@@ -187,10 +187,10 @@ describe('a call with an origin', () => {
   it('is taken over from a caller that has not noticed that it is gone: that one learns so, and hears no more', async () => {
     const { start, work, resume } = node()
     const first = start()
-    work().hear('"a"')
+    work().onEvent('"a"')
     const second = resume(1)
     expect(await first.ended).toEqual({ kind: 'left' })
-    work().hear('"b"')
+    work().onEvent('"b"')
     expect([first.texts, second.texts]).toEqual([['1 "a"'], ['2 "b"']])
     first.cancel()
     expect(work().cancelled.aborted).toBe(false)
@@ -202,7 +202,7 @@ describe('a call with an origin', () => {
   it('is held by the caller that it has, and by none that has gone', async () => {
     const { start, work, resume, flow } = node()
     const first = start()
-    work().hear('"a"')
+    work().onEvent('"a"')
     first.flow?.hold()
     expect(flow.isHeld).toBe(true)
     first.leave()
@@ -219,22 +219,22 @@ describe('a call with an origin', () => {
   it('that has ended keeps nothing of what performed it, which may be much', async () => {
     const { start, work, kept, flow } = node()
     const client = start()
-    work().hear('"a"')
+    work().onEvent('"a"')
     work().end(done)
     await client.ended
     const heard: boolean[] = []
-    const hear = (_: CallEvent, own: Flow): void => {
+    const onEvent = (_: CallEvent, own: Flow): void => {
       own.hold()
       heard.push(flow.isHeld)
     }
-    await kept.resume({ id: 'c1' as CallId, session, after: 0 }, { hear, cancelled: client.cancelled, left: null })
+    await kept.resume({ id: 'c1' as CallId, session, after: 0 }, { onEvent, cancelled: client.cancelled, left: null })
     expect(heard).toEqual([false])
   })
 
   it('is not given to another session', async () => {
     const { start, resume, work } = node()
     const client = start()
-    work().hear('"a"')
+    work().onEvent('"a"')
     expect((await resume(0, { session: 's2' }).ended).kind).toBe('unknown')
     expect(client.outcome).toBe(null)
   })
@@ -249,7 +249,7 @@ describe('a call with an origin', () => {
     clock.advance(keptMs - 1)
     expect(await resume(0).ended).toEqual(done)
     clock.advance(keptMs + 1000)
-    expect(kept.counters).toMatchObject({ givenUp: 0, inWork: 0, unattended: 0, ended: 0, bytes: 0 })
+    expect(kept.counters).toMatchObject({ givenUp: 0, inFlight: 0, unattended: 0, ended: 0, bytes: 0 })
   })
 
   it('is cancelled when its session leaves too many others after it', async () => {
@@ -259,16 +259,16 @@ describe('a call with an origin', () => {
     const all = ['c1', 'c2', 'c3'] as CallId[]
     for (const id of all) start({ id }).leave()
     expect(['c0', ...all].map((id) => work(id).cancelled.aborted)).toEqual([false, true, false, false])
-    expect(kept.counters).toMatchObject({ givenUp: 1, inWork: 3, unattended: 3 })
+    expect(kept.counters).toMatchObject({ givenUp: 1, inFlight: 3, unattended: 3 })
     expect(unattended.now).toBe(3)
   })
 
   it('without an origin is performed and its events are numbered, and nothing of it is kept', async () => {
     const { start, work, kept, resume } = node()
     const client = start({ origin: null })
-    expect(kept.counters.inWork).toBe(0)
-    work().hear('"a"')
-    work().hear('"b"')
+    expect(kept.counters.inFlight).toBe(0)
+    work().onEvent('"a"')
+    work().onEvent('"b"')
     client.leave()
     work().end(done)
     expect(await client.ended).toEqual(done)
@@ -281,9 +281,9 @@ describe('a call with an origin', () => {
     const upstreams = { call: () => Promise.reject(new Error('by accident')) }
     const kept = new ResumableCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
     const call = { id: 'c1' as CallId, server: 'files' as ServerName, method: 'x', params: asJsonText('{}') }
-    const caller = { hear: () => undefined, cancelled: new AbortController().signal, left: null }
+    const caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
     await expect(kept.call({ ...call, timeoutMs: null, origin }, caller)).rejects.toThrowError('by accident')
-    expect(kept.counters.inWork).toBe(0)
+    expect(kept.counters.inFlight).toBe(0)
   })
 })
 
@@ -306,9 +306,9 @@ describe('the end of a session', () => {
     const { kept, start, work, resume } = node()
     const running = start()
     const heard = start({ id: 'c4' as CallId })
-    work('c4').hear('"a"')
+    work('c4').onEvent('"a"')
     const ended = start({ id: 'c2' as CallId })
-    work('c2').hear('"a"')
+    work('c2').onEvent('"a"')
     work('c2').end(done)
     await ended.ended
     const other = start({ id: 'c3' as CallId, origin: { ...origin, session: 's2' as SessionId } })
@@ -318,7 +318,7 @@ describe('the end of a session', () => {
     expect(['c1', 'c4', 'c3'].map((id) => work(id).cancelled.aborted)).toEqual([true, true, false])
     expect((await resume(0, { id: 'c2' }).ended).kind).toBe('unknown')
     expect(other.outcome).toBe(null)
-    expect(kept.counters).toMatchObject({ inWork: 1, ended: 0, bytes: 0 })
+    expect(kept.counters).toMatchObject({ inFlight: 1, ended: 0, bytes: 0 })
   })
 })
 
@@ -326,7 +326,7 @@ describe('what is kept is bounded', () => {
   const endAll = async (at: ReturnType<typeof node>, ids: readonly string[], text: string): Promise<void> => {
     for (const id of ids) {
       const client = at.start({ id: id as CallId })
-      at.work(id).hear(text)
+      at.work(id).onEvent(text)
       at.work(id).end(done)
       await client.ended
     }
@@ -345,7 +345,7 @@ describe('what is kept is bounded', () => {
     const at = node({ bytesMax: 10_000, callBytesMax: 100_000 })
     await endAll(at, ['c1', 'c2'], `"${'x'.repeat(3000)}"`)
     at.start({ id: 'c3' as CallId }).leave()
-    for (let n = 0; n < 6; n += 1) at.work('c3').hear(`"${'y'.repeat(3000)}"`)
+    for (let n = 0; n < 6; n += 1) at.work('c3').onEvent(`"${'y'.repeat(3000)}"`)
     expect(at.kept.counters.ended).toBe(0)
     expect(at.kept.counters.bytes).toBeLessThanOrEqual(10_000)
     const back = at.resume(0, { id: 'c3' })
@@ -359,7 +359,7 @@ describe('what is kept is bounded', () => {
   it('in bytes of one call, while its caller still hears all', () => {
     const at = node({ callBytesMax: 1000 })
     const client = at.start()
-    for (let n = 0; n < 100; n += 1) at.work().hear(`"${'x'.repeat(98)}"`)
+    for (let n = 0; n < 100; n += 1) at.work().onEvent(`"${'x'.repeat(98)}"`)
     expect(client.heard.length).toBe(100)
     expect(at.kept.counters.bytes).toBeLessThanOrEqual(1000)
     const back = at.resume(100 - 5)
@@ -400,8 +400,8 @@ describe('whatever happens between a server and a client that comes and goes', (
           const upTo = Math.max(0, client.heard.length - lost)
           has = [...has, ...client.heard.slice(0, upTo).map(({ seq }) => seq)]
         }
-        const say = (each: Step): void => {
-          if (each.kind === 'event') work().hear(`${(sent += 1)}`)
+        const sendControl = (each: Step): void => {
+          if (each.kind === 'event') work().onEvent(`${(sent += 1)}`)
           if (each.kind === 'leave') client.leave()
           if (each.kind === 'pass') clock.advance(each.ms)
           if (each.kind !== 'resume') return
@@ -409,18 +409,18 @@ describe('whatever happens between a server and a client that comes and goes', (
           client = resume(has.at(-1) ?? 0)
         }
         const end = Math.min(endAt, steps.length)
-        for (const each of steps.slice(0, end)) say(each)
+        for (const each of steps.slice(0, end)) sendControl(each)
         // A client comes back only for what has given it an id.
-        if (sent === 0 && !isKept) work().hear(`${(sent += 1)}`)
+        if (sent === 0 && !isKept) work().onEvent(`${(sent += 1)}`)
         work().end(done)
         await settled()
-        for (const each of steps.slice(end)) if (each.kind === 'leave' || each.kind === 'resume') say(each)
+        for (const each of steps.slice(end)) if (each.kind === 'leave' || each.kind === 'resume') sendControl(each)
         receive(0)
         client = resume(has.at(-1) ?? 0)
         expect(await client.ended).toEqual(done)
         receive(0)
         expect(has).toEqual(Array.from({ length: sent }, (_, at) => at + 1))
-        expect(kept.counters).toMatchObject({ inWork: 0, unattended: 0 })
+        expect(kept.counters).toMatchObject({ inFlight: 0, unattended: 0 })
       }),
       { numRuns: 300 },
     )

@@ -1,12 +1,12 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { withAuthenticatedHandoffs } from '../../../src/features/security/access/handoffs.ts'
-import type { HandAnswer } from '../../../src/mcp/calls/call.ts'
+import type { HandoffResponse } from '../../../src/mcp/calls/call.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { OperatingError } from '../../../src/model/operating-error.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
-import { encodeHandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import { encodeHandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
 import { waitFor } from '../../wait.ts'
 import { linked, pair, session, startNode, stopNodes } from './lane-rig.ts'
 import type { RigNode } from './lane-rig.ts'
@@ -14,13 +14,13 @@ import { recordDuration } from '../../durations.ts'
 
 afterEach(stopNodes)
 
-const accepted: HandAnswer = { status: 202, retryAfterS: null, body: null }
+const accepted: HandoffResponse = { status: 202, retryAfterS: null, body: null }
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
 
 /** What the node takes is answered with its own number. */
 function takes(node: RigNode): string[] {
   const taken: string[] = []
-  node.lane.handing.onHanded(async (of, message) => {
+  node.lane.handoffs.onHandoff(async (of, message) => {
     expect(of).toBe(session)
     taken.push(text(message))
     return { status: 503, retryAfterS: 7, body: asJsonText(text(message)) }
@@ -28,7 +28,7 @@ function takes(node: RigNode): string[] {
   return taken
 }
 
-function codeOf(promise: Promise<HandAnswer>): Promise<string> {
+function codeOf(promise: Promise<HandoffResponse>): Promise<string> {
   return promise.then(
     ({ status }) => String(status),
     (error: unknown) => (error as OperatingError).code,
@@ -40,7 +40,7 @@ describe('a message that is handed over', () => {
     const [a, b] = await pair()
     const taken = takes(b)
     const texts = Array.from({ length: 50 }, (_, at) => `${at}`)
-    const answers = await Promise.all(texts.map((each) => a.lane.handing.hand(b.node, session, Buffer.from(each))))
+    const answers = await Promise.all(texts.map((each) => a.lane.handoffs.handOff(b.node, session, Buffer.from(each))))
     expect(taken).toEqual(texts)
     expect(answers).toEqual(texts.map((each) => ({ status: 503, retryAfterS: 7, body: each })))
   })
@@ -49,26 +49,26 @@ describe('a message that is handed over', () => {
     ['anonymous', undefined],
     ['authenticated', { principal: { name: 'agent' } }],
   ])('waits for a link that is still opening: %s', async (_, context) => {
-    const handingOf = ({ lane }) => withAuthenticatedHandoffs(lane.handing, lane.rpc)
+    const handingOf = ({ lane }) => withAuthenticatedHandoffs(lane.handoffs, lane.rpc)
     const a = await startNode('a', { limits: { linkWaitMs: () => 30_000 } })
     const b = await startNode('b')
-    handingOf(b).onHanded(async () => accepted)
-    const answer = codeOf(handingOf(a).hand(b.node, session, Buffer.from('1'), context))
+    handingOf(b).onHandoff(async () => accepted)
+    const answer = codeOf(handingOf(a).handOff(b.node, session, Buffer.from('1'), context))
     a.transport.dial(b.address, 'calls')
     expect(await answer).toBe('202')
   })
 
   it('is refused where no way leads to the node, and where the node takes none', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
-    const hand = (node: NodeId, bytes: number): Promise<string> =>
-      codeOf(a.lane.handing.hand(node, session, Buffer.alloc(bytes)))
-    expect(await hand('z' as NodeId, 1)).toBe('server-unavailable')
-    expect(await hand(b.node, 1)).toBe('server-unavailable')
-    const stop = b.lane.handing.onHanded(async () => accepted)
-    expect(await hand(b.node, 1)).toBe('202')
-    expect(await hand(b.node, 5000)).toBe('server-unavailable')
+    const handOff = (node: NodeId, bytes: number): Promise<string> =>
+      codeOf(a.lane.handoffs.handOff(node, session, Buffer.alloc(bytes)))
+    expect(await handOff('z' as NodeId, 1)).toBe('server-unavailable')
+    expect(await handOff(b.node, 1)).toBe('server-unavailable')
+    const stop = b.lane.handoffs.onHandoff(async () => accepted)
+    expect(await handOff(b.node, 1)).toBe('202')
+    expect(await handOff(b.node, 5000)).toBe('server-unavailable')
     stop()
-    expect(await hand(b.node, 1)).toBe('server-unavailable')
+    expect(await handOff(b.node, 1)).toBe('server-unavailable')
   })
 
   it.each(['its node dies', 'this node stops'])(
@@ -76,11 +76,11 @@ describe('a message that is handed over', () => {
     async (which) => {
       const [a, b] = await pair()
       const taken = deferred<void>()
-      b.lane.handing.onHanded(() => {
+      b.lane.handoffs.onHandoff(() => {
         taken.resolve()
         return new Promise(() => undefined)
       })
-      const answer = codeOf(a.lane.handing.hand(b.node, session, Buffer.from('1')))
+      const answer = codeOf(a.lane.handoffs.handOff(b.node, session, Buffer.from('1')))
       await taken.promise
       const closedAt = performance.now()
       await (which === 'its node dies' ? b : a).links.close()
@@ -91,17 +91,17 @@ describe('a message that is handed over', () => {
 
   it('has no answer to a message that an earlier process of this node handed over', async () => {
     const b = await startNode('b')
-    const held: ((answer: HandAnswer) => void)[] = []
-    b.lane.handing.onHanded(() => new Promise((answer) => held.push(answer)))
+    const held: ((answer: HandoffResponse) => void)[] = []
+    b.lane.handoffs.onHandoff(() => new Promise((answer) => held.push(answer)))
     const before = await startNode('a', { join: [b.address] })
     await linked(before, b)
-    const lost = codeOf(before.lane.handing.hand(b.node, session, Buffer.from('1')))
+    const lost = codeOf(before.lane.handoffs.handOff(b.node, session, Buffer.from('1')))
     await waitFor('the first', () => held.length === 1)
     await before.links.close()
     expect(await lost).toBe('outcome-unknown')
     const after = await startNode('a', { join: [b.address], hello: { generation: 2, boot: 'another' } })
     await linked(after, b)
-    const answer = codeOf(after.lane.handing.hand(b.node, session, Buffer.from('2')))
+    const answer = codeOf(after.lane.handoffs.handOff(b.node, session, Buffer.from('2')))
     await waitFor('the second', () => held.length === 2)
     held[0]?.({ ...accepted, status: 404 })
     held[1]?.(accepted)
@@ -114,16 +114,16 @@ describe('a message that is handed over', () => {
     const a = await startNode('a', { join: [b.address, c.address] })
     await waitFor('both links', () => a.links.reachable(b.node) && a.links.reachable(c.node))
     await linked(a, b)
-    const held = deferred<HandAnswer>()
+    const held = deferred<HandoffResponse>()
     const taken = deferred<void>()
-    b.lane.handing.onHanded(() => {
+    b.lane.handoffs.onHandoff(() => {
       taken.resolve()
       return held.promise
     })
-    const answer = a.lane.handing.hand(b.node, session, Buffer.from('1'))
+    const answer = a.lane.handoffs.handOff(b.node, session, Buffer.from('1'))
     await taken.promise
     for (const number of [0, 1, 2]) {
-      const { type, payload } = encodeHandMessage({ kind: 'handed', number, answer: { ...accepted, status: 404 } })
+      const { type, payload } = encodeHandoffMessage({ kind: 'handed', number, answer: { ...accepted, status: 404 } })
       c.transport.send(a.node, 'calls', type, payload)
     }
     c.transport.send(a.node, 'calls', frameTypes.handed, Uint8Array.of(0x90))

@@ -4,7 +4,7 @@ import type {
   Caller,
   CallOrigin,
   CallRef,
-  ClientWord,
+  ControlMessage,
   Flow,
   Outcome,
 } from '../../../src/mcp/calls/call.ts'
@@ -33,7 +33,7 @@ type Serving = {
   readonly call: Call
   readonly ref: CallRef | null
   readonly caller: Caller
-  hear(event: CallEvent): void
+  onEvent(event: CallEvent): void
   end(outcome: Outcome): void
 }
 
@@ -62,10 +62,10 @@ export async function startNode(
   const hold = (call: Call, ref: CallRef | null, caller: Caller): Promise<Outcome> =>
     new Promise((end) => {
       const flow = new RecordedFlow()
-      serving.push({ call, ref, caller, hear: (event) => caller.hear(event, flow), end })
+      serving.push({ call, ref, caller, onEvent: (event) => caller.onEvent(event, flow), end })
     })
-  const words: { session: SessionId; word: ClientWord }[] = []
-  const boxes = new NotificationQueues({ epoch: hello.generation, clock: realClock })
+  const control: { session: SessionId; message: ControlMessage }[] = []
+  const notificationQueues = new NotificationQueues({ epoch: hello.generation, clock: realClock })
   const limits = options.limits?.limits ?? peerLanes.calls
   const transport = new WebSocketTransport({
     listen: { host: '127.0.0.1', port: 0 },
@@ -95,8 +95,8 @@ export async function startNode(
       call: (call, caller) => options.serve?.call?.(call, caller) ?? hold(call, null, caller),
       resume: (ref, caller) => options.serve?.resume?.(ref, caller) ?? hold(makeCall(), ref, caller),
     },
-    boxes,
-    words: { say: (session, word) => words.push({ session, word }) },
+    notificationQueues,
+    control: { sendControl: (session, message) => control.push({ session, message }) },
     log,
     clock: realClock,
     limits,
@@ -120,7 +120,19 @@ export async function startNode(
   })
   running.push(links)
   const address = `127.0.0.1:${bound.port}`
-  return { node: hello.node, address, transport, valve, lane, links, serving, words, boxes, said, logged }
+  return {
+    node: hello.node,
+    address,
+    transport,
+    valve,
+    lane,
+    links,
+    serving,
+    control,
+    notificationQueues,
+    said,
+    logged,
+  }
 }
 
 let ids = 0
@@ -164,7 +176,7 @@ export class Asker implements Caller {
     this.promise = begin(this).then((outcome) => (this.outcome = outcome))
   }
 
-  hear({ seq, message }: CallEvent, flow: Flow): void {
+  onEvent({ seq, message }: CallEvent, flow: Flow): void {
     this.flow = flow
     this.seqs.push(seq)
     this.came.push(message)

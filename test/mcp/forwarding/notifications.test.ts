@@ -1,9 +1,9 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import type { MailPosition } from '../../../src/mcp/calls/call.ts'
+import type { QueuePosition } from '../../../src/mcp/calls/call.ts'
 import { lossNotice } from '../../../src/mcp/calls/loss-notice.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { NodeId, ServerRequestId, ServerName } from '../../../src/model/ids.ts'
-import { encodeMailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import { encodeQueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { waitFor } from '../../wait.ts'
 import { linked, pair, session, startNode, stopNodes } from './lane-rig.ts'
@@ -14,15 +14,15 @@ afterEach(stopNodes)
 const server = 'files' as ServerName
 
 function put(node: RigNode, ...texts: string[]): void {
-  for (const text of texts) node.boxes.put(session, { server, message: asJsonText(text) })
+  for (const text of texts) node.notificationQueues.put(session, { server, message: asJsonText(text) })
 }
 
 /** A stream of the session at the node. `has`: the positions that its event id would say now. */
-function listen(node: RigNode, from: ReadonlyMap<NodeId, MailPosition> = new Map()) {
+function listen(node: RigNode, from: ReadonlyMap<NodeId, QueuePosition> = new Map()) {
   const stream = { came: [] as string[], has: new Map(from), displaced: 0, stop: (): void => undefined }
-  stream.stop = node.lane.mailroom.read(session, from, {
+  stream.stop = node.lane.notifications.read(session, from, {
     at: (of, position) => void stream.has.set(of, position),
-    mail(of, epoch, { seq, message }) {
+    onNotification(of, epoch, { seq, message }) {
       stream.has.set(of, { epoch, seq })
       stream.came.push(`${of} ${message}`)
     },
@@ -91,7 +91,7 @@ describe('mail', () => {
     const third = listen(a)
     await waitFor('what nobody has read', () => third.came.length === 1)
     expect(third.came).toEqual(['b 2'])
-    for (const node of [a, b, c]) expect(node.lane.mailroom.size).toBe(node === a ? 1 : 0)
+    for (const node of [a, b, c]) expect(node.lane.notifications.size).toBe(node === a ? 1 : 0)
   })
 
   it('that comes when the stream’s node is gone is read by nobody, and so by who begins anew at another', async () => {
@@ -100,7 +100,7 @@ describe('mail', () => {
     await waitFor('all boxes', () => first.has.size === 3)
     await a.links.close()
     await waitFor('the end of the links', () => b.said.closed.length === 1 && c.said.closed.length === 1)
-    expect([b, c].map((node) => node.boxes.counters.boxes)).toEqual([0, 0])
+    expect([b, c].map((node) => node.notificationQueues.counters.queues)).toEqual([0, 0])
     put(b, '1')
     const second = listen(c)
     await waitFor('the mail', () => second.came.length === 1)
@@ -127,12 +127,12 @@ describe('mail', () => {
     put(b, `"${'x'.repeat(5000)}"`, '2')
     await waitFor('both', () => stream.came.length === 2)
     expect(stream.came).toEqual([`b ${lossNotice}`, 'b 2'])
-    expect(b.lane.counters.mailsDropped).toBe(1)
+    expect(b.lane.counters.notificationsDropped).toBe(1)
   })
 
   it('whose frames make no sense is counted, and the link stays', async () => {
     const [a, b] = await pair()
-    const { type, payload } = encodeMailMessage({ kind: 'mail-displaced', reading: 77 })
+    const { type, payload } = encodeQueueMessage({ kind: 'mail-displaced', reading: 77 })
     b.transport.send(a.node, 'calls', type, payload)
     b.transport.send(a.node, 'calls', frameTypes['mail-open'], Uint8Array.of(0x90))
     b.transport.send(a.node, 'calls', frameTypes['client-word'], Uint8Array.of(0x90))
@@ -146,16 +146,16 @@ describe('what clients say', () => {
 
   it('arrives as it was said, in order', async () => {
     const [a, b] = await pair()
-    const words = [
-      { kind: 'answer', question, result: asJsonText('{ "n": 12345678901234567890 }') },
-      { kind: 'refusal', question, error: asJsonText('{"code":-1}') },
-      { kind: 'progress', question, params: asJsonText('{"progress":1}') },
+    const control = [
+      { kind: 'answer', serverRequestId: question, result: asJsonText('{ "n": 12345678901234567890 }') },
+      { kind: 'refusal', serverRequestId: question, error: asJsonText('{"code":-1}') },
+      { kind: 'progress', serverRequestId: question, params: asJsonText('{"progress":1}') },
       { kind: 'cancel', requestId: asJsonText('"1"'), params: asJsonText('{}') },
       { kind: 'notification', server, method: 'notifications/roots/list_changed', params: asJsonText('{}') },
     ] as const
-    for (const word of words) a.lane.words.say(b.node, session, word)
-    await waitFor('all', () => b.words.length === words.length)
-    expect(b.words).toEqual(words.map((word) => ({ session, word })))
+    for (const message of control) a.lane.control.sendControl(b.node, session, message)
+    await waitFor('all', () => b.control.length === control.length)
+    expect(b.control).toEqual(control.map((message) => ({ session, message })))
   })
 
   it('while the link is broken arrives when it is there again, once and in order', async () => {
@@ -163,32 +163,41 @@ describe('what clients say', () => {
     a.transport.disconnect(b.node)
     expect(a.links.reachable(b.node)).toBe(false)
     const says = (n: number): void =>
-      a.lane.words.say(b.node, session, { kind: 'answer', question, result: asJsonText(String(n)) })
+      a.lane.control.sendControl(b.node, session, {
+        kind: 'answer',
+        serverRequestId: question,
+        result: asJsonText(String(n)),
+      })
     says(1)
-    a.lane.words.sayToAll(session, { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') })
+    a.lane.control.broadcastControl(session, { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') })
     says(3)
     await linked(a, b)
     says(4)
-    await waitFor('all', () => b.words.length >= 4)
-    expect(b.words.map(({ word }) => ('result' in word ? word.result : word.kind))).toEqual(['1', 'cancel', '3', '4'])
-    expect(a.lane.counters.wordsDropped).toBe(0)
+    await waitFor('all', () => b.control.length >= 4)
+    expect(b.control.map(({ message }) => ('result' in message ? message.result : message.kind))).toEqual([
+      '1',
+      'cancel',
+      '3',
+      '4',
+    ])
+    expect(a.lane.counters.controlMessagesDropped).toBe(0)
   })
 
   it('while the link closes waits for the next one too', async () => {
     const [a, b] = await pair()
     const cancel = { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') } as const
     a.valve.isClosing = true
-    a.lane.words.sayToAll(session, cancel)
+    a.lane.control.broadcastControl(session, cancel)
     a.transport.disconnect(b.node)
     a.valve.isClosing = false
-    await waitFor('the word', () => b.words.length > 0)
-    expect([b.words, a.lane.counters.wordsDropped]).toEqual([[{ session, word: cancel }], 0])
+    await waitFor('the word', () => b.control.length > 0)
+    expect([b.control, a.lane.counters.controlMessagesDropped]).toEqual([[{ session, message: cancel }], 0])
   })
 
   it('to all nodes while one is away is not for the process that takes its place', async () => {
     const [a, b, c] = await three()
     const notification = (method: string) =>
-      a.lane.words.sayToAll(session, { kind: 'notification', server: null, method, params: null })
+      a.lane.control.broadcastControl(session, { kind: 'notification', server: null, method, params: null })
     const port = Number(b.address.split(':').at(-1))
     await b.links.close()
     await waitFor('the end of the link', () => a.said.closed.length === 1)
@@ -199,16 +208,20 @@ describe('what clients say', () => {
     })
     await linked(a, next)
     notification('for all')
-    await waitFor('the words', () => next.words.length > 0 && c.words.length === 2)
-    expect(next.words).toMatchObject([{ word: { method: 'for all' } }])
-    expect(a.lane.counters.wordsDropped).toBe(1)
+    await waitFor('the words', () => next.control.length > 0 && c.control.length === 2)
+    expect(next.control).toMatchObject([{ message: { method: 'for all' } }])
+    expect(a.lane.counters.controlMessagesDropped).toBe(1)
   })
 
   it('and can not be sent is counted, and logged once a second', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     for (let said = 0; said < 2; said += 1)
-      a.lane.words.say(b.node, session, { kind: 'answer', question, result: asJsonText(`"${'x'.repeat(5000)}"`) })
-    expect(a.lane.counters.wordsDropped).toBe(2)
+      a.lane.control.sendControl(b.node, session, {
+        kind: 'answer',
+        serverRequestId: question,
+        result: asJsonText(`"${'x'.repeat(5000)}"`),
+      })
+    expect(a.lane.counters.controlMessagesDropped).toBe(2)
     expect(a.logged.filter(({ event }) => event === 'client-word-dropped').length).toBe(1)
   })
 })

@@ -20,7 +20,7 @@ function errorFields(outcome: Outcome): unknown {
   return { code, message, retry, retryAfterMs, details }
 }
 
-const nobody: Caller = { hear: () => undefined, cancelled: new AbortController().signal, left: null }
+const nobody: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 const serving = (call: () => Promise<Outcome>): { call: () => Promise<Outcome> } => ({ call })
 
 describe('a call to another node', () => {
@@ -34,7 +34,7 @@ describe('a call to another node', () => {
     const asked = ask(a, b, call)
     const [served] = await waitFor('the call', () => b.serving.length === 1 && b.serving)
     expect(served?.call).toEqual(call)
-    for (let n = 0; n < 100; n += 1) served?.hear(progress(n + 1))
+    for (let n = 0; n < 100; n += 1) served?.onEvent(progress(n + 1))
     served?.end(result('{ "content": [] }'))
     expect(await asked.promise).toEqual(result('{ "content": [] }'))
     expect(asked.came).toEqual(Array.from({ length: 100 }, (_, n) => `{"progress":${n + 1}}`))
@@ -73,7 +73,7 @@ describe('a call to another node', () => {
     const [served] = await waitFor('the call', () => b.serving.length === 1 && b.serving)
     served?.end(result('1'))
     await first.promise
-    served?.hear(progress(1))
+    served?.onEvent(progress(1))
     served?.end(result('2'))
     const second = ask(a, b)
     await waitFor('the second call', () => b.serving.length === 2)
@@ -180,7 +180,7 @@ describe('a link that breaks', () => {
       error: { code: 'outcome-unknown', retry: 'outcome-unknown' },
     })
     await waitFor('the abortion', () => b.serving[0]?.caller.cancelled.aborted)
-    b.serving[0]?.hear(progress(1))
+    b.serving[0]?.onEvent(progress(1))
     b.serving[0]?.end(result('1'))
     await nextTurn()
     expect(asked.came).toEqual([])
@@ -290,7 +290,7 @@ describe('the limits', () => {
     const [a, b] = await pair(small)
     const asked = ask(a, b)
     const served = await waitFor('the call', () => b.serving[0])
-    served.hear({ seq: 1, message: asJsonText(`"${'x'.repeat(5000)}"`) })
+    served.onEvent({ seq: 1, message: asJsonText(`"${'x'.repeat(5000)}"`) })
     served.end(result('1'))
     expect(await asked.promise).toEqual(result('1'))
     expect(asked.came).toEqual([lossNotice])
@@ -305,8 +305,8 @@ describe('the limits', () => {
     const asked = [ask(a, b), ask(a, b)]
     await waitFor('the calls', () => b.serving.length === 2)
     const big: CallEvent = { seq: 1, message: asJsonText(`"${'x'.repeat(500_000)}"`) }
-    for (let n = 0; n < 200; n += 1) b.serving[0]?.hear(big)
-    b.serving[0]?.hear(progress(1))
+    for (let n = 0; n < 200; n += 1) b.serving[0]?.onEvent(big)
+    b.serving[0]?.onEvent(progress(1))
     b.serving[0]?.end(result('1'))
     b.serving[1]?.end(result(`"${'y'.repeat(500_000)}"`))
     expect(await asked[0]?.promise).toEqual(result('1'))

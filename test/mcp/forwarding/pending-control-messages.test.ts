@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { WaitingWords } from '../../../src/mcp/forwarding/pending-control-messages.ts'
+import { PendingControlMessages } from '../../../src/mcp/forwarding/pending-control-messages.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 
 const [b, c] = ['b' as NodeId, 'c' as NodeId]
@@ -7,7 +7,7 @@ const [b, c] = ['b' as NodeId, 'c' as NodeId]
 function make() {
   let now = 0
   const dropped: string[] = []
-  const waiting = new WaitingWords({
+  const waiting = new PendingControlMessages({
     clock: { monotonic: () => now },
     dropped: (node, { type }) => void dropped.push(`${node} ${type}`),
   })

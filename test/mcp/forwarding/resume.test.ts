@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Outcome } from '../../../src/mcp/calls/call.ts'
-import { WordsHere } from '../../../src/mcp/calls/control-messages.ts'
+import { LocalControl } from '../../../src/mcp/calls/control-messages.ts'
 import { ResumableCalls } from '../../../src/mcp/calls/resumable-calls.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import type { CallsLaneOptions } from '../../../src/mcp/forwarding/calls-lane.ts'
@@ -18,7 +18,7 @@ import type { Asker, RigNode } from './lane-rig.ts'
 afterEach(stopNodes)
 
 type Work = {
-  hear(text: string): void
+  onEvent(text: string): void
   end(outcome: Outcome): void
   readonly cancelled: Signal
   readonly flow: RecordedFlow
@@ -34,7 +34,7 @@ function keeping() {
       call: (_, listener, cancelled) =>
         new Promise((end) => {
           const flow = new RecordedFlow()
-          works.push({ hear: (text) => listener.hear(asJsonText(text), flow), end, cancelled, flow })
+          works.push({ onEvent: (text) => listener.onEvent(asJsonText(text), flow), end, cancelled, flow })
           cancelled.addEventListener('abort', () => end({ kind: 'cancelled' }))
         }),
     },
@@ -65,21 +65,21 @@ describe('a call whose client’s node dies', () => {
     const last = 12
     const asked = seqs(0, last).map(() => ask(a, b, withOrigin(true)))
     await waitFor('the calls', () => works.length === last + 1)
-    for (const each of works) for (const n of seqs(1, 6)) each.hear(`${n}`)
+    for (const each of works) for (const n of seqs(1, 6)) each.onEvent(`${n}`)
     await Promise.all(asked.map((each) => heard(each, 6)))
     await a.links.close()
     for (const each of asked) expect(await each.promise).toMatchObject({ kind: 'unknown' })
     // Some are resumed while events come, some after them, and some after the end.
     const resumed = asked.map(({ call }, after) => {
-      if (after % 3 === 1) for (const n of seqs(7, last)) work(after).hear(`${n}`)
+      if (after % 3 === 1) for (const n of seqs(7, last)) work(after).onEvent(`${n}`)
       if (after % 3 === 2) {
-        for (const n of seqs(7, last)) work(after).hear(`${n}`)
+        for (const n of seqs(7, last)) work(after).onEvent(`${n}`)
         work(after).end(result(`"${after}"`))
       }
       return resume(c, b, call.id, after)
     })
     for (const [after, each] of works.entries()) {
-      if (after % 3 === 0) for (const n of seqs(7, last)) each.hear(`${n}`)
+      if (after % 3 === 0) for (const n of seqs(7, last)) each.onEvent(`${n}`)
       if (after % 3 !== 2) each.end(result(`"${after}"`))
     }
     for (const [after, each] of resumed.entries()) {
@@ -94,11 +94,11 @@ describe('a call whose client’s node dies', () => {
     const { a, b, c, works, work } = await three()
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
-    work().hear('1')
+    work().onEvent('1')
     await heard(asked, 1)
     const back = resume(c, b, asked.call.id, 1)
     expect(await asked.promise).toEqual({ kind: 'left' })
-    work().hear('2')
+    work().onEvent('2')
     work().end(result('"done"'))
     expect(await back.promise).toEqual(result('"done"'))
     expect([asked.came, back.came]).toEqual([['1'], ['2']])
@@ -124,12 +124,12 @@ describe('a call whose caller takes no more', () => {
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
     for (const n of seqs(1, 20)) {
-      work().hear(half)
+      work().onEvent(half)
       await heard(asked, n)
     }
     await waitFor('it not to be held, as all was taken', () => !work().flow.isHeld)
     asked.flow?.hold()
-    for (const _ of seqs(1, 4)) work().hear(half)
+    for (const _ of seqs(1, 4)) work().onEvent(half)
     expect(work().flow.isHeld).toBe(true)
     await heard(asked, 24)
     expect(work().flow.isHeld).toBe(true)
@@ -144,10 +144,10 @@ describe('a call whose caller takes no more', () => {
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
     const fill = async (mark: string): Promise<void> => {
-      work().hear(mark)
+      work().onEvent(mark)
       await waitFor('it to be heard', () => asked.came.at(-1) === mark)
       asked.flow?.hold()
-      for (const _ of seqs(1, 4)) work().hear(half)
+      for (const _ of seqs(1, 4)) work().onEvent(half)
       expect(work().flow.isHeld).toBe(true)
     }
     await fill('1')
@@ -167,10 +167,10 @@ describe('a call whose link breaks while both nodes live', () => {
     const { a, b, works, work, told } = await three()
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
-    for (const n of seqs(1, 30)) work().hear(`${n}`)
+    for (const n of seqs(1, 30)) work().onEvent(`${n}`)
     await heard(asked, 1)
     b.transport.disconnect(a.node)
-    for (const n of seqs(31, 60)) work().hear(`${n}`)
+    for (const n of seqs(31, 60)) work().onEvent(`${n}`)
     await heard(asked, 60)
     const isUnattended = new Promise<void>((resolve) => (told.unattended = resolve))
     a.transport.disconnect(b.node)
@@ -184,7 +184,7 @@ describe('a call whose link breaks while both nodes live', () => {
     const { a, b, c, works, work } = await three()
     const asked = [ask(a, b, withOrigin(true)), ask(a, b, withOrigin(true))] as const
     await waitFor('the calls', () => works.length === 2)
-    for (const each of works) each.hear('1')
+    for (const each of works) each.onEvent('1')
     b.valve.isShut = true
     a.transport.disconnect(b.node)
     await waitFor('the end of the link', () => !a.links.reachable(b.node))
@@ -215,7 +215,7 @@ describe('a call whose link breaks while both nodes live', () => {
     expect([await here.promise, await elsewhere.promise]).toEqual([{ kind: 'cancelled' }, { kind: 'cancelled' }])
     await waitFor('the cancellations', () => works.every(({ cancelled }) => cancelled.aborted))
     expect([work(0).cancelled.reason, work(1).cancelled.reason]).toEqual([null, '{"requestId":2}'])
-    expect([here.outcome, kept.counters.inWork]).toEqual([{ kind: 'cancelled' }, 0])
+    expect([here.outcome, kept.counters.inFlight]).toEqual([{ kind: 'cancelled' }, 0])
     // Each by who cancels it; nobody comes back for the rest of a call that has been given up.
     expect(kept.counters.resumed).toBe(2)
   })
@@ -236,7 +236,7 @@ describe('a call whose own node dies', () => {
     const { a, b, c, works, work } = await three({ linkWaitMs: () => 100 })
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
-    work().hear('1')
+    work().onEvent('1')
     await heard(asked, 1)
     await b.links.close()
     expect(await asked.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
@@ -253,15 +253,15 @@ describe('a caller that leaves', () => {
     const { a, b, works, work, kept } = await three()
     const first = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
-    work().hear('1')
+    work().onEvent('1')
     await heard(first, 1)
     first.leave()
     expect(await first.promise).toEqual({ kind: 'left' })
     await waitFor('the leave', () => kept.counters.unattended === 1)
-    for (const n of seqs(2, 50)) work().hear(`${n}`)
+    for (const n of seqs(2, 50)) work().onEvent(`${n}`)
     const second = resume(a, b, first.call.id, 1)
     const third = resume(a, b, first.call.id, 1)
-    for (const n of seqs(51, 99)) work().hear(`${n}`)
+    for (const n of seqs(51, 99)) work().onEvent(`${n}`)
     expect(await second.promise).toEqual({ kind: 'left' })
     work().end(result('"done"'))
     expect(await third.promise).toEqual(result('"done"'))
@@ -297,8 +297,8 @@ describe('a cancellation at any node', () => {
     const asked = ask(a, b, withOrigin())
     const other = ask(a, b, makeCall({}, { origin: { ...origin, requestId: asJsonText('2') } }))
     await waitFor('the calls', () => works.length === 2)
-    const words = new WordsHere({ calls: [b.lane.calls, kept], upstreams: { say: () => undefined } })
-    words.say(session, { kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })
+    const control = new LocalControl({ calls: [b.lane.calls, kept], upstreams: { sendControl: () => undefined } })
+    control.sendControl(session, { kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })
     expect(await asked.promise).toEqual({ kind: 'cancelled' })
     expect([work(0).cancelled.aborted, work(1).cancelled.aborted, other.outcome]).toEqual([true, false, null])
   })
@@ -330,12 +330,12 @@ describe('a node that takes events more slowly than they arise', () => {
     const asked = ask(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
     b.valve.isShut = true
-    for (const n of seqs(1, 100)) work().hear(big(n))
+    for (const n of seqs(1, 100)) work().onEvent(big(n))
     expect(b.lane.counters.peersBehind).toBe(1)
     expect(kept.counters.unattended).toBe(1)
     b.valve.isShut = false
     await heard(asked, 100)
-    work().hear('101')
+    work().onEvent('101')
     work().end(result('"done"'))
     expect(await asked.promise).toEqual(result('"done"'))
     expect(asked.seqs).toEqual(seqs(1, 101))
@@ -347,7 +347,7 @@ describe('a node that takes events more slowly than they arise', () => {
     const [cancelling, leaving] = [ask(a, b, withOrigin()), ask(a, b, withOrigin())]
     await waitFor('the calls', () => works.length === 2)
     b.valve.isShut = true
-    for (const n of seqs(1, 100)) for (const each of works) each.hear(big(n))
+    for (const n of seqs(1, 100)) for (const each of works) each.onEvent(big(n))
     expect(b.lane.counters.peersBehind).toBe(2)
     cancelling.cancel()
     leaving.leave()

@@ -21,7 +21,7 @@ describe('a batch', () => {
       'data: {"jsonrpc":"2.0","id":"1","result":{"a":1.0}}',
     ])
     expect(under.calls[0]?.call.origin?.isKept).toBe(false)
-    expect(under.words).toHaveLength(1)
+    expect(under.control).toHaveLength(1)
   })
 
   it('goes on without the client that goes away', async () => {
@@ -40,7 +40,7 @@ describe('a batch', () => {
     const response = await session.post(
       '[{"jsonrpc":"2.0","method":"notifications/x"},{"jsonrpc":"2.0","id":"q","result":{}}]',
     )
-    expect([response.status, await response.text(), under.words.length]).toEqual([202, '', 2])
+    expect([response.status, await response.text(), under.control.length]).toEqual([202, '', 2])
   })
 
   it.each([
@@ -57,6 +57,6 @@ describe('a batch', () => {
     const response = await session.post(body)
     expect(response.status).toBe(400)
     expect(await response.json()).toMatchObject({ id: null, error: { code: -32_600 } })
-    expect([under.calls, under.words]).toEqual([[], []])
+    expect([under.calls, under.control]).toEqual([[], []])
   })
 })

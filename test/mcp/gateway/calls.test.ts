@@ -224,7 +224,7 @@ describe('a call', () => {
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__read' }))
     expect(await response.json()).toMatchObject({ error: { code: -31_005, message: 'internal error' } })
-    expect(under.gateway.counters()).toMatchObject({ accidents: 1, activeCalls: 0 })
+    expect(under.gateway.counters()).toMatchObject({ internalErrors: 1, activeCalls: 0 })
   })
 
   it('and another with the same id in the same session get each its own answer', async () => {
@@ -468,7 +468,7 @@ describe('stop', () => {
     await waitFor('no timer to be left', () => under.timers.size === 0)
     expect(under.catalogListeners.size).toBe(0)
     expect(under.sessions.listeners.size).toBe(0)
-    expect(under.mail.readings.some(({ isOpen }) => isOpen)).toBe(false)
+    expect(under.notification.readings.some(({ isOpen }) => isOpen)).toBe(false)
     expect(under.gateway.counters()).toMatchObject({ activeCalls: 0, streams: 0 })
     expect((await session.post(request('3', 'ping'))).status).toBe(503)
   })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { Takes } from '../../../src/mcp/gateway/shared/gateway-options.ts'
+import type { Accepts } from '../../../src/mcp/gateway/shared/gateway-options.ts'
 import { waitFor } from '../../wait.ts'
 import {
   echo,
@@ -18,15 +18,15 @@ const draining = {
 }
 
 describe('a node that drains', () => {
-  it.each<[Takes, string, number, number]>([
+  it.each<[Accepts, string, number, number]>([
     ['everything', 'initialize', 200, 200],
     ['known-sessions', 'initialize', 503, 200],
     ['endings', 'initialize', 503, 503],
     ['nothing', 'initialize', 503, 503],
-  ])('and takes %s answers initialize and a call of a session', async (takes, _, opening, calling) => {
+  ])('and takes %s answers initialize and a call of a session', async (accepts, _, opening, calling) => {
     const { url, take } = await startGateway({ perform: echo })
     const session = await openSession(url)
-    take(takes)
+    take(accepts)
     const opened = await fetch(url, { method: 'POST', headers: mcpHeaders, body: initializeText() })
     const called = await session.post(call)
     expect([opened.status, called.status]).toEqual([opening, calling])

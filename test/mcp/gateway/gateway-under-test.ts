@@ -1,10 +1,18 @@
 import { createParser } from 'eventsource-parser'
 import { onTestFinished } from 'vitest'
-import type { Call, Caller, CallRef, ClientWord, Handing, Mailroom, Outcome } from '../../../src/mcp/calls/call.ts'
+import type {
+  Call,
+  Caller,
+  CallRef,
+  ControlMessage,
+  Handoffs,
+  NotificationSource,
+  Outcome,
+} from '../../../src/mcp/calls/call.ts'
 import { makeCallIds } from '../../../src/mcp/calls/call-ids.ts'
 import { makeGateway } from '../../../src/mcp/gateway/gateway.ts'
 import type { Gateway } from '../../../src/mcp/gateway/gateway.ts'
-import type { GatewayOptions, Takes } from '../../../src/mcp/gateway/shared/gateway-options.ts'
+import type { GatewayOptions, Accepts } from '../../../src/mcp/gateway/shared/gateway-options.ts'
 import type { GatewayLimits } from '../../../src/mcp/gateway/shared/limits.ts'
 import type { LogFields } from '../../../src/std/log/log.ts'
 import { HttpListener } from '../../../src/api/http/http-listener.ts'
@@ -30,15 +38,15 @@ export type UnderTest = {
   readonly calls: PerformedCall[]
   /** Every call that a client came back for, in order. */
   readonly resumed: ResumedCall[]
-  readonly words: { readonly session: SessionId; readonly word: ClientWord }[]
+  readonly control: { readonly session: SessionId; readonly word: ControlMessage }[]
   readonly sessions: SessionsInMemory
-  readonly mail: MailInMemory
+  readonly notification: MailInMemory
   readonly logged: { readonly level: string; readonly event: string; readonly fields: LogFields | undefined }[]
   readonly timers: ReadonlySet<object>
   readonly catalogListeners: ReadonlySet<() => void>
   readonly show: (replicas: readonly Replica[]) => void
   /** From now on. */
-  readonly take: (what: Takes) => void
+  readonly take: (what: Accepts) => void
 }
 
 export type PerformedCall = {
@@ -48,7 +56,7 @@ export type PerformedCall = {
   /** Its cancellation. */
   readonly signal: Signal
   /** The next event. */
-  readonly hear: (message: string) => void
+  readonly onEvent: (message: string) => void
   readonly notify: (notification: { readonly method: string; readonly params: JsonText }) => void
   readonly end: (outcome: Outcome) => void
 }
@@ -91,9 +99,9 @@ export type GatewayUnderTestOptions = {
   readonly replicas?: readonly Replica[]
   /** Those of another gateway, to be another node of its cluster. */
   readonly sessions?: SessionsInMemory
-  readonly mail?: MailInMemory
-  readonly mailroom?: Mailroom
-  readonly handing?: Handing
+  readonly notification?: MailInMemory
+  readonly notifications?: NotificationSource
+  readonly handoffs?: Handoffs
   readonly during?: GatewayOptions['during']
   readonly node?: string
 }
@@ -114,28 +122,28 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     error: write('error'),
     child: () => log,
   }
-  const taken: { now: Takes } = { now: 'everything' }
+  const taken: { now: Accepts } = { now: 'everything' }
   const timers = new Set<object>()
   const catalogListeners = new Set<() => void>()
   let catalog = buildCatalog(options.replicas ?? [filesReplica, sqlReplica])
 
   const sessions = options.sessions ?? new SessionsInMemory()
-  const mail = options.mail ?? new MailInMemory()
+  const notification = options.notification ?? new MailInMemory()
   const resumed: ResumedCall[] = []
-  const words: { session: SessionId; word: ClientWord }[] = []
+  const control: { session: SessionId; word: ControlMessage }[] = []
 
   const begin = (caller: Caller, seq: number): { outcome: Promise<Outcome>; made: Omit<PerformedCall, 'call'> } => {
     const ended = deferred<Outcome>()
     let last = seq
     const flow = new RecordedFlow()
-    const hear = (message: string): void => caller.hear({ seq: (last += 1), message: asJsonText(message) }, flow)
+    const onEvent = (message: string): void => caller.onEvent({ seq: (last += 1), message: asJsonText(message) }, flow)
     const made = {
       caller,
       flow,
       signal: caller.cancelled,
-      hear,
+      onEvent,
       notify: ({ method, params }: { readonly method: string; readonly params: JsonText }) =>
-        hear(`{"jsonrpc":"2.0","method":"${method}","params":${params}}`),
+        onEvent(`{"jsonrpc":"2.0","method":"${method}","params":${params}}`),
       end: (outcome: Outcome) => ended.resolve(outcome),
     }
     const endAs = (kind: 'cancelled' | 'left') => () => ended.resolve({ kind })
@@ -163,10 +171,10 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     {
       node: (options.node ?? 'n1') as NodeId,
       sessions,
-      mailroom: options.mailroom ?? mail,
+      notifications: options.notifications ?? notification,
       during: options.during ?? ((work) => work()),
-      handing: options.handing ?? new HandingInMemory('n1' as NodeId, new Map()),
-      words: { say: (session, word) => void words.push({ session, word }) },
+      handoffs: options.handoffs ?? new HandingInMemory('n1' as NodeId, new Map()),
+      control: { sendControl: (session, word) => void control.push({ session, word }) },
       resume,
       catalog: () => catalog,
       onCatalogChanged(listener) {
@@ -176,7 +184,7 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
       revision: () => sessions.revision,
       calls: { call },
       nextCallId: makeCallIds((options.node ?? 'n1') as NodeId, 1),
-      takes: () => taken.now,
+      accepts: () => taken.now,
       version: '0.0.1',
       allowedOrigins,
       clock: countingClock(timers),
@@ -198,9 +206,9 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     url: `${origin}/mcp`,
     calls,
     resumed,
-    words,
+    control,
     sessions,
-    mail,
+    notification,
     logged,
     timers,
     catalogListeners,

@@ -127,7 +127,7 @@ describe('initialize', () => {
     const failed = await post(url, initializeText())
     const error = { code: -32_603, message: 'internal error (trace n1.1.1)' }
     expect([failed.status, await failed.json()]).toEqual([500, { jsonrpc: '2.0', id: null, error }])
-    expect(gateway.counters().accidents).toBe(1)
+    expect(gateway.counters().internalErrors).toBe(1)
     expect(logged.filter(({ level }) => level === 'error')).toMatchObject([
       { event: 'mcp-request-accident', fields: { traceId: 'n1.1.1', error: sessions.failure } },
     ])
@@ -361,7 +361,7 @@ describe('a POST', () => {
     expect(refused.headers.get('retry-after')).toBe('1')
     socket.destroy()
     await waitFor('the cut to be seen', () => timers.size === before)
-    expect(gateway.counters().accidents).toBe(0)
+    expect(gateway.counters().internalErrors).toBe(0)
     expect((await post(url, initializeText())).status).toBe(200)
   })
 

@@ -408,22 +408,22 @@ describe('what a client says that is no request', () => {
     [
       'an answer',
       '{"jsonrpc":"2.0","id":"q.n2.1.1.x","result":{ "a":1.0}}',
-      { kind: 'answer', question: 'q.n2.1.1.x', result: '{ "a":1.0}' },
+      { kind: 'answer', serverRequestId: 'q.n2.1.1.x', result: '{ "a":1.0}' },
     ],
     [
       'an answer for a task',
       `{"jsonrpc":"2.0","id":"q","result":{${related('alpha:1')}}}`,
-      { kind: 'answer', question: 'q', result: `{${related('1')}}` },
+      { kind: 'answer', serverRequestId: 'q', result: `{${related('1')}}` },
     ],
     [
       'a refusal',
       '{"jsonrpc":"2.0","id":"q","error":{"code":-1,"message":"no"}}',
-      { kind: 'refusal', question: 'q', error: '{"code":-1,"message":"no"}' },
+      { kind: 'refusal', serverRequestId: 'q', error: '{"code":-1,"message":"no"}' },
     ],
     [
       'progress',
       '{"jsonrpc":"2.0","method":"notifications/progress","params":{"progressToken":"q","progress":1.0}}',
-      { kind: 'progress', question: 'q', params: '{"progressToken":"q","progress":1.0}' },
+      { kind: 'progress', serverRequestId: 'q', params: '{"progressToken":"q","progress":1.0}' },
     ],
     [
       'a cancellation of what is not here',
@@ -442,7 +442,7 @@ describe('what a client says that is no request', () => {
     const under = await startWith()
     const session = await openSession(under.url)
     expect((await session.post(body)).status).toBe(202)
-    expect(under.words).toEqual(word === null ? [] : [{ session: session.id, word }])
+    expect(under.control).toEqual(word === null ? [] : [{ session: session.id, word }])
   })
 
   it('goes on as it is on the address of one server, and names it', async () => {
@@ -450,8 +450,8 @@ describe('what a client says that is no request', () => {
     const session = await openSession(`${under.url}/alpha`)
     await session.post(`{"jsonrpc":"2.0","id":"q","result":{${related('alpha:1')}}}`)
     await session.post('{"jsonrpc":"2.0","method":"vendor/x","params":{"y":1.0}}')
-    expect(under.words.map(({ word }) => word)).toEqual([
-      { kind: 'answer', question: 'q', result: `{${related('alpha:1')}}` },
+    expect(under.control.map(({ word }) => word)).toEqual([
+      { kind: 'answer', serverRequestId: 'q', result: `{${related('alpha:1')}}` },
       { kind: 'notification', server: 'alpha', method: 'vendor/x', params: '{"y":1.0}' },
     ])
   })
@@ -463,6 +463,6 @@ describe('what a client says that is no request', () => {
     await waitFor('the call', () => under.calls.length === 1)
     await session.post('{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":5}}')
     await answer
-    expect(under.words).toEqual([])
+    expect(under.control).toEqual([])
   })
 })

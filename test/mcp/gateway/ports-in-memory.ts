@@ -1,11 +1,11 @@
 import type {
-  HandAnswer,
-  Handing,
-  Mail,
-  MailPosition,
-  MailReader,
-  Mailroom,
-  TakeHanded,
+  HandoffResponse,
+  Handoffs,
+  QueuedNotification,
+  QueuePosition,
+  NotificationReader,
+  NotificationSource,
+  HandoffHandler,
 } from '../../../src/mcp/calls/call.ts'
 import type { ClusterSessions } from '../../../src/mcp/gateway/shared/sessions-port.ts'
 import type { SessionOpening, SessionRecord, Subscription } from '../../../src/model/client-session.ts'
@@ -120,10 +120,10 @@ export class SessionsInMemory implements ClusterSessions {
 }
 
 /** Mail that a test delivers by hand to whoever reads. */
-export class MailInMemory implements Mailroom {
+export class MailInMemory implements NotificationSource {
   readonly readings: Reading[] = []
 
-  read(session: SessionId, positions: ReadonlyMap<NodeId, MailPosition>, reader: MailReader): () => void {
+  read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void {
     for (const before of this.readings)
       if (before.session === session && before.isOpen) {
         before.isOpen = false
@@ -137,29 +137,29 @@ export class MailInMemory implements Mailroom {
   }
 
   /** To the newest reading of all. */
-  deliver(node: string, epoch: number, mail: Mail): void {
-    this.readings.at(-1)?.reader.mail(node as NodeId, epoch, mail)
+  deliver(node: string, epoch: number, notification: QueuedNotification): void {
+    this.readings.at(-1)?.reader.onNotification(node as NodeId, epoch, notification)
   }
 }
 
 /** Messages handed from gateway to gateway; `nodes`: those that can be reached, of all of them. */
-export class HandingInMemory implements Handing {
+export class HandingInMemory implements Handoffs {
   readonly #self: NodeId
-  readonly #nodes: Map<NodeId, TakeHanded>
+  readonly #nodes: Map<NodeId, HandoffHandler>
 
-  constructor(self: NodeId, nodes: Map<NodeId, TakeHanded>) {
+  constructor(self: NodeId, nodes: Map<NodeId, HandoffHandler>) {
     this.#self = self
     this.#nodes = nodes
   }
 
-  async hand(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandAnswer> {
+  async handOff(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandoffResponse> {
     const take = this.#nodes.get(node)
     if (take === undefined)
       throw new OperatingError('server-unavailable', `no way to ${node}`, { retry: 'after', retryAfterMs: 1000 })
     return take(session, message)
   }
 
-  onHanded(take: TakeHanded): () => void {
+  onHandoff(take: HandoffHandler): () => void {
     this.#nodes.set(this.#self, take)
     return () => void this.#nodes.delete(this.#self)
   }
@@ -167,7 +167,7 @@ export class HandingInMemory implements Handing {
 
 type Reading = {
   readonly session: SessionId
-  readonly positions: ReadonlyMap<NodeId, MailPosition>
-  readonly reader: MailReader
+  readonly positions: ReadonlyMap<NodeId, QueuePosition>
+  readonly reader: NotificationReader
   isOpen: boolean
 }

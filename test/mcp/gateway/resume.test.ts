@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { keptCallsDefaults } from '../../../src/mcp/calls/resumable-calls.ts'
+import { resumableCallsDefaults } from '../../../src/mcp/calls/resumable-calls.ts'
 import { positionsMax } from '../../../src/mcp/gateway/shared/event-ids.ts'
 import { deferred } from '../../../src/std/deferred.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
@@ -28,8 +28,8 @@ const note = (n: number): string => `{"jsonrpc":"2.0","method":"notifications/me
 /** Two nodes of one cluster: n1, and n3 to which clients come when n1 is gone. */
 async function startTwo(options: GatewayUnderTestOptions = {}): Promise<[UnderTest, UnderTest]> {
   const first = await startGateway(options)
-  const { sessions, mail } = first
-  return [first, await startGateway({ ...options, sessions, mail, node: 'n3' })]
+  const { sessions, notification } = first
+  return [first, await startGateway({ ...options, sessions, notification, node: 'n3' })]
 }
 
 /** Of which lists it was told. */
@@ -45,8 +45,8 @@ describe('the stream of a call', () => {
     const response = await session.post(toolCall({ id: '"a"', tool: 'files__wait', meta: withToken }))
     const call = await waitFor('the call', () => under.calls[0])
     expect(call.call.origin).toEqual({ session: session.id, requestId: '"a"', isKept: true, isContinued: false })
-    call.hear(note(1))
-    call.hear(note(2))
+    call.onEvent(note(1))
+    call.onEvent(note(2))
     call.end(done)
     const events = idEventsOf(await response.text())
     expect(events.map(({ id }) => id?.split('~').slice(0, 4))).toEqual(
@@ -61,7 +61,7 @@ describe('the stream of a call', () => {
     const session = await openSession(under.url, '2025-06-18')
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
     const call = await waitFor('the call', () => under.calls[0])
-    call.hear(note(1))
+    call.onEvent(note(1))
     call.end(done)
     const text = await response.text()
     expect(text).toMatch(/^event: position\nid: c~\S+\ndata: {"jsonrpc":"2.0","method":"notifications\/position"}\n\n/)
@@ -102,7 +102,7 @@ describe('a client that comes back to another node', () => {
     const session = await openSession(first.url)
     const answer = new OpenStream(await session.post(toolCall({ id: '"ä"', tool: 'files__wait', meta: withToken })))
     const call = await waitFor('the call', () => first.calls[0])
-    call.hear(note(1))
+    call.onEvent(note(1))
     await answer.until((text) => text.includes('"data":1'))
     const from = answer.events.at(-1)?.id ?? ''
     await answer.cancel()
@@ -110,7 +110,7 @@ describe('a client that comes back to another node', () => {
     const rest = await sessionAt(second.url, session.id).listen({ from })
     const resumed = await waitFor('it to be resumed', () => second.resumed[0])
     expect([resumed.node, resumed.ref]).toEqual([performer, { id: call.call.id, session: session.id, after: 1 }])
-    resumed.hear(note(2))
+    resumed.onEvent(note(2))
     resumed.end(done)
     const events = idEventsOf(await rest.text())
     expect(events.map(({ message }) => message)).toEqual([
@@ -122,10 +122,10 @@ describe('a client that comes back to another node', () => {
   })
 
   it('gets all that was kept for it at once', async () => {
-    const count = Math.floor(keptCallsDefaults.callBytesMax / (note(1).length + 100))
+    const count = Math.floor(resumableCallsDefaults.callBytesMax / (note(1).length + 100))
     const [first, second] = await startTwo({
-      resume({ hear }) {
-        for (let n = 0; n < count; n += 1) hear(note(1))
+      resume({ onEvent }) {
+        for (let n = 0; n < count; n += 1) onEvent(note(1))
       },
     })
     const session = await openSession(first.url)
@@ -151,7 +151,7 @@ describe('a client that comes back to another node', () => {
     for (const [at, under] of [second, first, second].entries()) {
       const stream = new OpenStream(await sessionAt(under.url, session.id).listen({ from }))
       const resumed = await waitFor('it to be resumed', () => under.resumed.find(({ ref }) => ref.after === at))
-      resumed.hear(note(at))
+      resumed.onEvent(note(at))
       await stream.until((text) => text.includes(`"data":${at}`))
       from = stream.events.at(-1)?.id ?? ''
       await stream.cancel()
@@ -281,16 +281,16 @@ describe('a node that stops', () => {
 
 describe('the stream of a session', () => {
   const updated = '{"jsonrpc":"2.0","method":"notifications/resources/updated","params":{"uri":"file:///a"}}'
-  const mail = (seq: number) => ({ seq, server: 'files' as ServerName, message: asJsonText(updated) })
+  const onNotification = (seq: number) => ({ seq, server: 'files' as ServerName, message: asJsonText(updated) })
 
   it('says with each event how far the client has come with each node, and goes on from there elsewhere', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
-    first.mail.deliver('n2', 5, mail(1))
-    first.mail.deliver('n3', 6, mail(9))
-    first.mail.deliver('n2', 5, mail(2))
+    first.notification.deliver('n2', 5, onNotification(1))
+    first.notification.deliver('n3', 6, onNotification(9))
+    first.notification.deliver('n2', 5, onNotification(2))
     await stream.until((text) => text.split('updated').length === 4)
     const ids = stream.events.map(({ id }) => id?.split('~').slice(4).toSorted())
     expect(ids).toEqual([[], ['n2:5:1'], ['n2:5:1', 'n3:6:9'], ['n2:5:2', 'n3:6:9']])
@@ -298,14 +298,14 @@ describe('the stream of a session', () => {
       await sessionAt(second.url, session.id).listen({ from: stream.events.at(-1)?.id ?? '' }),
     )
     await again.until((text) => text.includes('id: '))
-    expect(Object.fromEntries(second.mail.readings.at(-1)?.positions ?? [])).toEqual({
+    expect(Object.fromEntries(second.notification.readings.at(-1)?.positions ?? [])).toEqual({
       n2: { epoch: 5, seq: 2 },
       n3: { epoch: 6, seq: 9 },
     })
     // The older one was displaced by the newer.
     expect(await stream.until(() => false)).toBe(stream.text)
     await again.cancel()
-    await waitFor('its end', () => second.mail.readings.every(({ isOpen }) => !isOpen))
+    await waitFor('its end', () => second.notification.readings.every(({ isOpen }) => !isOpen))
   })
 
   it('keeps the places of so many nodes, and forgets those heard of longest ago', async () => {
@@ -314,9 +314,9 @@ describe('the stream of a session', () => {
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
     const nodes = Array.from({ length: positionsMax + 1 }, (_, at) => `node${at}`)
-    for (const node of nodes.slice(0, -1)) under.mail.deliver(node, 1, mail(1))
-    under.mail.deliver('node0', 1, mail(2))
-    under.mail.deliver(nodes.at(-1) ?? '', 1, mail(1))
+    for (const node of nodes.slice(0, -1)) under.notification.deliver(node, 1, onNotification(1))
+    under.notification.deliver('node0', 1, onNotification(2))
+    under.notification.deliver(nodes.at(-1) ?? '', 1, onNotification(1))
     await stream.until((text) => text.split('updated').length === positionsMax + 3)
     const known = stream.events
       .at(-1)
@@ -332,7 +332,7 @@ describe('the stream of a session', () => {
     const session = await openSession(under.url)
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
-    under.mail.readings[0]?.reader.at(performer, { epoch: 5, seq: 3 })
+    under.notification.readings[0]?.reader.at(performer, { epoch: 5, seq: 3 })
     await stream.until((text) => text.includes('n2:5:3'))
     expect(stream.events.map(({ message }) => message)).toEqual([undefined, undefined])
     await stream.cancel()
@@ -434,7 +434,7 @@ describe('the stream of a session', () => {
       const session = await openSession(url)
       const stream = new OpenStream(await session.listen())
       await stream.until((text) => text.includes('id: '))
-      under.mail.deliver('n2', 1, { seq: 1, server: 'files' as ServerName, message: asJsonText(status) })
+      under.notification.deliver('n2', 1, { seq: 1, server: 'files' as ServerName, message: asJsonText(status) })
       await stream.until((text) => text.includes('taskId'))
       expect(stream.events.at(-1)?.message).toMatchObject({ params: { taskId: shown } })
       await stream.cancel()

@@ -18,7 +18,7 @@ it('applies a cancellation that arrives in the same turn as its request', async 
   socket.write(post(toolCall({ id: '1', tool: 'files__wait' })) + post(cancel))
   await waitFor('the cancellation', () => gateway.counters().cancelled === 1)
   await waitFor('the call to end', () => gateway.counters().activeCalls === 0)
-  expect(gateway.counters()).toMatchObject({ clientsLeft: 0, accidents: 0 })
+  expect(gateway.counters()).toMatchObject({ clientsLeft: 0, internalErrors: 0 })
   socket.destroy()
 })
 

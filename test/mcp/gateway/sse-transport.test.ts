@@ -1,8 +1,8 @@
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { SSEClientTransport } from '@modelcontextprotocol/sdk/client/sse.js'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import type { TakeHanded } from '../../../src/mcp/calls/call.ts'
-import { ClusterMailroom } from '../../../src/mcp/calls/notification-router.ts'
+import type { HandoffHandler } from '../../../src/mcp/calls/call.ts'
+import { NotificationRouter } from '../../../src/mcp/calls/notification-router.ts'
 import { NotificationQueues } from '../../../src/mcp/calls/notification-queues.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import { realClock } from '../../../src/std/clock.ts'
@@ -24,45 +24,47 @@ import {
 } from './gateway-under-test.ts'
 import { HandingInMemory, SessionsInMemory } from './ports-in-memory.ts'
 
-type TestNode = UnderTest & { boxes: NotificationQueues; taking: Map<NodeId, TakeHanded> }
+type TestNode = UnderTest & { notificationQueues: NotificationQueues; taking: Map<NodeId, HandoffHandler> }
 
 /** Gateways of one cluster: its sessions are shared, its mail goes from any node to any other. */
 async function startCluster(names: readonly string[], options: GatewayUnderTestOptions = {}): Promise<TestNode[]> {
   const sessions = new SessionsInMemory()
-  const boxes = new Map(names.map((name) => [name as NodeId, new NotificationQueues({ epoch: 1, clock: realClock })]))
+  const notificationQueues = new Map(
+    names.map((name) => [name as NodeId, new NotificationQueues({ epoch: 1, clock: realClock })]),
+  )
   sessions.onEnded((ids) => {
-    for (const box of boxes.values()) box.sessionsEnded(ids)
+    for (const box of notificationQueues.values()) box.sessionsEnded(ids)
   })
   onTestFinished(() => {
-    for (const box of boxes.values()) box.stop()
+    for (const box of notificationQueues.values()) box.stop()
   })
-  const taking = new Map<NodeId, TakeHanded>()
+  const taking = new Map<NodeId, HandoffHandler>()
   const nodes: TestNode[] = []
-  for (const [self, own] of boxes) {
+  for (const [self, own] of notificationQueues) {
     const closers = new Map<string, () => void>()
-    const mailroom: ClusterMailroom = new ClusterMailroom({
+    const notifications: NotificationRouter = new NotificationRouter({
       self,
-      boxes: own,
+      notificationQueues: own,
       links: {
-        nodes: () => [...boxes.keys()].filter((node) => node !== self),
+        nodes: () => [...notificationQueues.keys()].filter((node) => node !== self),
         open(node, reading, opening) {
           const reader = {
-            at: (position: { epoch: number; seq: number }) => mailroom.opened(node, reading, position),
-            mail(mail: Parameters<ClusterMailroom['mail']>[2]['mail']) {
-              mailroom.mail(node, reading, { epoch: 1, mail })
+            at: (position: { epoch: number; seq: number }) => notifications.opened(node, reading, position),
+            onNotification(notification: Parameters<NotificationRouter['onNotification']>[2]['notification']) {
+              notifications.onNotification(node, reading, { epoch: 1, notification })
               return true
             },
-            displaced: () => mailroom.displaced(reading),
+            displaced: () => notifications.displaced(reading),
           }
-          const close = boxes.get(node)?.open(opening, reader)
+          const close = notificationQueues.get(node)?.open(opening, reader)
           if (close !== undefined) closers.set(`${node} ${reading}`, close)
         },
         close: (node, reading) => closers.get(`${node} ${reading}`)?.(),
       },
     })
-    const handing = new HandingInMemory(self, taking)
-    const under = await startGateway({ ...options, node: self, sessions, mailroom, handing })
-    nodes.push({ ...under, boxes: own, taking })
+    const handoffs = new HandingInMemory(self, taking)
+    const under = await startGateway({ ...options, node: self, sessions, notifications, handoffs })
+    nodes.push({ ...under, notificationQueues: own, taking })
   }
   return nodes
 }
@@ -151,9 +153,9 @@ describe.each([
     const call = client.callTool({ name: 'files__wait' }, undefined, { signal: aborted.signal })
     const performed = await waitFor('the call', () => streams.calls[0])
     const question = 'q.n1.1.1.x' as ServerRequestId
-    performed.hear(`{"jsonrpc":"2.0","id":"${question}","method":"ping"}`)
-    const word = await waitFor('the answer', () => streams.words[0]?.word)
-    expect(word).toEqual({ kind: 'answer', question, result: '{}' })
+    performed.onEvent(`{"jsonrpc":"2.0","id":"${question}","method":"ping"}`)
+    const word = await waitFor('the answer', () => streams.control[0]?.word)
+    expect(word).toEqual({ kind: 'answer', serverRequestId: question, result: '{}' })
     aborted.abort()
     await expect(call).rejects.toThrow('abort')
     await waitFor('the cancel', () => performed.signal.aborted)
@@ -168,7 +170,7 @@ describe.each([
     await post(posts, path, cancel)
     const performed = streams.calls[0]
     expect(performed?.signal.aborted).toBe(true)
-    performed?.hear('{"late":"event"}')
+    performed?.onEvent('{"late":"event"}')
     performed?.end({ kind: 'result', result: asJsonText('{"late":"result"}') })
     await waitFor('the end', () => streams.gateway.counters().activeCalls === 0)
     await post(posts, path, request('2', 'ping'))
@@ -181,7 +183,7 @@ describe.each([
     await post(posts, path, initializeText())
     await stream.until((text) => text.includes('"serverInfo"'))
     const message = asJsonText('{"jsonrpc":"2.0","method":"notifications/tasks/status","params":{"taskId":"t"}}')
-    posts.boxes.put(id, { server: filesReplica.server, message })
+    posts.notificationQueues.put(id, { server: filesReplica.server, message })
     expect(await stream.until((text) => text.includes('taskId'))).toContain('"taskId":"files:t"')
     streams.show([filesReplica])
     expect(await stream.until((text) => text.includes('tools/list_changed'))).toContain('prompts/list_changed')
@@ -276,7 +278,7 @@ describe.each([
     await waitFor('the end of the stream', () => streams.gateway.counters().streams === 0)
     commit.resolve()
     expect((await answer).status).toBe(404)
-    expect([sessions.all(), streams.boxes.counters.boxes]).toEqual([[], 0])
+    expect([sessions.all(), streams.notificationQueues.counters.queues]).toEqual([[], 0])
   })
 
   it('is told that the outcome of its calls is unknown before its stream ends with its node', async () => {
@@ -421,7 +423,7 @@ describe('the rules of HTTP+SSE', () => {
     const [under] = (await startCluster(['n1'], { limits: { sessionIdleMs: 80 } })) as [TestNode]
     const { stream } = await openStream(under)
     await stream.until(() => false)
-    expect([under.gateway.counters().streams, under.boxes.counters.boxes]).toEqual([0, 0])
+    expect([under.gateway.counters().streams, under.notificationQueues.counters.queues]).toEqual([0, 0])
   })
 
   it('nothing is left of a stream that is closed before its session begins', async () => {
@@ -430,7 +432,7 @@ describe('the rules of HTTP+SSE', () => {
     expect(under.gateway.counters().streams).toBe(1)
     await stream.cancel()
     await waitFor('the end', () => under.gateway.counters().streams === 0)
-    expect(under.boxes.counters.boxes).toBe(0)
+    expect(under.notificationQueues.counters.queues).toBe(0)
     // What the sweep finds is only what is open.
     const other = await openStream(under)
     await other.stream.until(() => false)

@@ -145,8 +145,8 @@ describe('a resource that no list names', () => {
   it('is the first server’s that works on it, whose call alone the client hears of and can come back for', async () => {
     const under = await start(
       {
-        main({ hear }) {
-          hear(log('not mine'))
+        main({ onEvent }) {
+          onEvent(log('not mine'))
         },
       },
       { limits: { searchNextMs: 20, streamAfterMs: 50 } },
@@ -155,12 +155,12 @@ describe('a resource that no list names', () => {
     const answer = new OpenStream(await session.post(request('7', 'resources/read', withToken)))
     await waitFor('all to be asked', () => under.calls.length === 3)
     const [main, alpha, beta] = under.calls
-    alpha?.hear(log('reading'))
+    alpha?.onEvent(log('reading'))
     expect(answer.text).toBe('')
-    alpha?.hear(progress(1))
+    alpha?.onEvent(progress(1))
     await waitFor('the others to be given up', () => main?.signal.aborted && beta?.signal.aborted)
-    beta?.hear(progress(9))
-    alpha?.hear(progress(2))
+    beta?.onEvent(progress(9))
+    alpha?.onEvent(progress(2))
     await answer.until((text) => text.includes('"progress":2'))
     const events = idEventsOf(answer.text)
     expect(events.map(({ message }) => message)).toEqual([
@@ -178,7 +178,7 @@ describe('a resource that no list names', () => {
   })
 
   it('is that of a server which writes more about it than is held back', async () => {
-    const under = await start({ main: ({ hear }) => hear(log('x'.repeat(65_536))) })
+    const under = await start({ main: ({ onEvent }) => onEvent(log('x'.repeat(65_536))) })
     const session = await openSession(under.url)
     const answer = new OpenStream(await session.post(request('7', 'resources/read', withToken)))
     await answer.until((text) => text.includes('xxx'))
@@ -246,19 +246,19 @@ describe('a subscription to a resource that no list names', () => {
     const [has, hasNothing] = [reads(result('{"contents":[7]}')), reads(error(-32_002))]
     const under = await start({ main: hasNothing, beta: has, alpha: has })
     const session = await openSession(under.url)
-    const say = async (method: string): Promise<unknown> =>
+    const sendControl = async (method: string): Promise<unknown> =>
       (await session.post(request('1', method, '{"uri":"far:x"}'))).json()
-    expect(await say('resources/subscribe')).toMatchObject({ result: {} })
+    expect(await sendControl('resources/subscribe')).toMatchObject({ result: {} })
     expect(under.calls.map(({ call }) => `${call.method} ${call.server}`)).toEqual([
       'resources/read main',
       'resources/read beta',
       'resources/subscribe beta',
     ])
     expect(under.sessions.all()[0]?.subscriptions).toEqual([{ server: 'beta', uri: 'far:x' }])
-    expect(await say('resources/subscribe')).toMatchObject({ result: {} })
+    expect(await sendControl('resources/subscribe')).toMatchObject({ result: {} })
     expect(under.calls.at(-1)?.call).toMatchObject({ server: 'beta', method: 'resources/subscribe' })
     under.show([...replicas, replica({ server: 'new', node: 'n2', offer: offer({ resources: '[{"uri":"far:x"}]' }) })])
-    expect(await say('resources/unsubscribe')).toMatchObject({ result: {} })
+    expect(await sendControl('resources/unsubscribe')).toMatchObject({ result: {} })
     expect(under.calls.at(-1)?.call).toMatchObject({ server: 'beta', method: 'resources/unsubscribe' })
     expect(under.sessions.all()[0]?.subscriptions).toEqual([])
   })

@@ -32,7 +32,7 @@ export async function serveFlood(headers: Record<string, string> = {}): Promise<
       if (params?.name !== 'flood') return answerResult(response, id, { content: [] })
       response.writeHead(200, { 'content-type': 'text/event-stream', ...headers })
       flood.response = response
-      const say = (): void => {
+      const sendControl = (): void => {
         stuckAt = Infinity
         while (flood.said < floodEvents) {
           flood.said += 1
@@ -42,12 +42,12 @@ export async function serveFlood(headers: Record<string, string> = {}): Promise<
           })
           if (!response.writableNeedDrain) continue
           stuckAt = performance.now()
-          response.once('drain', say)
+          response.once('drain', sendControl)
           return
         }
         response.end(`data: ${JSON.stringify({ jsonrpc: '2.0', id, result: { content: [] } })}\n\n`)
       }
-      return say()
+      return sendControl()
     })()
   })
   const flood: Flood = { url, said: 0, response: null, isStuck: () => performance.now() - stuckAt > 500, close }

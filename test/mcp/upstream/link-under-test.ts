@@ -104,7 +104,7 @@ function open(parts: { source: LinkSource; log: RecordedLog; timers: Set<object>
       const answer = await request('initialize', { protocolVersion: '2025-11-25', capabilities: {}, clientInfo })
       if (answer.kind !== 'answer' || answer.message['result'] === undefined) return answer
       link.negotiated((answer.message['result'] as { protocolVersion: string }).protocolVersion)
-      await link.tell(JSON.stringify({ jsonrpc: '2.0', method: 'notifications/initialized' }))
+      await link.notify(JSON.stringify({ jsonrpc: '2.0', method: 'notifications/initialized' }))
       void link.listen()
       return answer
     },

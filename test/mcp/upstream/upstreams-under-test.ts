@@ -109,7 +109,7 @@ export async function startUpstreams(
       all: () => [...sessions].map(([id, session]) => ({ id, ...session })),
       logTime: () => Date.now() + leader.aheadMs,
     },
-    mail: (session, mail) => mails.push({ session, ...mail }),
+    notifySession: (session, notifySession) => mails.push({ session, ...notifySession }),
     servers,
     dataDir,
     log,
@@ -157,7 +157,7 @@ export async function startUpstreams(
       return upstreams.call(
         call,
         {
-          hear(message, flow) {
+          onEvent(message, flow) {
             options.heard?.push(heardOf(message))
             options.flows?.(flow)
           },

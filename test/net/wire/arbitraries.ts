@@ -18,10 +18,10 @@ import { errorCodes, OperatingError } from '../../../src/model/operating-error.t
 import type { CallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
 import type { FormingMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
 import { snapshotBytesMax } from '../../../src/net/wire/limits.ts'
-import type { MailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import type { QueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
-import type { HandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
-import type { SaidWord } from '../../../src/mcp/forwarding/control-codec.ts'
+import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import type { SessionControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
 
 /** Every message that nodes send each other once they know each other, at random. */
 
@@ -272,7 +272,7 @@ export const callMessage: fc.Arbitrary<CallMessage> = fc.oneof(
 const position = fc.record({ epoch: index, seq: index })
 const reading = index
 
-export const mailMessage: fc.Arbitrary<MailMessage> = fc.oneof(
+export const mailMessage: fc.Arbitrary<QueueMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('mail-open' as const),
     reading,
@@ -286,7 +286,7 @@ export const mailMessage: fc.Arbitrary<MailMessage> = fc.oneof(
     kind: fc.constant('mail' as const),
     reading,
     epoch: index,
-    mail: fc.record({ seq: index, server: serverName, message: json }),
+    notification: fc.record({ seq: index, server: serverName, message: json }),
   }),
   fc.record({ kind: fc.constant('mail-close' as const), reading, arrived: fc.option(index, { nil: null }) }),
   fc.record({ kind: fc.constantFrom('mail-behind', 'mail-displaced'), reading }),
@@ -298,12 +298,12 @@ const questionId = fc
     ([node, generation, counter]) =>
       `q.${node}.${generation}.${counter}.${'a-_Z09'.padEnd(16, 'x')}` as ServerRequestId,
   )
-export const saidWord: fc.Arbitrary<SaidWord> = fc.record({
+export const saidWord: fc.Arbitrary<SessionControlMessage> = fc.record({
   session: sessionId,
-  word: fc.oneof(
-    fc.record({ kind: fc.constant('answer' as const), question: questionId, result: json }),
-    fc.record({ kind: fc.constant('refusal' as const), question: questionId, error: json }),
-    fc.record({ kind: fc.constant('progress' as const), question: questionId, params: json }),
+  message: fc.oneof(
+    fc.record({ kind: fc.constant('answer' as const), serverRequestId: questionId, result: json }),
+    fc.record({ kind: fc.constant('refusal' as const), serverRequestId: questionId, error: json }),
+    fc.record({ kind: fc.constant('progress' as const), serverRequestId: questionId, params: json }),
     fc.record({ kind: fc.constant('cancel' as const), requestId: json, params: json }),
     fc.record({
       kind: fc.constant('notification' as const),
@@ -314,7 +314,7 @@ export const saidWord: fc.Arbitrary<SaidWord> = fc.record({
   ),
 })
 
-export const handMessage: fc.Arbitrary<HandMessage> = fc.oneof(
+export const handMessage: fc.Arbitrary<HandoffMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('hand' as const),
     number: index,

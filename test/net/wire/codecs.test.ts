@@ -9,18 +9,18 @@ import { decodeFormingMessage, encodeFormingMessage } from '../../../src/cluster
 import { decodeFrame, encodeFrame, frameHeaderBytes, nextSeq } from '../../../src/net/wire/frame.ts'
 import { frameTypes, isFormingFrame, isSnapshotFrame } from '../../../src/net/wire/frame-types.ts'
 import { decodeGossipMessage, encodeGossipMessage } from '../../../src/cluster/gossip-driver/gossip-codec.ts'
-import { decodeHandMessage, encodeHandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
-import type { HandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import { decodeHandoffMessage, encodeHandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
 import { decodeHandshakeMessage } from '../../../src/net/wire/handshake-codec.ts'
 import { payloadBytesMax, raftLanes, snapshotBytesMax, snapshotChunkBytesMax } from '../../../src/net/wire/limits.ts'
-import { decodeMailMessage, encodeMailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
-import type { MailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import { decodeQueueMessage, encodeQueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import type { QueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import { pack, unpack } from '../../../src/net/wire/pack.ts'
 import { decodeMessage, encodeMessage } from '../../../src/cluster/consensus/raft-codec.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
-import { decodeWord, encodeWord } from '../../../src/mcp/forwarding/control-codec.ts'
-import type { SaidWord } from '../../../src/mcp/forwarding/control-codec.ts'
+import { decodeControlMessage, encodeControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
+import type { SessionControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
 import {
   callMessage,
   damage,
@@ -63,18 +63,18 @@ const families: Record<
   },
   mail: {
     any: mailMessage,
-    encode: (message) => encodeMailMessage(message as MailMessage),
-    decode: decodeMailMessage,
+    encode: (message) => encodeQueueMessage(message as QueueMessage),
+    decode: decodeQueueMessage,
   },
   word: {
     any: saidWord,
-    encode: (message) => encodeWord(message as SaidWord),
-    decode: decodeWord,
+    encode: (message) => encodeControlMessage(message as SessionControlMessage),
+    decode: decodeControlMessage,
   },
   hand: {
     any: handMessage,
-    encode: (message) => encodeHandMessage(message as HandMessage),
-    decode: decodeHandMessage,
+    encode: (message) => encodeHandoffMessage(message as HandoffMessage),
+    decode: decodeHandoffMessage,
   },
   gossip: {
     any: gossipMessage,

@@ -3,12 +3,12 @@ import { describe, expect, it } from 'vitest'
 import { Random } from '../../../src/std/random.ts'
 import { decodeCallMessage, encodeCallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
 import type { CallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
-import { decodeMailMessage, encodeMailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
-import type { MailMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
-import { decodeHandMessage, encodeHandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
-import type { HandMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
-import { decodeWord, encodeWord } from '../../../src/mcp/forwarding/control-codec.ts'
-import type { SaidWord } from '../../../src/mcp/forwarding/control-codec.ts'
+import { decodeQueueMessage, encodeQueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import type { QueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
+import { decodeHandoffMessage, encodeHandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
+import { decodeControlMessage, encodeControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
+import type { SessionControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
 import { decodeFormingMessage, encodeFormingMessage } from '../../../src/cluster/consensus/bootstrap-codec.ts'
 import type { FormingMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
 import { decodeFrame, encodeFrame } from '../../../src/net/wire/frame.ts'
@@ -111,19 +111,19 @@ const families: Record<string, Family> = {
     encode: (message: CallMessage) => encodeCallMessage(message),
   },
   mail: {
-    samples: sampled(mailMessage, encodeMailMessage),
-    decode: decodeMailMessage,
-    encode: (message: MailMessage) => encodeMailMessage(message),
+    samples: sampled(mailMessage, encodeQueueMessage),
+    decode: decodeQueueMessage,
+    encode: (message: QueueMessage) => encodeQueueMessage(message),
   },
   word: {
-    samples: sampled(saidWord, encodeWord),
-    decode: decodeWord,
-    encode: (message: SaidWord) => encodeWord(message),
+    samples: sampled(saidWord, encodeControlMessage),
+    decode: decodeControlMessage,
+    encode: (message: SessionControlMessage) => encodeControlMessage(message),
   },
   hand: {
-    samples: sampled(handMessage, encodeHandMessage),
-    decode: decodeHandMessage,
-    encode: (message: HandMessage) => encodeHandMessage(message),
+    samples: sampled(handMessage, encodeHandoffMessage),
+    decode: decodeHandoffMessage,
+    encode: (message: HandoffMessage) => encodeHandoffMessage(message),
   },
   gossip: {
     samples: sampled(gossipMessage, encodeGossipMessage),

@@ -43,10 +43,10 @@ export class KeyedCalls {
     const key = callKeyOf(call)
     if (key === null || call.inheritsKey) return null
     if (key instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: key })
-    const { node, kept } = this.#options
+    const { node, resumableCalls } = this.#options
     // A client that reconnects resumes here. On the executing node it would take the call away from its recorder.
     caller.routed?.(node)
-    return kept.call(call, caller, {
+    return resumableCalls.call(call, caller, {
       call: (_, listener, cancelled) => this.#answer({ ...key, call, listener, cancelled, run }),
     })
   }
@@ -172,7 +172,7 @@ export class KeyedCalls {
     const origin = call.origin && { ...call.origin, requestId: toJsonText(`keyed:${id}`) }
     return run(
       { ...call, id, origin },
-      { hear: ({ message }, flow) => listener.hear(message, flow), cancelled: this.#stopped, left: null },
+      { onEvent: ({ message }, flow) => listener.onEvent(message, flow), cancelled: this.#stopped, left: null },
     )
   }
 
@@ -208,7 +208,7 @@ export type KeyedCallsOptions = {
   readonly state: ModuleHandle<typeof callKeysState>
   readonly answers: Pick<AnswerStore, 'save' | 'load'>
   readonly rpc: Rpc
-  readonly kept: Pick<ResumableCalls, 'call'>
+  readonly resumableCalls: Pick<ResumableCalls, 'call'>
   readonly policyOf: (server: ServerName) => RoutingPolicy
   /** Makes a drain wait for the work. */
   readonly during: (work: () => Promise<Outcome>) => Promise<Outcome>

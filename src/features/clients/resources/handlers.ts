@@ -79,7 +79,7 @@ function send(
 ): Promise<Outcome> {
   admit()
   const call = { id: nextCallId(), server, method, params: toJsonText(params), timeoutMs: null, origin: null, context }
-  return calls.call({ ...call, isMediated: true }, { hear: () => undefined, cancelled: signal, left: null })
+  return calls.call({ ...call, isMediated: true }, { onEvent: () => undefined, cancelled: signal, left: null })
 }
 
 function errorOf(server: ServerName, outcome: Exclude<Outcome, { kind: 'result' }>): OperatingError {

@@ -82,7 +82,7 @@ export class ServerReader {
     const outcome = await calls.callOn(
       node,
       { ...call, isMediated: true },
-      { hear: () => undefined, cancelled: signal, left: null },
+      { onEvent: () => undefined, cancelled: signal, left: null },
     )
     if (isTransient(outcome) && this.#node === node) this.#node = null
     return outcome

@@ -1,4 +1,4 @@
-import type { ClientWord } from '../../../mcp/calls/call.ts'
+import type { ControlMessage } from '../../../mcp/calls/call.ts'
 import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -47,9 +47,9 @@ export class ClientRequests {
   }
 
   /** Only the session that was asked can respond. A stateless client's ticket is already verified. */
-  receive(session: SessionId | null, message: ClientWord): void {
+  receive(session: SessionId | null, message: ControlMessage): void {
     if (message.kind !== 'answer' && message.kind !== 'refusal') return
-    const open = this.#open.get(message.question)
+    const open = this.#open.get(message.serverRequestId)
     if (open?.session !== session) return
     if (message.kind === 'answer') return open.response.resolve(message.result)
     const reason = String(jsonScalarAt(message.error, 'message') ?? 'no reason given').slice(0, 500)

@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
-import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { emptyScope, type Catalog } from '../../../mcp/routing/catalog.ts'
-import { offerContents } from '../../../mcp/routing/listing-contents.ts'
+import { listingContents } from '../../../mcp/routing/listing-contents.ts'
 import { possibleOwners, type UnknownName } from '../../../mcp/routing/unknown-names.ts'
 import { refreshListMethod } from '../../../mcp/upstream/listings/listings.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
@@ -22,7 +22,7 @@ export async function refreshOwners(rpc: Rpc, catalog: Catalog, unknown: Unknown
   await Promise.all(
     possibleOwners(catalog, unknown).map(async ({ server, node, status }) => {
       if (node === null || status !== 'ready') return
-      await evenIfRefused(rpc.request(node, refreshList, { server, list: unknown.list }, { timeoutMs }))
+      await ignoreRefusal(rpc.request(node, refreshList, { server, list: unknown.list }, { timeoutMs }))
     }),
   )
 }
@@ -51,11 +51,11 @@ async function refreshHere(options: ListRefreshOptions, { server, list }: Refres
     timeoutMs,
     origin: null,
   }
-  const outcome = await upstreams.call(call, { hear: () => undefined, hasCaller: true }, cancelled)
+  const outcome = await upstreams.call(call, { onEvent: () => undefined, hasCaller: true }, cancelled)
   const offer = upstreams.statuses().get(server)?.offer
   if (outcome.kind !== 'result' || !offer) return
   // An earlier fetch may have found the change, which is then still being committed.
-  const offered = offerContents(upstreams.allowed(server, offer)).lists[list]
+  const offered = listingContents(upstreams.allowed(server, offer)).lists[list]
   const isCommitted = (): boolean => {
     const shown = (catalog.current().servers.get(server) ?? emptyScope)[list]
     return offered.every(({ own }) => shown.find(own) !== undefined)

@@ -1,7 +1,7 @@
 import type { RequestContext } from '../../../model/principal.ts'
 import { asJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
-import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { unavailableOwnerHint } from '../../../mcp/routing/unknown-names.ts'
@@ -22,7 +22,7 @@ export class ToolCalls {
     const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
-    if (catalog().all.tools.find(name) === undefined) await evenIfRefused(catchUp(name))
+    if (catalog().all.tools.find(name) === undefined) await ignoreRefusal(catchUp(name))
     const tool = catalog().all.tools.find(name)
     if (tool === undefined) {
       const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })
@@ -49,7 +49,7 @@ export class ToolCalls {
     const abandonment = new AbortController()
     this.#active.add(abandonment)
     const cancelled = AbortSignal.any([signal, abandonment.signal])
-    const caller: Caller = { hear: ({ message }, flow) => mcp?.deliver(message, flow), cancelled, left: null }
+    const caller: Caller = { onEvent: ({ message }, flow) => mcp?.deliver(message, flow), cancelled, left: null }
     const outcome = await calls.call(call, caller).finally(() => this.#active.delete(abandonment))
     switch (outcome.kind) {
       case 'result':

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Takes } from '../../../mcp/gateway/shared/gateway-options.ts'
+import type { Accepts } from '../../../mcp/gateway/shared/gateway-options.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Drain } from '../../../model/member.ts'
 import type { SaidDraining } from './draining-members.ts'
@@ -38,13 +38,13 @@ export class Draining {
     return this.#life.phase
   }
 
-  get takes(): Takes {
+  get accepts(): Accepts {
     return takesIn[this.#life.phase]
   }
 
   /** Whether calls of other nodes are performed; what was sent before they knew of the drain is. */
   get takesCalls(): boolean {
-    return this.takes === 'everything' || this.takes === 'known-sessions'
+    return this.accepts === 'everything' || this.accepts === 'known-sessions'
   }
 
   /** A stop now would break something off, or may. */
@@ -192,7 +192,7 @@ export class Draining {
   }
 }
 
-const takesIn: Readonly<Record<Phase, Takes>> = {
+const takesIn: Readonly<Record<Phase, Accepts>> = {
   serving: 'everything',
   draining: 'known-sessions',
   closing: 'endings',

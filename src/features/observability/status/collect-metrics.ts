@@ -57,20 +57,20 @@ export type SampledParts = {
   readonly snapshots: Snapshots
   readonly checks: StateChecks
   readonly autopilot: AutopilotDriver
-  readonly draining: Pick<Draining, 'phase' | 'takes' | 'reason'>
+  readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
   readonly traffic: Pick<Traffic, 'active'>
   readonly consensus: () => ConsensusStatus
   readonly upstreamStatuses: () => ReadonlyMap<ServerName, UpstreamStatus>
   readonly upstreamFigures: () => UpstreamFigures
   readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status' | 'counters'>
   readonly peerFigures: () => MetricsSample['peers']
-  readonly kept: Pick<ResumableCalls, 'counters'>
-  readonly boxes: Pick<NotificationQueues, 'counters'>
+  readonly resumableCalls: Pick<ResumableCalls, 'counters'>
+  readonly notificationQueues: Pick<NotificationQueues, 'counters'>
 }
 
-function keptSample({ kept, boxes }: SampledParts): MetricsSample['kept'] {
-  const { unattended, ended, bytes, resumed, givenUp, eventsLost } = kept.counters
-  const { mails, bytes: mailBytes, lost } = boxes.counters
+function keptSample({ resumableCalls, notificationQueues }: SampledParts): MetricsSample['kept'] {
+  const { unattended, ended, bytes, resumed, givenUp, eventsLost } = resumableCalls.counters
+  const { notifications: mails, bytes: mailBytes, lost } = notificationQueues.counters
   return {
     calls: { unattendedNow: unattended, endedNow: ended, bytesNow: bytes, resumed, givenUp, eventsLost },
     mail: { mailsNow: mails, bytesNow: mailBytes, lost },

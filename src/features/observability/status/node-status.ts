@@ -124,7 +124,7 @@ export type StatusParts = {
   readonly cluster: Cluster
   readonly checks: StateChecks
   readonly autopilot: AutopilotDriver
-  readonly draining: Pick<Draining, 'phase' | 'takes' | 'reason'>
+  readonly draining: Pick<Draining, 'phase' | 'accepts' | 'reason'>
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean

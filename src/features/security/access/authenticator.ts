@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -39,7 +39,7 @@ export class Authenticator {
     const { policies, hook, clock } = this.#options
     if (credential.startsWith(createdKeyPrefix)) {
       // Another node may have created the key a moment ago.
-      await evenIfRefused(policies.state.barrier(newKeyWaitMs))
+      await ignoreRefusal(policies.state.barrier(newKeyWaitMs))
       const identity = this.#key(hash)
       if (identity !== undefined) return identity
     } else if (this.#verifier !== null && credential.split('.').length === 3) {

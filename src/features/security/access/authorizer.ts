@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Call, Mail } from '../../../mcp/calls/call.ts'
+import type { Call, QueuedNotification } from '../../../mcp/calls/call.ts'
 import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
@@ -53,7 +53,7 @@ export class Authorizer implements GatewayAccess {
     return grants === allGrants || this.#view(grants).allowsCall(call)
   }
 
-  mayReceive(context: RequestContext, { server, message }: Mail): boolean {
+  mayReceive(context: RequestContext, { server, message }: QueuedNotification): boolean {
     const grants = this.grantsOf(context)
     if (grants.isUnrestricted) return true
     const method = jsonScalarAt(message, 'method')

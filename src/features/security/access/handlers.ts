@@ -1,6 +1,6 @@
 /** Handles the key and identity operations. */
 import { randomBytes } from 'node:crypto'
-import { evenIfRefused } from '../../../mcp/calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
@@ -56,7 +56,7 @@ export function handleAccess(operations: OperationRegistry, { access, members, r
   })
 
   operations.register(keyList, async (page) => {
-    await evenIfRefused(state.barrier(catchUpMs))
+    await ignoreRefusal(state.barrier(catchUpMs))
     const { items, next } = pageOf(policies.current.keys, page, {
       key: ({ name, hash }) => `${name} ${hash.slice(0, 4)}`,
     })

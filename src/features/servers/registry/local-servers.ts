@@ -52,8 +52,8 @@ export type LocalServers = {
   unmount(server: ServerName): Promise<void>
   readonly admission: Admission
   readonly suspended: SuspendedCalls
-  readonly kept: ResumableCalls
-  readonly boxes: NotificationQueues
+  readonly resumableCalls: ResumableCalls
+  readonly notificationQueues: NotificationQueues
   /** Calls from other nodes. */
   readonly serve: ServeCalls
   /** Calls from other nodes that are in work here. */
@@ -98,13 +98,13 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     const transport = policy.transport === 'http' ? 'http' : 'stdio'
     publisher().setReplica({ node, generation, server, transport, priority, whenUnavailable, groups, ...status })
   }
-  const boxes = new NotificationQueues({ epoch: generation, clock })
+  const notificationQueues = new NotificationQueues({ epoch: generation, clock })
   const upstreams: RunningUpstreams = makeUpstreams({
     node,
     generation,
     servers: [],
     sessions,
-    mail: (session, mail) => boxes.put(session, mail),
+    notifySession: (session, notifySession) => notificationQueues.put(session, notifySession),
     dataDir: config.node.dataDir,
     log,
     clock,
@@ -152,14 +152,14 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     clock,
     unattended: traffic,
   })
-  const kept = new ResumableCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
+  const resumableCalls = new ResumableCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
   sessions.onEnded((ids) => {
-    kept.sessionsEnded(ids)
-    boxes.sessionsEnded(ids)
+    resumableCalls.sessionsEnded(ids)
+    notificationQueues.sessionsEnded(ids)
     upstreams.sessionsEnded(ids)
   })
   cluster.watch(({ sessionsPinned }) => sessionsPinned.forEach((pin) => upstreams.pinned(pin)))
-  const serve = new Serve({ here: kept, runs: (server) => upstreams.has(server), takes: takesCalls })
+  const serve = new Serve({ here: resumableCalls, runs: (server) => upstreams.has(server), takes: takesCalls })
   return {
     upstreams,
     registry,
@@ -174,8 +174,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     },
     admission,
     suspended,
-    kept,
-    boxes,
+    resumableCalls,
+    notificationQueues,
     serve: {
       call: (call, caller) => traffic.during(() => serve.call(call, caller)),
       resume: (ref, caller) => traffic.during(() => serve.resume(ref, caller)),
@@ -185,8 +185,8 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     stop() {
       runner.stop()
       suspended.stop()
-      kept.stop()
-      boxes.stop()
+      resumableCalls.stop()
+      notificationQueues.stop()
     },
   }
 }

@@ -97,7 +97,7 @@ export function makeTools(options: ToolsOptions): Tools {
       return calls.callOn(
         self.node,
         { context: step.context, ...call },
-        { hear: () => undefined, cancelled, left: null },
+        { onEvent: () => undefined, cancelled, left: null },
       )
     },
   }

@@ -49,7 +49,7 @@ export class BatchReply {
         return false
       },
       routed: () => undefined,
-      hear: ({ message }, flow) => {
+      onEvent: ({ message }, flow) => {
         if (done) return
         this.#stream.send(message)
         this.#stream.pace(flow)

@@ -8,7 +8,7 @@ import { LightSignal } from '../../../std/signal.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { downgradeResult } from '../../protocol/downgrade.ts'
-import { accidentError, failureOf, outcomeError } from '../shared/errors.ts'
+import { internalError, failureOf, outcomeError } from '../shared/errors.ts'
 import type { CallEventId } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
@@ -35,7 +35,7 @@ export class ClientCalls {
     clientsLeft: 0,
     clientsTooSlow: 0,
     resumed: 0,
-    accidents: 0,
+    internalErrors: 0,
   }
   readonly #options: EraOptions
   #active = 0
@@ -120,7 +120,7 @@ export class ClientCalls {
     const reading = { id: this.#options.nextCallId(), at: asked.at, isKept: false }
     const { cancelled } = caller
     const read = await this.#ask({ ...call, method: 'resources/read' }, reading, {
-      hear: () => undefined,
+      onEvent: () => undefined,
       cancelled,
       left: null,
     })
@@ -135,7 +135,7 @@ export class ClientCalls {
   async #askAfter(before: OutboundCall, call: Call, caller: Caller): Promise<Outcome> {
     const { cancelled } = caller
     const asked = { ...call, ...before, id: this.#options.nextCallId(), timeoutMs: gatherMs }
-    const first = await this.#options.calls.call(asked, { hear: () => undefined, cancelled, left: null })
+    const first = await this.#options.calls.call(asked, { onEvent: () => undefined, cancelled, left: null })
     if (first.kind === 'cancelled' || cancelled.aborted) return { kind: 'cancelled' }
     return this.#options.calls.call(call, caller)
   }
@@ -148,7 +148,7 @@ export class ClientCalls {
     const cancelled = new LightSignal()
     const underWay = this.#underWay(at, { call: traceId }, { cancelled, letGo: () => false })
     const origin: CallOrigin = { session: session.id, requestId: id.text, isKept: false, isContinued: false }
-    const caller: Caller = { hear: () => undefined, cancelled, left: null }
+    const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
     const ask: Ask = (call) =>
       this.#options.calls.call(
         { ...call, id: this.#options.nextCallId(), timeoutMs: gatherMs, origin, context: at.context },
@@ -232,8 +232,11 @@ export class ClientCalls {
     }
     const underWay = this.#underWay(at, route, { cancelled, letGo })
     const caller: Caller = {
-      hear: ({ seq, message }, flow) =>
-        reply.hear({ seq, message: hasNames(session.scope) ? messageToClient(route.server, message) : message }, flow),
+      onEvent: ({ seq, message }, flow) =>
+        reply.onEvent(
+          { seq, message: hasNames(session.scope) ? messageToClient(route.server, message) : message },
+          flow,
+        ),
       routed(node) {
         route.node = node
         const { call, server, result } = route
@@ -292,10 +295,10 @@ export class ClientCalls {
       await wait()
     } catch (error) {
       if (error instanceof InvariantError) throw error
-      this.counters.accidents += 1
+      this.counters.internalErrors += 1
       const traceId = traceIdOf(context) ?? call
       this.#options.log.error('mcp-call-accident', { traceId, server, error })
-      reply.finish(errorMessage(underWay.id, accidentError(traceId)))
+      reply.finish(errorMessage(underWay.id, internalError(traceId)))
     } finally {
       session.end(underWay)
       this.#options.sessions.touch(session.id)
@@ -352,7 +355,7 @@ export type CallCounters = {
   clientsTooSlow: number
   /** Came back for the rest of a call. */
   resumed: number
-  accidents: number
+  internalErrors: number
 }
 
 /** A request of a session, and where its answer goes. */

@@ -1,4 +1,4 @@
-import type { ClientWord } from '../../calls/call.ts'
+import type { ControlMessage } from '../../calls/call.ts'
 import { jsonMember, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
 import type { ServerRequestId } from '../../../model/ids.ts'
 import { requestId } from '../../protocol/client-messages.ts'
@@ -14,7 +14,7 @@ export function wordOf(
   session: LocalSession,
   message: Notification | Response,
   hasServer: (name: string) => boolean,
-): ClientWord | undefined {
+): ControlMessage | undefined {
   if (message.kind === 'response') return wordOfAnswer(session, message, hasServer)
   const { method, params } = message
   switch (method) {
@@ -32,7 +32,7 @@ export function wordOf(
     case 'notifications/progress': {
       const token = params === null ? undefined : jsonScalarAt(params, 'progressToken')
       if (params === null || typeof token !== 'string') return undefined
-      return { kind: 'progress', question: token as ServerRequestId, params }
+      return { kind: 'progress', serverRequestId: token as ServerRequestId, params }
     }
     default:
       return { kind: 'notification', server: session.scope.server, method, params }
@@ -43,12 +43,12 @@ function wordOfAnswer(
   session: LocalSession,
   { id, result, error }: Response,
   hasServer: (name: string) => boolean,
-): ClientWord | undefined {
+): ControlMessage | undefined {
   // All questions that clients are asked have ids of ours, which are strings.
   if (typeof id !== 'string') return undefined
   const question = id as ServerRequestId
-  if (error !== null) return { kind: 'refusal', question, error }
+  if (error !== null) return { kind: 'refusal', serverRequestId: question, error }
   if (result === null) return undefined
   const own = session.scope.server === null ? answerToServer(result, hasServer) : result
-  return { kind: 'answer', question, result: own }
+  return { kind: 'answer', serverRequestId: question, result: own }
 }

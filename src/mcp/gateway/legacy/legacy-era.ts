@@ -78,9 +78,9 @@ export class LegacyEra {
   }
 
   /** Whether what needs that is taken now. */
-  takes(needed: 'everything' | 'known-sessions'): boolean {
-    const takes = this.#options.takes()
-    return takes === 'everything' || takes === needed
+  accepts(needed: 'everything' | 'known-sessions'): boolean {
+    const accepts = this.#options.accepts()
+    return accepts === 'everything' || accepts === needed
   }
 
   /** Of all its transports, counted. */
@@ -94,20 +94,20 @@ export class LegacyEra {
   }
 
   /** What a client says that is no request. */
-  hear(session: LocalSession, message: Notification | Response): void {
+  receive(session: LocalSession, message: Notification | Response): void {
     const catalog = this.#options.catalog()
-    const word = wordOf(session, message, (name) => isServerName(name) && catalog.servers.has(name))
-    if (word !== undefined) this.#options.words.say(session.id, word)
+    const control = wordOf(session, message, (name) => isServerName(name) && catalog.servers.has(name))
+    if (control !== undefined) this.#options.control.sendControl(session.id, control)
   }
 
   /** Attached by its transport when the stream stands, and opened when the session has begun. */
   makeFeed(session: LocalSession, context: RequestContext, from: FeedEventId | null, sink: FeedSink): SessionFeed {
-    const { access, mailroom, sessions } = this.#options
+    const { access, notifications, sessions } = this.#options
     return new SessionFeed({
       session,
       context,
       access,
-      mailroom,
+      notifications,
       shown: this.#shown,
       catchUp: () => sessions.catchUp(),
       translate: ({ server, message }) => (session.scope.server !== null ? message : messageToClient(server, message)),

@@ -1,4 +1,4 @@
-import { evenIfRefused } from '../../calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import { emptyScope } from '../../routing/catalog.ts'
 import type { CatalogScope } from '../../routing/catalog.ts'
 import { isCatalogCursor } from '../../routing/listing.ts'
@@ -103,10 +103,10 @@ export class LegacyRequests {
    * time. Where nobody leads, what is known here counts.
    */
   async #answerAsNewest(asked: RequestInSession, missing?: UnknownName): Promise<void> {
-    const { sessions, limits, lookFor } = this.#options
+    const { sessions, limits, refreshMissing } = this.#options
     const { session, context, request, reply } = asked
-    const catchUp = (): Promise<void> => evenIfRefused(sessions.catchUp(limits.newestMs))
-    const caughtUp = missing && lookFor ? lookFor(missing).then(catchUp) : catchUp()
+    const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(limits.newestMs))
+    const caughtUp = missing && refreshMissing ? refreshMissing(missing).then(catchUp) : catchUp()
     if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
       return this.answer(asked, true)
   }

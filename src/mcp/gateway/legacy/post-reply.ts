@@ -75,7 +75,7 @@ export class PostReply implements Reply {
     else if (this.#wantsEvents) this.#openStream()
   }
 
-  hear({ seq, message }: CallEvent, flow: Flow): void {
+  onEvent({ seq, message }: CallEvent, flow: Flow): void {
     this.#openStream()
     if (this.#done) return
     this.#stream?.send(message, this.#eventId(seq))

@@ -17,7 +17,7 @@ export type Reply = {
   /** Before each try of its call: which that is, and the node that performs it now. */
   routed(place: CallPlace): void
   /** With the client's names in it. */
-  hear(event: CallEvent, flow: Flow): void
+  onEvent(event: CallEvent, flow: Flow): void
   /** The answer: a whole JSON-RPC response. `failure` lets an HTTP reply choose its status. */
   finish(message: JsonText, failure?: OperatingError): void
   /** There is no answer: the client cancelled the request, or gets it on another stream. */

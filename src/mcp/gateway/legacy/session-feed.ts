@@ -1,5 +1,5 @@
-import type { Mail, MailPosition, Mailroom } from '../../calls/call.ts'
-import { evenIfRefused } from '../../calls/ignore-refusal.ts'
+import type { QueuedNotification, QueuePosition, NotificationSource } from '../../calls/call.ts'
+import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -21,12 +21,12 @@ export type SessionFeedOptions = {
   /** The request that opened the stream. */
   readonly context: RequestContext
   readonly access: Pick<GatewayAccess, 'mayReceive'>
-  readonly mailroom: Mailroom
+  readonly notifications: NotificationSource
   readonly shown: Pick<ShownLists, 'digestsOf' | 'knownTo' | 'noteTold'>
   /** Resolves when this node knows all that any node did before; rejects when it can not find that out soon. */
   catchUp(): Promise<void>
   /** A server's message with the names that the client knows. */
-  translate(mail: Mail): JsonText
+  translate(notification: QueuedNotification): JsonText
   readonly sink: FeedSink
   /** Up to where the client has been told; null: what nobody has told it yet. */
   readonly from: FeedEventId | null
@@ -43,7 +43,7 @@ export type FeedSink = {
 
 export class SessionFeed implements ListeningStream {
   readonly #options: SessionFeedOptions
-  readonly #positions: Map<NodeId, MailPosition>
+  readonly #positions: Map<NodeId, QueuePosition>
   #told: ListDigests
   #stopReading: (() => void) | null = null
   /** It is told of lists. */
@@ -69,17 +69,17 @@ export class SessionFeed implements ListeningStream {
   /** Its client has the answer to initialize: from now on it is told what has come, and what comes. */
   open(): void {
     if (this.#closed) return
-    const { session, context, mailroom, from, shown } = this.#options
+    const { session, context, notifications, from, shown } = this.#options
     // The session may have begun only now.
     if (from === null) this.#told = shown.knownTo(session, context)
     if (from === null || this.#changed().length === 0) this.#tellLists()
     else void this.#tellWhenCaughtUp()
-    this.#stopReading = mailroom.read(session.id, new Map(this.#positions), {
+    this.#stopReading = notifications.read(session.id, new Map(this.#positions), {
       at: (node, position) => {
         this.#move(node, position)
         if (!this.#closed) this.#options.sink.move(this.eventId)
       },
-      mail: (node, epoch, mail) => this.#mail(node, epoch, mail),
+      onNotification: (node, epoch, notification) => this.#onNotification(node, epoch, notification),
       displaced: () => this.end(),
     })
   }
@@ -110,7 +110,7 @@ export class SessionFeed implements ListeningStream {
   /** The client comes from a node that may have been ahead of this one: what looks like a change may be one that it was told of. */
   async #tellWhenCaughtUp(): Promise<void> {
     // Told once too often is better than never.
-    await evenIfRefused(this.#options.catchUp())
+    await ignoreRefusal(this.#options.catchUp())
     this.#tellLists()
   }
 
@@ -128,14 +128,14 @@ export class SessionFeed implements ListeningStream {
     return true
   }
 
-  #mail(node: NodeId, epoch: number, mail: Mail): void {
+  #onNotification(node: NodeId, epoch: number, notification: QueuedNotification): void {
     if (this.#closed) return
-    this.#move(node, { epoch, seq: mail.seq })
+    this.#move(node, { epoch, seq: notification.seq })
     const { access, context } = this.#options
-    if (access.mayReceive(context, mail)) this.#send(this.#options.translate(mail))
+    if (access.mayReceive(context, notification)) this.#send(this.#options.translate(notification))
   }
 
-  #move(node: NodeId, position: MailPosition): void {
+  #move(node: NodeId, position: QueuePosition): void {
     // Behind the others: those heard of longest ago are the first to be forgotten.
     this.#positions.delete(node)
     this.#positions.set(node, position)

@@ -17,7 +17,7 @@ import { allServers } from '../shared/scope.ts'
 import { sendJson } from '../shared/send-json.ts'
 import type { SessionFeed } from './session-feed.ts'
 import { StreamReply } from './stream-reply.ts'
-import type { HandAnswer } from '../../calls/call.ts'
+import type { HandoffResponse } from '../../calls/call.ts'
 import { isProxied } from './is-proxied.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
@@ -71,24 +71,24 @@ export class SseTransport {
     if (body.kind === 'batch')
       return answer({ status: 400, message: 'batches are not supported', code: rpcCodes.invalidRequest })
     if (body.kind === 'request' && body.method === 'initialize') return this.#initialize(open, body, context, answer)
-    if (body.kind === 'request' && !this.#era.takes('known-sessions'))
+    if (body.kind === 'request' && !this.#era.accepts('known-sessions'))
       return answer({ ...drainingRefusal, id: body.id })
     const record = this.#options.sessions.find(id)
     if (record === undefined) return answer(unknownSession)
     this.#era.counters.messages += 1
     const session = this.#era.use(record)
     answer(null)
-    if (body.kind !== 'request') return this.#era.hear(session, body)
+    if (body.kind !== 'request') return this.#era.receive(session, body)
     const reply = new StreamReply(open.stream)
     return this.#options.during(() => this.#era.answer({ session, context, request: body, reply }))
   }
 
   /** The same for another node, which has taken it. */
-  async takeHanded(
+  async acceptHandoff(
     id: SessionId,
     bytes: Uint8Array,
     context: RequestContext,
-    answer: (answer: HandAnswer) => void,
+    answer: (answer: HandoffResponse) => void,
   ): Promise<void> {
     const { limits } = this.#options
     const tell = (refusal: Refusal | null): void => answer(refusal === null ? accepted : answerOf(refusal))
@@ -103,7 +103,7 @@ export class SseTransport {
     const { clock, limits, log, node } = this.#options
     if (!accepts(req, 'text/event-stream'))
       return this.#era.refuse(res, { status: 406, message: 'Accept must list text/event-stream' })
-    if (!this.#era.takes('everything')) return this.#era.refuse(res, drainingRefusal)
+    if (!this.#era.accepts('everything')) return this.#era.refuse(res, drainingRefusal)
     if (this.#streams.size >= limits.sseStreamsMax) {
       const message = `this node already has ${limits.sseStreamsMax} HTTP+SSE streams open`
       return this.#era.refuse(res, {
@@ -164,19 +164,19 @@ export class SseTransport {
     if (body.kind !== 'bytes') return this.#era.refuse(res, refusalOfBody(body.kind, this.#options.limits))
     // Returned, not awaited: a call in work keeps its text, but nothing that was parsed from it.
     if (node !== this.#options.node)
-      return this.#hand(node, id, { bytes: body.bytes, res, context }).finally(() => body.release())
+      return this.#handOff(node, id, { bytes: body.bytes, res, context }).finally(() => body.release())
     const answer = (refused: Refusal | null): void =>
       refused === null ? void res.writeHead(202).end() : this.#era.refuse(res, refused)
     return this.take(id, body.bytes, context, answer).finally(() => body.release())
   }
 
-  async #hand(
+  async #handOff(
     node: NodeId,
     id: SessionId,
     { bytes, res, context }: { readonly bytes: Buffer; readonly res: ServerResponse; readonly context: RequestContext },
   ): Promise<void> {
     try {
-      const { status, retryAfterS, body } = await this.#options.handing.hand(node, id, bytes, context)
+      const { status, retryAfterS, body } = await this.#options.handoffs.handOff(node, id, bytes, context)
       if (body === null) return void res.writeHead(status).end()
       this.#era.counters.refused += 1
       return sendJson(res, body, {
@@ -197,7 +197,7 @@ export class SseTransport {
   ): Promise<void> {
     const { id, params } = request
     const { session, stream } = open
-    if (!this.#era.takes('everything')) return answer({ ...drainingRefusal, id })
+    if (!this.#era.accepts('everything')) return answer({ ...drainingRefusal, id })
     this.#era.counters.messages += 1
     if (open.hasBegun) {
       answer(null)
@@ -235,7 +235,7 @@ type OpenStream = {
 const streamPath = '/sse'
 const messagesPath = '/messages'
 const unknownSession: Refusal = { status: 404, message: 'the session is unknown or has ended' }
-const accepted: HandAnswer = { status: 202, retryAfterS: null, body: null }
+const accepted: HandoffResponse = { status: 202, retryAfterS: null, body: null }
 
 /** Its client is not to send the message again by itself. */
 function refusalOfUnknown({ message, code, retry }: OperatingError): Refusal {

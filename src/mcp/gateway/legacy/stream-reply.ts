@@ -23,7 +23,7 @@ export class StreamReply implements Reply {
     // Nothing that the client is given names a node.
   }
 
-  hear({ message }: CallEvent, flow: Flow): void {
+  onEvent({ message }: CallEvent, flow: Flow): void {
     if (this.#done) return
     this.#stream.send(message)
     this.#stream.pace(flow)

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import type { ServerName } from '../../../model/ids.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
-import { evenIfRefused } from '../../calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import type { Continuation } from '../../calls/stateless.ts'
 import type { Request } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
@@ -49,7 +49,7 @@ export class ModernCalls {
   }
 
   async call(exchange: Exchange, isCaughtUp = false): Promise<void> {
-    const { access, limits, sessions, lookFor, calls } = this.#options
+    const { access, limits, sessions, refreshMissing, calls } = this.#options
     const { request, scope, context } = exchange
     const catalog = access.catalog(context)
     const mismatch = this.#mismatchedParam(exchange, listsOf(catalog, scope))
@@ -64,8 +64,8 @@ export class ModernCalls {
     if (target === undefined) return exchange.fail(methodNotFound)
     if ('error' in target) {
       if (target.kind === 'unknown' && !isCaughtUp) {
-        if (target.missing !== undefined) await lookFor?.(target.missing)
-        await evenIfRefused(sessions.catchUp(limits.newestMs))
+        if (target.missing !== undefined) await refreshMissing?.(target.missing)
+        await ignoreRefusal(sessions.catchUp(limits.newestMs))
         return this.call(exchange, true)
       }
       if (target.missing !== undefined) access.reportUnknown(context, target.missing)

@@ -50,7 +50,7 @@ export class Exchange implements Caller {
     else res.on('close', () => this.#lose())
   }
 
-  hear({ message }: CallEvent, flow: Flow): void {
+  onEvent({ message }: CallEvent, flow: Flow): void {
     const method = jsonScalarAt(message, 'method')
     if (
       method === 'notifications/message'

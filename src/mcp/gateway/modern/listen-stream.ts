@@ -154,7 +154,7 @@ export class ListenStream {
     }
     let routedTo = node
     const outcome = await this.#options.calls.call(call, {
-      hear: () => undefined,
+      onEvent: () => undefined,
       routed: (to) => (routedTo = to),
       cancelled: new LightSignal(),
       left: null,

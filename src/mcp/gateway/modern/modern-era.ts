@@ -3,7 +3,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { JsonText } from '../../../std/json-text.ts'
-import { evenIfRefused } from '../../calls/ignore-refusal.ts'
+import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import type { IncomingBody } from '../../protocol/client-messages.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import { listenMethod, taskMethods } from '../../protocol/modern.ts'
@@ -28,7 +28,7 @@ import { modernRevision } from '../../protocol/revisions.ts'
 /** Serves MCP 2026-07-28. Requests are stateless: none writes to the Raft log, and any node can take any of them. */
 export class ModernEra {
   readonly #options: EraOptions
-  readonly #shared: Pick<LegacyEra, 'refuse' | 'takes' | 'counters' | 'requests'>
+  readonly #shared: Pick<LegacyEra, 'refuse' | 'accepts' | 'counters' | 'requests'>
   readonly #reader = new RequestReader()
   readonly #results: Results
   readonly #calls: ModernCalls
@@ -63,7 +63,7 @@ export class ModernEra {
     const request = this.#reader.read(body, res.req.headers)
     if ('status' in request) return shared.refuse(res, { ...request, id })
     if (this.#listsOf(sender) === undefined) {
-      await evenIfRefused(sessions.catchUp(limits.newestMs))
+      await ignoreRefusal(sessions.catchUp(limits.newestMs))
       if (this.#listsOf(sender) === undefined)
         return shared.refuse(res, {
           status: 404,
@@ -71,7 +71,7 @@ export class ModernEra {
           message: `no server or group is registered at ${sender.scope.path}`,
         })
     }
-    if (!shared.takes(method === listenMethod ? 'everything' : 'known-sessions'))
+    if (!shared.accepts(method === listenMethod ? 'everything' : 'known-sessions'))
       return shared.refuse(res, { ...drainingRefusal, id })
     const exchange = new Exchange(request, sender, res, this.#options)
     const { calls } = shared.requests
@@ -126,7 +126,7 @@ export class ModernEra {
     const { sessions, limits } = this.#options
     const cursor = cursorOf(exchange.request.params)
     // A node that is ahead of this one may have announced the change.
-    if (cursor === undefined) await evenIfRefused(sessions.catchUp(limits.newestMs))
+    if (cursor === undefined) await ignoreRefusal(sessions.catchUp(limits.newestMs))
     const lists = this.#listsOf(exchange) ?? emptyScope
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import type { Mail } from '../../calls/call.ts'
+import type { QueuedNotification } from '../../calls/call.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { ListKind } from '../../routing/listing.ts'
 import type { UnknownName } from '../../routing/unknown-names.ts'
@@ -13,7 +13,7 @@ export type GatewayAccess = {
   /** Whether the caller may see a list as the server returns it. */
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean
   /** Whether the caller may still receive a message that it subscribed to. */
-  mayReceive(context: RequestContext, mail: Mail): boolean
+  mayReceive(context: RequestContext, notification: QueuedNotification): boolean
   /** The revision at which roles last changed. */
   rolesRevision(): number
   /** Reports a request for a name that the caller's catalog lacks. */

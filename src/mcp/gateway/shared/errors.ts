@@ -19,7 +19,7 @@ export function outcomeError(
   traceId: string,
 ): JsonText {
   if (error.said !== undefined) return error.said
-  if (error.code === 'internal' && kind !== 'unknown') return accidentError(traceId)
+  if (error.code === 'internal' && kind !== 'unknown') return internalError(traceId)
   const message = error.code === 'internal' ? 'the outcome of the call is unknown' : error.message
   const code = kind !== 'unknown' && error.code === 'overloaded' ? rpcCodes.overloaded : codeOfOutcome[kind]
   return rpcError(code, message, {
@@ -31,7 +31,7 @@ export function outcomeError(
   })
 }
 
-export function accidentError(traceId: string): JsonText {
+export function internalError(traceId: string): JsonText {
   return rpcError(rpcCodes.accident, 'internal error', { code: 'internal', retry: 'never', traceId })
 }
 

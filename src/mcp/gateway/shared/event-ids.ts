@@ -1,4 +1,4 @@
-import type { MailPosition } from '../../calls/call.ts'
+import type { QueuePosition } from '../../calls/call.ts'
 import { asJsonText } from '../../../std/json-text.ts'
 import { isNodeId, isServerName } from '../../../model/ids.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
@@ -30,7 +30,7 @@ export type CallEventId = {
 
 export type FeedEventId = {
   readonly told: ListDigests
-  readonly positions: ReadonlyMap<NodeId, MailPosition>
+  readonly positions: ReadonlyMap<NodeId, QueuePosition>
 }
 
 /** Equal digests: the client would see the same list. Templates count as resources. */
@@ -82,7 +82,7 @@ function readRequestId(text: string): RequestId | undefined {
 
 function readFeedEventId(text: string): { readonly kind: 'feed' } & FeedEventId {
   const [, tools = '', resources = '', prompts = '', ...rest] = text.split('~')
-  const positions = new Map<NodeId, MailPosition>()
+  const positions = new Map<NodeId, QueuePosition>()
   for (const position of rest) {
     const [node = '', epoch, seq] = position.split(':')
     if (isNodeId(node)) positions.set(node, { epoch: Number(epoch), seq: Number(seq) })

@@ -1,4 +1,4 @@
-import type { CallRef, Caller, Calls, ClientWords, Handing, Mailroom, Outcome } from '../../calls/call.ts'
+import type { CallRef, Caller, Calls, ControlSink, Handoffs, NotificationSource, Outcome } from '../../calls/call.ts'
 import type { Revision } from '../../../model/revision.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Catalog } from '../../routing/catalog.ts'
@@ -26,7 +26,7 @@ export type GatewayOptions = {
   /** Subscribes to "the catalog is another one now"; answers how to unsubscribe. */
   onCatalogChanged(listener: () => void): () => void
   /** Asks the servers that could own an unknown name to refresh their lists. Never rejects. */
-  readonly lookFor?: (missing: UnknownName) => Promise<void>
+  readonly refreshMissing?: (missing: UnknownName) => Promise<void>
   /** Of the newest entry that this node has applied. */
   revision(): Revision
   /** Performs a call anywhere in the cluster. */
@@ -34,16 +34,16 @@ export type GatewayOptions = {
   /** Goes on with a call that its client left, on the node that performs it; that may be this one. */
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>
   /** What servers say to sessions outside of calls, on whichever node. */
-  readonly mailroom: Mailroom
+  readonly notifications: NotificationSource
   /** To the nodes that have the streams of clients which speak to this one. */
-  readonly handing: Handing
+  readonly handoffs: Handoffs
   /** Takes what clients say that is no request. */
-  readonly words: ClientWords
+  readonly control: ControlSink
   nextCallId(): CallId
   /** Does a client's work for which no request of its stands open: a drain lets that end too. */
   during<Result>(work: () => Promise<Result>): Promise<Result>
   /** What is taken now; the rest is refused as `draining`. */
-  takes(): Takes
+  accepts(): Accepts
   /** Seals the state that stateless clients hold. */
   readonly sealer: TransientSealer
   readonly version: string
@@ -54,7 +54,7 @@ export type GatewayOptions = {
 }
 
 /** `known-sessions`: no new ones. `endings`: what can end a call or a session, and nothing that begins something. */
-export type Takes = 'everything' | 'known-sessions' | 'endings' | 'nothing'
+export type Accepts = 'everything' | 'known-sessions' | 'endings' | 'nothing'
 
 /** The same, as a protocol era sees it. */
 export type EraOptions = GatewayOptions & { readonly limits: GatewayLimits; readonly access: GatewayAccess }

@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http'
-import type { HandAnswer } from '../../calls/call.ts'
+import type { HandoffResponse } from '../../calls/call.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import { errorMessage } from '../../protocol/client-messages.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
@@ -25,7 +25,7 @@ export function refuse(res: ServerResponse, refusal: Refusal): void {
 }
 
 /** The same for a client of another node. */
-export function answerOf(refusal: Refusal): HandAnswer {
+export function answerOf(refusal: Refusal): HandoffResponse {
   const retryAfter = refusal.headers?.['Retry-After']
   return {
     status: refusal.status,

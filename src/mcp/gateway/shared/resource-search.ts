@@ -89,7 +89,7 @@ class Searching {
     const asked: Asked = { candidate, cancelled, left, node: null, held: [], heldLength: 0 }
     this.#open.add(asked)
     const own: Caller = {
-      hear: (event, flow) => this.#hear(asked, event, flow),
+      onEvent: (event, flow) => this.#onEvent(asked, event, flow),
       routed: (node) => {
         asked.node = node
         if (this.#found === asked) caller.routed?.(node)
@@ -109,8 +109,8 @@ class Searching {
     )
   }
 
-  #hear(asked: Asked, event: CallEvent, flow: Flow): void {
-    if (this.#found === asked) return this.#search.caller.hear(event, flow)
+  #onEvent(asked: Asked, event: CallEvent, flow: Flow): void {
+    if (this.#found === asked) return this.#search.caller.onEvent(event, flow)
     if (!this.#open.has(asked)) return
     asked.held.push({ event, flow })
     asked.heldLength += event.message.length
@@ -131,7 +131,7 @@ class Searching {
     this.#stopAsking()
     asked.candidate.found()
     if (asked.node !== null) caller.routed?.(asked.node)
-    for (const { event, flow } of asked.held) caller.hear(event, flow)
+    for (const { event, flow } of asked.held) caller.onEvent(event, flow)
     asked.held = []
   }
 

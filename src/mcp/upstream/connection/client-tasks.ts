@@ -37,7 +37,7 @@ export class ClientTasks {
   tellStatus(session: SessionId, params: JsonText): void {
     const taskId = jsonScalarAt(params, 'taskId')
     const asked = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
-    asked?.asker.tell(notificationText('notifications/tasks/status', params))
+    asked?.asker.notify(notificationText('notifications/tasks/status', params))
   }
 
   /**

@@ -48,7 +48,7 @@ function openLink(accept: InProcessServer, events: LinkEvents): Link {
     hasSession: false,
     hasStreams: true,
     request: (_id, text, call) => deliver(text, call),
-    tell: (text) => Promise.resolve(deliver(text)),
+    notify: (text) => Promise.resolve(deliver(text)),
     answer: deliver,
     abandon(_id, cancelText) {
       deliver(cancelText)

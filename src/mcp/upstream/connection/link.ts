@@ -14,7 +14,7 @@ export type Link = {
   /** Sends a request. What becomes of it arrives as events under its id. The node's own requests have no `call`. */
   request(id: number, text: string, call?: Call): void
   /** Sends a notification; settles when it is handed over or lost, and never rejects. Where too many wait it is dropped. */
-  tell(text: string): Promise<void>
+  notify(text: string): Promise<void>
   /** Sends the answer to what the server asked. It is never dropped: a link that can not deliver it ends. */
   answer(text: string): void
   /**

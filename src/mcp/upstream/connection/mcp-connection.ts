@@ -57,7 +57,7 @@ export type Identity = {
 }
 
 /** This product's own: it has nobody to ask. */
-export function ownIdentity(version: string): Identity {
+export function nodeIdentity(version: string): Identity {
   const clientInfo = toJsonText({ name: 'quorate', version })
   return { protocolVersion: latestSessionRevision, capabilities: asJsonText('{}'), clientInfo }
 }
@@ -109,15 +109,15 @@ export class McpConnection {
     this.asker = {
       open: new Map(),
       answer: (text) => this.#link.answer(text),
-      tell: (text) => void this.#link.tell(text),
+      notify: (text) => void this.#link.notify(text),
     }
   }
 
   /** The handshake; answers what the server said to initialize. Rejects with an OperatingError; it is then of no use. */
   async start(): Promise<JsonText> {
     const initialize = await this.#shakeHands()
-    await this.#link.tell(notificationText('notifications/initialized'))
-    const rootsChanged = (): void => this.tell(notificationText('notifications/roots/list_changed'))
+    await this.#link.notify(notificationText('notifications/initialized'))
+    const rootsChanged = (): void => this.notify(notificationText('notifications/roots/list_changed'))
     if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
     return initialize
   }
@@ -166,8 +166,8 @@ export class McpConnection {
     return this.#responses
   }
 
-  tell(text: string): void {
-    void this.#link.tell(text)
+  notify(text: string): void {
+    void this.#link.notify(text)
   }
 
   /** A question that no client is to be asked. */

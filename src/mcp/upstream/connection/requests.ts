@@ -48,7 +48,7 @@ export type UnderWay = {
   readonly party: Party
   readonly isOver: boolean
   /** Tells its caller. */
-  hear(message: JsonText): void
+  onEvent(message: JsonText): void
   /** A question that may belong to it is open: its time is the longest possible. As often as `resume` follows. */
   pause(): void
   resume(): void
@@ -142,7 +142,7 @@ export class Requests {
     if (range === undefined || pending === undefined) return false
     if (pending.token === null) return true
     pending.extend()
-    pending.hear(edited(notification, [{ ...range, text: pending.token }]))
+    pending.onEvent(edited(notification, [{ ...range, text: pending.token }]))
     return true
   }
 
@@ -276,8 +276,8 @@ class Pending implements Flow {
     return this.#isOver
   }
 
-  hear(message: JsonText): void {
-    this.party?.listener.hear(message, this)
+  onEvent(message: JsonText): void {
+    this.party?.listener.onEvent(message, this)
   }
 
   /** Its answer may be among what is not read: so long it has the longest time possible. */

@@ -94,7 +94,7 @@ export class ServerRequests {
     const range = jsonMember(params, 'progressToken')
     if (question?.session !== session || question.serverToken === null || range === undefined) return
     const restored = editJson(params, [{ ...range, text: question.serverToken }])
-    question.asker.tell(notificationText('notifications/progress', restored))
+    question.asker.notify(notificationText('notifications/progress', restored))
   }
 
   /** The server does not want an answer any more. */
@@ -159,7 +159,7 @@ export type Asker = {
   readonly open: Map<string, ServerRequestId>
   answer(text: string): void
   /** A notification. */
-  tell(text: string): void
+  notify(text: string): void
 }
 
 export type Asked = {

@@ -18,7 +18,7 @@ import {
 } from '../../protocol/modern.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { refreshListMethod } from '../listings/listings.ts'
-import { ownIdentity } from '../connection/mcp-connection.ts'
+import { nodeIdentity } from '../connection/mcp-connection.ts'
 import type { ServerOptions } from '../server/server-upstreams.ts'
 import type { ClientSession } from '../server/upstream.ts'
 import type { EraLinks } from './era-links.ts'
@@ -66,7 +66,7 @@ export class EraBridge implements Upstreams {
       const isPooled = server.isolation === 'session' && server.link.kind === 'stdio'
       return this.#sendModern(call, client, (modern) =>
         isPooled
-          ? this.pooled.call(modern, ownIdentity(this.#options.version), listener, cancelled)
+          ? this.pooled.call(modern, nodeIdentity(this.#options.version), listener, cancelled)
           : perform(modern, listener, cancelled),
       )
     }
@@ -87,7 +87,7 @@ export class EraBridge implements Upstreams {
     if (call.method.startsWith('tasks/')) return noTasks
     const session = call.origin && (clients.find(call.origin.session) ?? (await seek(call.origin.session)))
     if (session instanceof OperatingError) return { kind: 'rejected', error: session }
-    const envelope = session === null ? ownIdentity(version) : envelopeOf(session)
+    const envelope = session === null ? nodeIdentity(version) : envelopeOf(session)
     return runInputRounds({
       call,
       capabilities: envelope.capabilities,

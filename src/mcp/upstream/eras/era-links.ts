@@ -7,7 +7,7 @@ import { latestSessionRevision, modernRevision } from '../../protocol/revisions.
 import { errorCodeOf, errorOfNobody, readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, LinkSource, RequestTransport } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
-import { OwnRequests } from './own-requests.ts'
+import { InternalRequests } from './own-requests.ts'
 import {
   deliver,
   discoveryIn,
@@ -66,7 +66,7 @@ class EraLink implements Link {
   readonly #legacy: Link
   /** On a pipe, this is the legacy link itself. */
   readonly #modern: RequestTransport
-  readonly #own: OwnRequests
+  readonly #own: InternalRequests
   readonly #modernIds = new Set<number>()
   #emulator: SessionEmulator | null = null
   #initializeId: number | null = null
@@ -89,7 +89,7 @@ class EraLink implements Link {
     this.#legacy = source.open({ ...common, ended: (end) => this.#onLegacyEnded(end) })
     const ended = (end: LinkEnd): void => void (this.#emulator && this.#events.ended(end))
     this.#modern = source.openModern?.({ ...common, ended }) ?? this.#legacy
-    this.#own = new OwnRequests(this.#modern, options.version)
+    this.#own = new InternalRequests(this.#modern, options.version)
   }
 
   get hasSession(): boolean {
@@ -110,8 +110,8 @@ class EraLink implements Link {
     else this.#modern.request(id, text, call)
   }
 
-  tell(text: string): Promise<void> {
-    return this.#emulator === null ? this.#legacy.tell(text) : Promise.resolve()
+  notify(text: string): Promise<void> {
+    return this.#emulator === null ? this.#legacy.notify(text) : Promise.resolve()
   }
 
   answer(text: string): void {

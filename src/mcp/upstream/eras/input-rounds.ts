@@ -101,7 +101,7 @@ async function askClient(
   const done = deferred<Outcome>()
   const asker: Asker = {
     open: new Map(),
-    tell: () => undefined,
+    notify: () => undefined,
     answer(text) {
       const [key = ''] = requests[Number(jsonScalarAt(text, 'id'))] ?? []
       const result = textAt(text, 'result')
@@ -113,7 +113,7 @@ async function askClient(
         done.resolve({ kind: 'result', result: objectText(responses) })
     },
   }
-  const deliver = (message: JsonText): void => listener.hear(message, unpacedFlow)
+  const deliver = (message: JsonText): void => listener.onEvent(message, unpacedFlow)
   for (const [index, [, input]] of requests.entries()) {
     let params = objectAt(input, 'params') ?? emptyObject
     if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(randomUUID()) })

@@ -7,7 +7,7 @@ import { ownId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { LinkFailure, RequestTransport } from '../connection/link.ts'
 
 /** The requests that a link makes by itself to a modern server: discovery and listen streams. */
-export class OwnRequests {
+export class InternalRequests {
   readonly #transport: RequestTransport
   readonly #clientInfo: JsonText
   readonly #open = new Map<number, OwnRequestEvents>()
@@ -36,9 +36,9 @@ export class OwnRequests {
     }
   }
 
-  discover(clock: Clock, timeoutMs: number): Promise<OwnOutcome> {
+  discover(clock: Clock, timeoutMs: number): Promise<InternalOutcome> {
     return new Promise((resolve) => {
-      const ended = (outcome: OwnOutcome): void => {
+      const ended = (outcome: InternalOutcome): void => {
         timer.cancel()
         cancel()
         resolve(outcome)
@@ -61,7 +61,7 @@ export class OwnRequests {
   }
 
   /** Returns false if the id is not one of these requests. */
-  end(id: number, outcome: OwnOutcome): boolean {
+  end(id: number, outcome: InternalOutcome): boolean {
     const events = this.#open.get(id)
     if (events === undefined) return false
     this.#open.delete(id)
@@ -81,7 +81,7 @@ export class OwnRequests {
   }
 }
 
-export type OwnOutcome =
+export type InternalOutcome =
   | { readonly kind: 'result'; readonly result: JsonText }
   | { readonly kind: 'error'; readonly error: JsonText }
   | { readonly kind: 'silent' }
@@ -89,5 +89,5 @@ export type OwnOutcome =
 
 type OwnRequestEvents = {
   readonly notified?: (method: string, params: JsonText) => void
-  readonly ended: (outcome: OwnOutcome) => void
+  readonly ended: (outcome: InternalOutcome) => void
 }

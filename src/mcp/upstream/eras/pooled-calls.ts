@@ -9,7 +9,7 @@ import type { StreamAddress } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, patched, type ClientEnvelope } from '../../protocol/modern.ts'
 import { latestSessionRevision } from '../../protocol/revisions.ts'
-import { ownIdentity } from '../connection/mcp-connection.ts'
+import { nodeIdentity } from '../connection/mcp-connection.ts'
 import { timeOf } from '../server/supervised-upstream.ts'
 import type { ClientSession } from '../server/upstream.ts'
 import type { BridgeOptions } from './era-bridge.ts'
@@ -47,7 +47,7 @@ export class PooledCalls {
     if (jsonScalarAt(message, 'method') === 'notifications/resources/updated')
       for (const stream of subscriptions.streamsFor(String(jsonScalarAt(message, 'params', 'uri'))))
         this.#options.notifyStream?.(stream, message)
-    else if (session.holder !== null) session.holder.hear(message, unpacedFlow)
+    else if (session.holder !== null) session.holder.onEvent(message, unpacedFlow)
     else if (typeof question === 'string')
       this.#options.questions.answer(id, question as ServerRequestId, { error: noCaller })
     return true
@@ -96,7 +96,7 @@ export class PooledCalls {
 
   /** Serializes changes, so that a closing stream's unsubscription cannot overtake its successor's subscription. */
   #inTurn(profile: Profile, change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>): Promise<Outcome> {
-    const listener = { hear: () => undefined, hasCaller: false }
+    const listener = { onEvent: () => undefined, hasCaller: false }
     const run = (): Promise<Outcome> =>
       change((call) => this.#options.perform(inSession(call, profile.pool.sessions[0]), listener, new LightSignal()))
     return (profile.turn = profile.turn.then(run, run))
@@ -138,7 +138,7 @@ export class PooledCalls {
       path: '',
       protocolVersion: latestSessionRevision,
       capabilities: patched(capabilities, { tasks: undefined }),
-      clientInfo: clientInfo ?? ownIdentity(version).clientInfo,
+      clientInfo: clientInfo ?? nodeIdentity(version).clientInfo,
       level: logLevel ?? null,
       idleMs,
       usedAt: -Infinity,

@@ -7,7 +7,7 @@ import { acknowledgedMethod, listenMethod, textAt } from '../../protocol/modern.
 import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEvents } from '../connection/link.ts'
-import type { OwnRequests } from './own-requests.ts'
+import type { InternalRequests } from './own-requests.ts'
 
 /**
  * Keeps one `subscriptions/listen` stream open to a modern server. A stream's filter is fixed, so a change of subscriptions
@@ -108,7 +108,7 @@ export class ServerListener {
 const acknowledgementMs = 10_000
 
 type ListenerOptions = {
-  readonly requests: OwnRequests
+  readonly requests: InternalRequests
   /** The result of `server/discover`. */
   readonly discovery: JsonText
   readonly events: Pick<LinkEvents, 'message' | 'missed'>

@@ -8,19 +8,19 @@ import { emptyObject, metaKeys, modernCodes, objectAt, patched, textAt } from '.
 import { errorCodeOf } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEnd, LinkEvents } from '../connection/link.ts'
-import type { OwnOutcome, OwnRequests } from './own-requests.ts'
+import type { InternalOutcome, InternalRequests } from './own-requests.ts'
 import { ServerListener } from './server-listener.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
 /** Provides the session methods that a modern server lacks, so that supervision, lists and subscriptions work unchanged. */
 export class SessionEmulator {
   readonly #options: EraOptions
-  readonly #requests: OwnRequests
+  readonly #requests: InternalRequests
   readonly #events: LinkEvents
   readonly #listener: ServerListener
   #isVerifying = false
 
-  constructor(options: EraOptions, requests: OwnRequests, discovery: JsonText, events: LinkEvents) {
+  constructor(options: EraOptions, requests: InternalRequests, discovery: JsonText, events: LinkEvents) {
     this.#options = options
     this.#requests = requests
     this.#events = events
@@ -46,7 +46,7 @@ export class SessionEmulator {
     this.#listener.close()
   }
 
-  async #emulate(method: string, params: JsonText): Promise<OwnOutcome> {
+  async #emulate(method: string, params: JsonText): Promise<InternalOutcome> {
     if (method === 'logging/setLevel') return done
     if (method === 'ping') return this.#ping()
     const uri = jsonScalarAt(params, 'uri')
@@ -56,7 +56,7 @@ export class SessionEmulator {
     return done
   }
 
-  async #ping(): Promise<OwnOutcome> {
+  async #ping(): Promise<InternalOutcome> {
     const outcome = await this.#requests.discover(this.#options.clock, this.#options.limits.handshakeTimeoutMs)
     if (provesLegacy(outcome)) this.#events.ended(eraChanged)
     return outcome.kind === 'result' ? done : outcome
@@ -81,27 +81,27 @@ export const emulatedMethods: ReadonlySet<string> = new Set([
 
 export const eraChanged: LinkEnd = { kind: 'session-lost', reason: 'changed its MCP revision' }
 
-const done: OwnOutcome = { kind: 'result', result: emptyObject }
+const done: InternalOutcome = { kind: 'result', result: emptyObject }
 
-function invalid(message: string): OwnOutcome {
+function invalid(message: string): InternalOutcome {
   return { kind: 'error', error: rpcError(rpcCodes.invalidParams, message) }
 }
 
-export function deliver(events: LinkEvents, id: number, outcome: OwnOutcome): void {
+export function deliver(events: LinkEvents, id: number, outcome: InternalOutcome): void {
   if (outcome.kind === 'result') events.message(resultText(toJsonText(id), outcome.result), null)
   else if (outcome.kind === 'error') events.message(errorText(toJsonText(id), outcome.error), null)
   else if (outcome.kind !== 'silent') events.failed(id, outcome)
 }
 
 /** The result of `server/discover`, if it lists the revision that Quorate speaks. */
-export function discoveryIn(outcome: OwnOutcome): JsonText | null {
+export function discoveryIn(outcome: InternalOutcome): JsonText | null {
   if (outcome.kind !== 'result') return null
   const versions = parseObject(outcome.result)?.['supportedVersions']
   return Array.isArray(versions) && versions.includes(modernRevision) ? outcome.result : null
 }
 
 /** Authentication failures, overload, server errors and silence say nothing about the era. */
-export function provesLegacy(outcome: OwnOutcome): boolean {
+export function provesLegacy(outcome: InternalOutcome): boolean {
   if (outcome.kind === 'result') return discoveryIn(outcome) === null
   if (outcome.kind === 'error') return refusalCodes.has(errorCodeOf(outcome.error))
   return outcome.kind === 'rejected' && ![401, 403, 408, 429, undefined].includes(outcome.status)

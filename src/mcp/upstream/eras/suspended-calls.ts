@@ -127,7 +127,7 @@ class OpenCall implements CallListener {
 
   readonly cancel = (): void => this.#abort({ kind: 'cancelled' })
 
-  hear(message: JsonText, flow: Flow): void {
+  onEvent(message: JsonText, flow: Flow): void {
     const [id, method] = [jsonScalarAt(message, 'id'), jsonScalarAt(message, 'method')]
     const params = objectAt(message, 'params') ?? emptyObject
     if (typeof id === 'string') return this.#ask(id as ServerRequestId, method, params)
@@ -136,11 +136,11 @@ class OpenCall implements CallListener {
     if (this.#round === null) return
     const { call, listener } = this.#round
     this.#flow = flow
-    if (method !== 'notifications/progress' || call === this.#call) return listener.hear(message, flow)
+    if (method !== 'notifications/progress' || call === this.#call) return listener.onEvent(message, flow)
     // Each retry has its own progress token.
     const progressToken = textAt(call.params, '_meta', 'progressToken')
     if (progressToken !== undefined)
-      listener.hear(patched(message, { params: patched(params, { progressToken }) }), flow)
+      listener.onEvent(patched(message, { params: patched(params, { progressToken }) }), flow)
   }
 
   #ask(question: ServerRequestId, method: unknown, params: JsonText): void {

@@ -6,7 +6,7 @@ import { deferred } from '../../../std/deferred.ts'
 import type { ExchangeEnd, ExchangeEvents, HttpExchange, HttpRefusal } from './http-exchange.ts'
 import { HttpRequest, isPassing, type RequestEnd } from './http-request.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
-import { HttpTells } from './http-notifications.ts'
+import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
 import { notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
 import { SessionCookies } from './http-cookies.ts'
@@ -32,7 +32,7 @@ export class HttpLink implements Link {
   readonly #lingering = new Map<number, Timer>()
   readonly #timers = new Set<Timer>()
   readonly #listenBackoff: Backoff
-  readonly #tells: HttpTells
+  readonly #tells: HttpNotifications
   readonly #cookies = new SessionCookies()
   #sessionId: string | null = null
   #protocolVersion: string | null = null
@@ -53,7 +53,7 @@ export class HttpLink implements Link {
     this.#events = events
     const { listenDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
     this.#listenBackoff = new Backoff({ minMs, maxMs }, options.random)
-    this.#tells = new HttpTells({
+    this.#tells = new HttpNotifications({
       ...options,
       post: (text) => this.#perform({ method: 'POST', body: text }),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
@@ -85,8 +85,8 @@ export class HttpLink implements Link {
     request.start()
   }
 
-  tell(text: string): Promise<void> {
-    return this.#tells.tell(text)
+  notify(text: string): Promise<void> {
+    return this.#tells.notify(text)
   }
 
   answer(text: string): void {

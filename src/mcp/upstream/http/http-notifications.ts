@@ -8,7 +8,7 @@ import type { UpstreamLimits } from '../limits.ts'
  * dropped. Answers to what the server asked never are, since it waits for them: they wait for their turn and are tried
  * again, and a link that can not deliver them ends.
  */
-export type HttpTellsOptions = {
+export type HttpNotificationsOptions = {
   readonly limits: UpstreamLimits
   readonly log: Log
   /** Null: it did not end in time. */
@@ -18,19 +18,19 @@ export type HttpTellsOptions = {
   readonly failed: (reason: string) => void
 }
 
-export class HttpTells {
-  readonly #options: HttpTellsOptions
+export class HttpNotifications {
+  readonly #options: HttpNotificationsOptions
   /** Answers. */
   #waiting: string[] = []
   #waitingBytes = 0
   #underWay = 0
   #isClosed = false
 
-  constructor(options: HttpTellsOptions) {
+  constructor(options: HttpNotificationsOptions) {
     this.#options = options
   }
 
-  async tell(text: string): Promise<void> {
+  async notify(text: string): Promise<void> {
     if (this.#isClosed) return
     if (this.#isFull) {
       this.#options.log.warn('upstream-message-dropped', { reason: 'too many messages are in flight' })

@@ -47,8 +47,8 @@ export class InferredLink implements Link {
     this.#link.request(id, text)
   }
 
-  tell(text: string): Promise<void> {
-    return this.#link.tell(text)
+  notify(text: string): Promise<void> {
+    return this.#link.notify(text)
   }
 
   answer(text: string): void {

@@ -1,7 +1,7 @@
 import type { Timer } from '../../../std/clock.ts'
 import { type ExchangeEnd, type HttpExchange } from './http-exchange.ts'
 import type { HttpServer, HttpServerOptions } from './http-server.ts'
-import { HttpTells } from './http-notifications.ts'
+import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
 import { notSent, unknownOutcome } from '../connection/unanswered.ts'
 import { mediaType } from './http-body.ts'
@@ -25,7 +25,7 @@ export class SseLink implements Link {
   readonly #posts = new Map<number, HttpExchange>()
   /** Of all else, with what its end settles. */
   readonly #others = new Map<HttpExchange, () => void>()
-  readonly #tells: HttpTells
+  readonly #tells: HttpNotifications
   readonly #cookies = new SessionCookies()
   /** Requests that wait for the endpoint, in their order. Before the handshake there is one. */
   readonly #waiting = new Map<number, string>()
@@ -39,9 +39,9 @@ export class SseLink implements Link {
     this.#options = options
     this.#server = server
     this.#events = events
-    this.#tells = new HttpTells({
+    this.#tells = new HttpNotifications({
       ...options,
-      post: (text) => (this.#endpoint === null ? Promise.resolve(null) : this.#tell(text, this.#endpoint)),
+      post: (text) => (this.#endpoint === null ? Promise.resolve(null) : this.#notify(text, this.#endpoint)),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
       failed: (reason) => this.#end({ kind: 'unreachable', reason }),
     })
@@ -68,8 +68,8 @@ export class SseLink implements Link {
     else this.#post(id, text, this.#endpoint)
   }
 
-  async tell(text: string): Promise<void> {
-    if (!this.#hasEnded && this.#endpoint !== null) await this.#tells.tell(text)
+  async notify(text: string): Promise<void> {
+    if (!this.#hasEnded && this.#endpoint !== null) await this.#tells.notify(text)
   }
 
   /** One whose stream is kept, though it takes no new request, still has open questions. */
@@ -95,7 +95,7 @@ export class SseLink implements Link {
     }
     if (post !== undefined) this.#others.set(post, () => undefined)
     const cancel = async (): Promise<void> => {
-      await this.#tell(cancelText, path)
+      await this.#notify(cancelText, path)
       if (post === undefined) return
       this.#others.delete(post)
       post.abort()
@@ -185,7 +185,7 @@ export class SseLink implements Link {
   }
 
   /** Ends in any case within its time (null). */
-  #tell(text: string, path: string): Promise<ExchangeEnd | null> {
+  #notify(text: string, path: string): Promise<ExchangeEnd | null> {
     if (this.#isClosed) return Promise.resolve(null)
     return new Promise((resolve) => {
       const settle = (end: ExchangeEnd | null): void => {

@@ -18,7 +18,7 @@ import { declares } from '../server/isolation-of.ts'
  * catalog; here is told when a session's own upstream offers something else beside that than the session knows of. It knows
  * what it was answered, and where its upstream did not answer in time, the catalog's.
  */
-export type OwnListsOptions = {
+export type SessionListingsOptions = {
   readonly server: string
   readonly clock: Clock
   readonly log: Log
@@ -29,19 +29,19 @@ export type OwnListsOptions = {
   offered(): Promise<Offer | null>
   /** Of a list, what clients may see. */
   allowed(kind: ListKind, list: JsonText): JsonText
-  mail(session: SessionId, message: JsonText): void
+  notifySession(session: SessionId, message: JsonText): void
 }
 
 export type Asker = { readonly session: SessionId; readonly cancelled: Signal }
 
 export type Listed = { readonly connection: McpConnection; readonly initialize: JsonText }
 
-export class OwnLists {
-  readonly #options: OwnListsOptions
+export class SessionListings {
+  readonly #options: SessionListingsOptions
   /** Of sessions that asked for lists, or whose lists have changed, until they end. */
   readonly #bySession = new Map<SessionId, Known>()
 
-  constructor(options: OwnListsOptions) {
+  constructor(options: SessionListingsOptions) {
     this.#options = options
   }
 
@@ -135,7 +135,7 @@ export class OwnLists {
         fetched.set(kind, list)
       }
       const { offer } = composeOffer(source, initialize, fetched)
-      if (this.#bySession.get(session) === known) this.#tell(session, known, { kinds, offer, shared })
+      if (this.#bySession.get(session) === known) this.#notify(session, known, { kinds, offer, shared })
       known.isLooking = false
       this.lookAgain(session)
     } catch (error) {
@@ -147,7 +147,7 @@ export class OwnLists {
     }
   }
 
-  #tell(
+  #notify(
     session: SessionId,
     known: Known,
     {
@@ -162,7 +162,7 @@ export class OwnLists {
       if (!known.unmeasured.delete(kind) && beside !== (known.beside.get(kind) ?? '')) changes.add(changeOf(kind))
       known.beside.set(kind, beside)
     }
-    for (const method of changes) this.#options.mail(session, notificationText(method))
+    for (const method of changes) this.#options.notifySession(session, notificationText(method))
   }
 
   #beside(kind: ListKind, own: JsonText, shared: Offer | null): string {

@@ -55,8 +55,8 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     return this.#best().status
   }
 
-  get ownCount(): number {
-    return this.#endpoints.reduce((count, { upstream }) => count + upstream.ownCount, 0)
+  get perSessionCount(): number {
+    return this.#endpoints.reduce((count, { upstream }) => count + upstream.perSessionCount, 0)
   }
 
   states(): readonly EndpointState[] {
@@ -122,8 +122,8 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     this.#pins.delete(session)
   }
 
-  tell(...notification: Parameters<ServerUpstreams['tell']>): void {
-    for (const { upstream } of this.#endpoints) upstream.tell(...notification)
+  notify(...notification: Parameters<ServerUpstreams['notify']>): void {
+    for (const { upstream } of this.#endpoints) upstream.notify(...notification)
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {

@@ -10,7 +10,7 @@ import { notificationText } from '../../protocol/json-rpc.ts'
 import type { EndpointState } from './endpoint-set.ts'
 import type { PendingCall } from './health-monitor.ts'
 import { ListingFilter } from '../listings/listing-filter.ts'
-import { SessionUpstreams, type OwnOptions } from './session-upstreams.ts'
+import { SessionUpstreams, type SessionUpstreamsOptions } from './session-upstreams.ts'
 import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
 import type { ClientSession, UpstreamStatus } from './upstream.ts'
 import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
@@ -23,7 +23,7 @@ import { EraLinks } from '../eras/era-links.ts'
  * a call takes follows from the server and the client alone, so that the calls of a session always meet the same one.
  */
 export type ServerOptions = Omit<
-  SharedOptions & OwnOptions,
+  SharedOptions & SessionUpstreamsOptions,
   'keepsState' | 'listsChanged' | 'offered' | 'allowed' | 'ping'
 > & {
   /** It is one of several endpoints, and their set decides which one holds a session's subscriptions. */
@@ -51,10 +51,10 @@ export class ServerUpstreams {
   readonly #sessionCalls = new Set<PendingCall>()
 
   constructor(given: ServerOptions) {
-    const mail: ServerOptions['mail'] = (session, message) => {
-      if (!this.#bridge.pooled.receive(session, message)) given.mail(session, message)
+    const notifySession: ServerOptions['notifySession'] = (session, message) => {
+      if (!this.#bridge.pooled.receive(session, message)) given.notifySession(session, message)
     }
-    const options = { ...given, links: new EraLinks(given.links, given), mail }
+    const options = { ...given, links: new EraLinks(given.links, given), notifySession }
     this.#bridge = new EraBridge({
       ...options,
       isolation: () => this.#shared.isolation,
@@ -96,7 +96,7 @@ export class ServerUpstreams {
   }
 
   /** Sessions that have an upstream to themselves now. */
-  get ownCount(): number {
+  get perSessionCount(): number {
     return this.#own.count
   }
 
@@ -161,9 +161,9 @@ export class ServerUpstreams {
   }
 
   /** A notification of the client. Servers may perform by its method alone what has no id, so it is judged as a call is. */
-  tell(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
+  notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
     if (this.#allowance.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
-    this.#own.tell(session, notificationText(method, params ?? undefined))
+    this.#own.notify(session, notificationText(method, params ?? undefined))
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {

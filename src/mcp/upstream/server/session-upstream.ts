@@ -9,7 +9,7 @@ import type { ServerNotification, ServerRequest } from '../../protocol/server-me
 import type { LinkEnd } from '../connection/link.ts'
 import { McpConnection, type Audience } from '../connection/mcp-connection.ts'
 import { listsChangedBy, type ListKind } from '../listings/listings.ts'
-import type { OwnOptions } from './session-upstreams.ts'
+import type { SessionUpstreamsOptions } from './session-upstreams.ts'
 import type { UnderWay } from '../connection/requests.ts'
 import type { ClientSession } from './upstream.ts'
 
@@ -28,8 +28,8 @@ export class SessionUpstream implements Audience {
   readonly isSuccessor: boolean
   /** And nobody has told the session. */
   owesWord: boolean
-  readonly #options: OwnOptions
-  readonly #events: OwnEvents
+  readonly #options: SessionUpstreamsOptions
+  readonly #events: SessionUpstreamEvents
   readonly #idleMs: number
   #idleTimer: Timer
   readonly #startedAt: number
@@ -42,7 +42,11 @@ export class SessionUpstream implements Audience {
   #isGone = false
   #isBroken = false
 
-  constructor({ session, client, isContinued }: OwnUser, options: OwnOptions, events: OwnEvents) {
+  constructor(
+    { session, client, isContinued }: SessionUser,
+    options: SessionUpstreamsOptions,
+    events: SessionUpstreamEvents,
+  ) {
     const { server, links, clock, random, limits, mask, log } = options
     this.session = session
     this.#options = options
@@ -111,8 +115,8 @@ export class SessionUpstream implements Audience {
       return this.#options.questions.cancelled(connection.asker, notification, on)
     const isOfNoCall = method === 'notifications/resources/updated' || method === 'notifications/tasks/status'
     const call = on ?? (isOfNoCall ? null : this.#likelyCall())
-    if (call === null) this.#options.mail(this.session, text)
-    else call.hear(text)
+    if (call === null) this.#options.notifySession(this.session, text)
+    else call.onEvent(text)
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void {
@@ -124,14 +128,14 @@ export class SessionUpstream implements Audience {
       // SDKs also ask on the GET stream in a call: as on a pipe, any of them may be meant.
       calls: on === null ? connection.callsUnderWay() : [on],
       deliver: (message) => {
-        if (call === null || call.isOver) this.#options.mail(this.session, message)
-        else call.hear(message)
+        if (call === null || call.isOver) this.#options.notifySession(this.session, message)
+        else call.onEvent(message)
       },
     })
   }
 
   taskProgress(session: SessionId, message: JsonText): void {
-    this.#options.mail(session, message)
+    this.#options.notifySession(session, message)
   }
 
   missed(): void {
@@ -217,18 +221,18 @@ export class SessionUpstream implements Audience {
 }
 
 /** Whose it is. `isContinued`: it has used the server before, through another one. */
-export type OwnUser = { readonly session: SessionId; readonly client: ClientSession; readonly isContinued: boolean }
+export type SessionUser = { readonly session: SessionId; readonly client: ClientSession; readonly isContinued: boolean }
 
-export type OwnEvents = {
+export type SessionUpstreamEvents = {
   /** It takes calls. */
   opened(own: SessionUpstream): void
   /** Its server says that it offers something else. */
   listsChanged(own: SessionUpstream, kinds: readonly ListKind[]): void
   /** Once: it takes no call any more. */
-  ended(own: SessionUpstream, end: OwnEnd): void
+  ended(own: SessionUpstream, end: SessionUpstreamEnd): void
 }
 
-export type OwnEnd = {
+export type SessionUpstreamEnd = {
   /** Nobody here wanted that. */
   readonly isLost: boolean
   /** The server forgot its session, and may begin another at once. */

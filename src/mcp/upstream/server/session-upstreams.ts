@@ -14,8 +14,13 @@ import type { UpstreamLimits } from '../limits.ts'
 import type { LinkSource } from '../connection/link.ts'
 import { isUnknownTask, lostMemory, lostTask, restsOnMemory } from '../connection/lost-session-state.ts'
 import { listAskedBy, offerTooLarge, type ListKind } from '../listings/listings.ts'
-import { OwnLists, type Listed, type OwnListsOptions } from '../listings/session-listings.ts'
-import { SessionUpstream, type OwnEnd, type OwnEvents, type OwnUser } from './session-upstream.ts'
+import { SessionListings, type Listed, type SessionListingsOptions } from '../listings/session-listings.ts'
+import {
+  SessionUpstream,
+  type SessionUpstreamEnd,
+  type SessionUpstreamEvents,
+  type SessionUser,
+} from './session-upstream.ts'
 import type { ServerRequests } from '../connection/server-requests.ts'
 import type { ConnectionOutcome, Party } from '../connection/requests.ts'
 import { callTime, healthyAfter, timeOf } from './supervised-upstream.ts'
@@ -31,7 +36,7 @@ import type { RootsSource } from '../connection/roots.ts'
  * again with back-off. Where a session's upstream had to be made anew, wherever the one before was, its client is told once that
  * the server remembers nothing (see `lost-memory.ts`).
  */
-export type OwnOptions = {
+export type SessionUpstreamsOptions = {
   readonly server: ConfiguredServer
   readonly node: NodeId
   readonly links: LinkSource
@@ -44,28 +49,28 @@ export type OwnOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly limits: UpstreamLimits
-  mail(session: SessionId, message: JsonText): void
+  notifySession(session: SessionId, message: JsonText): void
   /** The server is a program that keeps state by session, so far as is known: what a new process of it can not know, matters. */
   keepsState(): boolean
   /** A session's upstream says that the server offers something else. */
   listsChanged(kinds: readonly ListKind[]): void
-} & Pick<OwnListsOptions, 'offered' | 'allowed'>
+} & Pick<SessionListingsOptions, 'offered' | 'allowed'>
 
 export class SessionUpstreams {
-  readonly #options: OwnOptions
+  readonly #options: SessionUpstreamsOptions
   /** Those that take calls; the one longest unused is first. */
   readonly #open = new Map<SessionId, SessionUpstream>()
   /** Those that take none any more, until they are closed. */
   readonly #leaving = new Set<SessionUpstream>()
   /** Of sessions that lost theirs. */
   readonly #reopenings = new Map<SessionId, Reopening>()
-  readonly #lists: OwnLists
-  readonly #events: OwnEvents
+  readonly #lists: SessionListings
+  readonly #events: SessionUpstreamEvents
   #isStopping = false
 
-  constructor(options: OwnOptions) {
+  constructor(options: SessionUpstreamsOptions) {
     this.#options = options
-    this.#lists = new OwnLists({
+    this.#lists = new SessionListings({
       ...options,
       server: options.server.name,
       find: (session) => this.#listed(session),
@@ -81,7 +86,7 @@ export class SessionUpstreams {
     return this.#open.size
   }
 
-  call(call: Call, caller: OwnCaller): Promise<Outcome> {
+  call(call: Call, caller: SessionCaller): Promise<Outcome> {
     const list = listAskedBy(call.method)
     if (list === undefined) return this.#perform(call, caller)
     // Who has the cursor of a page has its beginning.
@@ -89,14 +94,14 @@ export class SessionUpstreams {
     return this.#lists.during(caller, list, () => this.#list(call, caller))
   }
 
-  async #list(call: Call, caller: OwnCaller): Promise<Outcome> {
+  async #list(call: Call, caller: SessionCaller): Promise<Outcome> {
     const { limits, server } = this.#options
     const outcome = await this.#perform(call, caller)
     const isTooLarge = outcome.kind === 'result' && outcome.result.length > limits.offerBytesMax
     return isTooLarge ? { kind: 'rejected', error: offerTooLarge(server.name, limits) } : outcome
   }
 
-  async #perform(call: Call, { session, client, party, cancelled }: OwnCaller): Promise<Outcome> {
+  async #perform(call: Call, { session, client, party, cancelled }: SessionCaller): Promise<Outcome> {
     const { clock, server } = this.#options
     const deadline = clock.monotonic() + timeOf(call, server)
     const isContinued = call.origin?.isContinued === true
@@ -131,13 +136,13 @@ export class SessionUpstreams {
   }
 
   /** Passes on what a client says, where its session has an upstream. */
-  tell(session: SessionId, text: string): void {
+  notify(session: SessionId, text: string): void {
     const own = this.#open.get(session)
     if (own === undefined) return
     // It must not be overtaken by the call that follows it.
-    if (own.isOpen) return own.connection.tell(text)
+    if (own.isOpen) return own.connection.notify(text)
     void own.opened.then((failure) => {
-      if (failure === null) own.connection.tell(text)
+      if (failure === null) own.connection.notify(text)
     })
   }
 
@@ -179,7 +184,7 @@ export class SessionUpstreams {
   }
 
   /** The session's upstream, opened if need be, as the one used last. */
-  #use(user: OwnUser): SessionUpstream | OperatingError {
+  #use(user: SessionUser): SessionUpstream | OperatingError {
     const { session } = user
     const known = this.#open.get(session)
     if (known !== undefined) {
@@ -238,7 +243,7 @@ export class SessionUpstreams {
     return this.#open.size < isolatedMax
   }
 
-  #onEnded(own: SessionUpstream, end: OwnEnd): void {
+  #onEnded(own: SessionUpstream, end: SessionUpstreamEnd): void {
     const { session } = own
     if (this.#open.get(session) === own) this.#open.delete(session)
     this.#leaving.add(own)
@@ -247,7 +252,7 @@ export class SessionUpstreams {
   }
 
   /** Calls open it again, but not in a hurry; where the session is subscribed to something that needs no call. */
-  #lost({ session, isOpen, callers, owesWord }: SessionUpstream, { isForgotten, livedMs }: OwnEnd): void {
+  #lost({ session, isOpen, callers, owesWord }: SessionUpstream, { isForgotten, livedMs }: SessionUpstreamEnd): void {
     const { clock, limits, log, server } = this.#options
     const { restartsMax } = limits
     const reopening = this.#reopeningOf(session)
@@ -310,7 +315,7 @@ export class SessionUpstreams {
   }
 }
 
-export type OwnCaller = {
+export type SessionCaller = {
   readonly session: SessionId
   readonly client: ClientSession
   readonly party: Party

@@ -36,7 +36,7 @@ import type { UpstreamStatus } from './upstream.ts'
 export type SharedOptions = Omit<SupervisedOptions, 'audience' | 'ready' | 'lost' | 'refused'> & {
   readonly clients: Clients
   readonly questions: ServerRequests
-  mail(session: SessionId, message: JsonText): void
+  notifySession(session: SessionId, message: JsonText): void
 }
 
 export class SharedUpstream implements Audience {
@@ -159,7 +159,7 @@ export class SharedUpstream implements Audience {
         return this.#resourceUpdated(notification)
       case 'notifications/elicitation/complete': {
         const session = this.#elicitations.ownerOf(notification)
-        if (on === null && session !== undefined) return this.#options.mail(session, text)
+        if (on === null && session !== undefined) return this.#options.notifySession(session, text)
         break
       }
       case 'notifications/message': {
@@ -168,15 +168,15 @@ export class SharedUpstream implements Audience {
         // these are of several sessions it may tell one of them what another has asked.
         const call = on ?? (connection.hasStreams ? null : connection.newestCallOfOnlySession())
         if (call === null) break
-        if (this.#passesLevel(call.party, notification)) call.hear(text)
+        if (this.#passesLevel(call.party, notification)) call.onEvent(text)
         return
       }
       case 'notifications/tasks/status': {
         const session = connection.tasks.sessionOf(notification)
-        if (session !== null) return this.#options.mail(session, text)
+        if (session !== null) return this.#options.notifySession(session, text)
       }
     }
-    if (on !== null) on.hear(text)
+    if (on !== null) on.onEvent(text)
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
@@ -197,14 +197,14 @@ export class SharedUpstream implements Audience {
       session,
       calls: call === null ? [] : [call],
       deliver: (message) => {
-        if (call === null || call.isOver) this.#options.mail(session, message)
-        else call.hear(message)
+        if (call === null || call.isOver) this.#options.notifySession(session, message)
+        else call.onEvent(message)
       },
     })
   }
 
   taskProgress(session: SessionId, message: JsonText): void {
-    this.#options.mail(session, message)
+    this.#options.notifySession(session, message)
   }
 
   missed(): void {
@@ -223,7 +223,7 @@ export class SharedUpstream implements Audience {
       const { session } = hearer
       if (told.has(session) || !this.#isSubscribed(hearer)) continue
       told.add(session)
-      this.#options.mail(session, notification.text)
+      this.#options.notifySession(session, notification.text)
     }
   }
 
@@ -329,9 +329,9 @@ export class SharedUpstream implements Audience {
   }
 
   /** Requests over HTTP overtake each other: the end of one session's subscription must not end that of the next. */
-  async #inTurn(uri: string, say: () => Promise<Outcome>): Promise<Outcome> {
+  async #inTurn(uri: string, sendControl: () => Promise<Outcome>): Promise<Outcome> {
     const before = this.#turns.get(uri)
-    const turn = before === undefined ? say() : before.then(say, say)
+    const turn = before === undefined ? sendControl() : before.then(sendControl, sendControl)
     this.#turns.set(uri, turn)
     try {
       return await turn
@@ -367,21 +367,21 @@ export class SharedUpstream implements Audience {
     const { wanted } = this.#levels
     if (wanted === null || wanted === this.#level || this.#supervised.connection === null) return
     this.#level = wanted
-    this.#say('logging/setLevel', toJsonText({ level: wanted }))
+    this.#sendControl('logging/setLevel', toJsonText({ level: wanted }))
   }
 
   #saySubscribed(uri: string): void {
     if (this.#subscribed.has(uri) || this.#supervised.connection === null) return
     this.#subscribed.add(uri)
-    this.#say('resources/subscribe', toJsonText({ uri }))
+    this.#sendControl('resources/subscribe', toJsonText({ uri }))
   }
 
   #sayUnsubscribed(uri: string): void {
-    if (this.#subscribed.delete(uri)) this.#say('resources/unsubscribe', toJsonText({ uri }))
+    if (this.#subscribed.delete(uri)) this.#sendControl('resources/unsubscribe', toJsonText({ uri }))
   }
 
   /** What nobody waits for: a server that refuses it had said so to who asked first. */
-  #say(method: string, params: JsonText): void {
+  #sendControl(method: string, params: JsonText): void {
     const { connection } = this.#supervised
     connection?.ask(method, params).catch((error: unknown) => {
       this.#options.log.warn('upstream-restore-failed', { method, error })

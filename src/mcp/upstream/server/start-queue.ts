@@ -3,7 +3,7 @@
  * start has a turn of the event loop to itself, and what other nodes and clients say is heard in between, however many sessions
  * want a process at once.
  */
-export class StartTurns {
+export class StartQueue {
   readonly #waiting = new Set<() => void>()
   #next: NodeJS.Immediate | null = null
 

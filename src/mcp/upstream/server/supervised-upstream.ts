@@ -16,7 +16,7 @@ import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 import { isolationOf } from './isolation-of.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
-import { McpConnection, ownIdentity, type Audience } from '../connection/mcp-connection.ts'
+import { McpConnection, nodeIdentity, type Audience } from '../connection/mcp-connection.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
 import { refreshListMethod, type ListKind } from '../listings/listings.ts'
 import type { CallTime } from '../connection/requests.ts'
@@ -213,7 +213,7 @@ export class SupervisedUpstream {
     const { server, version, log, clock, random, limits, links, mask, audience } = this.#options
     return new McpConnection({
       server: server.name,
-      identity: ownIdentity(version),
+      identity: nodeIdentity(version),
       roots: this.#options.roots,
       log,
       clock,

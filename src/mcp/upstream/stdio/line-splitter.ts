@@ -30,7 +30,7 @@ export class LineSplitter {
       if (this.#parts.length > 0 || this.#skipping || end - at > this.#bytesMax) {
         this.#add(chunk.subarray(at, end))
         this.finish()
-      } else this.#tell(chunk.toString('utf8', at, end))
+      } else this.#notify(chunk.toString('utf8', at, end))
       at = end + 1
     }
   }
@@ -39,11 +39,11 @@ export class LineSplitter {
   finish(): void {
     const text = this.#take()
     if (this.#skipping) this.#events.dropped?.(null)
-    else this.#tell(text)
+    else this.#notify(text)
     this.#skipping = false
   }
 
-  #tell(text: string): void {
+  #notify(text: string): void {
     if (text !== '') this.#events.line(text.endsWith('\r') ? text.slice(0, -1) : text)
   }
 

@@ -6,7 +6,7 @@ import { readServerMessages } from '../../protocol/server-messages.ts'
 import { Child, type ChildOptions } from './child-process.ts'
 import { LineSplitter } from './line-splitter.ts'
 import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
-import type { StartTurns } from '../server/start-queue.ts'
+import type { StartQueue } from '../server/start-queue.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
 
@@ -22,7 +22,7 @@ export function stdioLinks(options: StdioOptions): LinkSource {
 }
 
 /** `turns`: of all servers of this node. */
-type StdioOptions = ChildOptions & { readonly turns: StartTurns }
+type StdioOptions = ChildOptions & { readonly turns: StartQueue }
 
 /** `id` null: a notification or an answer. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
@@ -107,7 +107,7 @@ class StdioLink implements Link {
     if (refusal !== null) this.#events.failed(id, refusal)
   }
 
-  tell(text: string): Promise<void> {
+  notify(text: string): Promise<void> {
     if (!this.#hasEnded && this.#enqueue(null, text) !== null)
       this.#options.log.warn('upstream-message-dropped', { reason: 'its stdin queue is full' })
     return Promise.resolve()

@@ -39,7 +39,7 @@ function keyedNode() {
     state: { ...handle, propose },
     answers: { save: (kind, text) => ({ kind, text }), load: ({ text }) => text },
     rpc: new PeerRpc({ node: 'n1', clock, log }),
-    kept: { call: (call, caller, upstreams) => upstreams.call(call, caller, new LightSignal()) },
+    resumableCalls: { call: (call, caller, upstreams) => upstreams.call(call, caller, new LightSignal()) },
     policyOf: () => defaultRoutingPolicy,
     during: (work) => work(),
     nextCallId: () => 'id',

@@ -56,7 +56,7 @@ describe('a drain', () => {
     traffic.begin()
     world.wanted = 'drain'
     draining.look()
-    expect([draining.takes, draining.takesCalls, did]).toEqual(['known-sessions', true, ['say draining']])
+    expect([draining.accepts, draining.takesCalls, did]).toEqual(['known-sessions', true, ['say draining']])
     expect(draining.reason).toBe(
       'this node is being drained: it accepts no new sessions; to cancel: quorate node drain n1 --cancel',
     )
@@ -67,11 +67,11 @@ describe('a drain', () => {
     clock.advance(999)
     expect(draining.phase).toBe('draining')
     clock.advance(1)
-    expect([draining.phase, draining.takes, draining.takesCalls]).toEqual(['drained', 'nothing', false])
+    expect([draining.phase, draining.accepts, draining.takesCalls]).toEqual(['drained', 'nothing', false])
     expect(did).toEqual(['say draining', 'say drained', 'abandon'])
     world.wanted = null
     draining.look()
-    expect([draining.takes, draining.reason, clock.timers]).toEqual(['everything', null, 0])
+    expect([draining.accepts, draining.reason, clock.timers]).toEqual(['everything', null, 0])
     expect(did.at(-1)).toBe('say serving')
   })
 
@@ -81,7 +81,7 @@ describe('a drain', () => {
     world.wanted = 'drain'
     draining.look()
     clock.advance(limitMs * 0.75)
-    expect([draining.takes, draining.takesCalls]).toEqual(['endings', false])
+    expect([draining.accepts, draining.takesCalls]).toEqual(['endings', false])
     clock.advance(limitMs * 0.25)
     expect([draining.phase, did.at(-1)]).toEqual(['drained', 'abandon'])
   })

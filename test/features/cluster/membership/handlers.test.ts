@@ -22,7 +22,7 @@ it.each([
   ['DELETE', '/v1/kv/k'],
   ['GET', '/v1/kv?watch=*'],
 ])('a drained node sends %s %s elsewhere', async (method, path, body) => {
-  const admit = () => refuseIfDrained('n1', { takes: 'nothing' })
+  const admit = () => refuseIfDrained('n1', { accepts: 'nothing' })
   const { send, stop } = await startAdmin({ admit, kv: new KvStore({}, admit) })
   onTestFinished(stop)
   expect((await send({ method, path, body })).json).toMatchObject({ error: { code: 'draining', retry: 'elsewhere' } })

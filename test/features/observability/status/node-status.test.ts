@@ -14,7 +14,7 @@ function makeViews(parts: Partial<StatusParts>): NodeStatus {
     consensus: consensusWith({ raft: raftOf('n2', 'n1') }),
     caughtUp: () => true,
     isStopping: () => false,
-    draining: { phase: 'serving', takes: 'everything', reason: null },
+    draining: { phase: 'serving', accepts: 'everything', reason: null },
     ...parts,
   }
   return new NodeStatus(given as StatusParts)
@@ -77,7 +77,7 @@ describe('a node is ready', () => {
       `node n1 is not in the cluster's configuration: it is not added yet, or was removed: then ${comeBack}`,
       {
         consensus: consensusWith({ raft: raftOf('n2', 'n2') }),
-        draining: { phase: 'drained', takes: 'nothing', reason: 'it was to leave, by its own disk' },
+        draining: { phase: 'drained', accepts: 'nothing', reason: 'it was to leave, by its own disk' },
       },
     ],
     ["the log is not applied up to the leader's commit yet", { caughtUp: () => false }],
@@ -86,7 +86,7 @@ describe('a node is ready', () => {
       { caughtUp: () => false, consensus: consensusWith({ raft: raftOf('n2', 'n1'), isDiskFull: true }) },
     ],
     ['this node is stopping', { isStopping: () => true }],
-    ['it drains', { draining: { phase: 'draining', takes: 'known-sessions', reason: 'it drains' } }],
+    ['it drains', { draining: { phase: 'draining', accepts: 'known-sessions', reason: 'it drains' } }],
     ['no leader is known', { consensus: consensusWith({ raft: raftOf(null, 'n1', 'n2', 'n3') }), reachable: isN3 }],
   ])('and not while: %s', (reason, parts) => {
     expect(makeViews(parts).readiness()).toEqual({ ready: false, reasons: [reason] })

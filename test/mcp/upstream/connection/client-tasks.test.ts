@@ -11,7 +11,7 @@ function make() {
   const tasks = new ClientTasks({ clock: { monotonic: () => now }, max: 3, keptMs: 1000 })
   const connect = (): Asker & { readonly told: string[] } => {
     const told: string[] = []
-    return { open: new Map(), told, answer: () => undefined, tell: (text) => void told.push(text) }
+    return { open: new Map(), told, answer: () => undefined, notify: (text) => void told.push(text) }
   }
   let questions = 0
   return {

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { nodeOfQuestion } from '../../../../src/mcp/calls/server-request-ids.ts'
+import { nodeOfServerRequest } from '../../../../src/mcp/calls/server-request-ids.ts'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
 import type { UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
@@ -48,20 +48,20 @@ async function asked(test: UnderTest, session: SessionId, input: object = questi
 
 const answered = async (call: ReturnType<UnderTest['call']>) => resultOf(await call).structuredContent
 const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((mail) => mail.session === session).map(({ message }) => heardOf(message))
+  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
 
 describe('a question of a server to a client', () => {
   it('comes in the call, with an id of ours that names this node, and otherwise as the server wrote it', async () => {
     const { test, a } = await start()
     const { call, first, id } = await asked(test, a)
-    expect(nodeOfQuestion(id)).toBe(testNode)
+    expect(nodeOfServerRequest(id)).toBe(testNode)
     expect(first.text).toBe(
       `{"jsonrpc":"2.0","id":"${id}","method":"elicitation/create","params":{"message":"Who?","_meta":{"progressToken":"${id}","x":1}}}`,
     )
     expect(test.upstreams.figures().questions).toBe(1)
-    test.upstreams.say(a, {
+    test.upstreams.sendControl(a, {
       kind: 'answer',
-      question: id,
+      serverRequestId: id,
       result: asJsonText('{"action":"accept","content":{"n":12345678901234567890}}'),
     })
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', result: { action: 'accept' } } })
@@ -72,21 +72,21 @@ describe('a question of a server to a client', () => {
     const { test, a } = await start()
     const { call, id } = await asked(test, a)
     const error = { code: -1, message: 'User rejected', data: { x: [1] } }
-    test.upstreams.say(a, { kind: 'refusal', question: id, error: toJsonText(error) })
+    test.upstreams.sendControl(a, { kind: 'refusal', serverRequestId: id, error: toJsonText(error) })
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', error } })
   })
 
   it('is answered by nobody but the session that was asked, and once', async () => {
     const { test, a, b } = await start()
     const { call, id } = await asked(test, a)
-    test.upstreams.say(b, { kind: 'answer', question: id, result: asJsonText('{"from":"b"}') })
-    test.upstreams.say(a, {
+    test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"b"}') })
+    test.upstreams.sendControl(a, {
       kind: 'answer',
-      question: `${id}x` as ServerRequestId,
+      serverRequestId: `${id}x` as ServerRequestId,
       result: asJsonText('{"from":"guess"}'),
     })
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{"from":"a"}') })
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{"from":"a again"}') })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"a"}') })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"a again"}') })
     expect(await answered(call)).toMatchObject({ answer: { result: { from: 'a' } } })
   })
 
@@ -94,8 +94,8 @@ describe('a question of a server to a client', () => {
     const { test, a, b } = await start()
     const [one, two] = [await asked(test, a), await asked(test, b)]
     expect(one.id).not.toBe(two.id)
-    test.upstreams.say(b, { kind: 'answer', question: two.id, result: asJsonText('{"from":"b"}') })
-    test.upstreams.say(a, { kind: 'answer', question: one.id, result: asJsonText('{"from":"a"}') })
+    test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: two.id, result: asJsonText('{"from":"b"}') })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: one.id, result: asJsonText('{"from":"a"}') })
     expect(await answered(one.call)).toMatchObject({ answer: { id: 'ask-1', result: { from: 'a' } } })
     expect(await answered(two.call)).toMatchObject({ answer: { id: 'ask-1', result: { from: 'b' } } })
   })
@@ -104,8 +104,8 @@ describe('a question of a server to a client', () => {
     const { test, a } = await start()
     const { call, id } = await asked(test, a)
     const params = toJsonText({ progressToken: id, progress: 1, message: 'typing' })
-    test.upstreams.say(a, { kind: 'progress', question: id, params })
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{}') })
+    test.upstreams.sendControl(a, { kind: 'progress', serverRequestId: id, params })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{}') })
     expect(await answered(call)).toMatchObject({ progress: [{ progressToken: 7, progress: 1, message: 'typing' }] })
   })
 
@@ -119,15 +119,25 @@ describe('a question of a server to a client', () => {
       method: 'notifications/cancelled',
       params: { requestId: first?.id, reason: 'changed my mind' },
     })
-    test.upstreams.say(a, { kind: 'answer', question: first?.id as ServerRequestId, result: asJsonText('{}') })
+    test.upstreams.sendControl(a, {
+      kind: 'answer',
+      serverRequestId: first?.id as ServerRequestId,
+      result: asJsonText('{}'),
+    })
     expect(await answered(call)).toEqual({ answer: 'none' })
   })
 
   it('that comes after its call is mail, and is answered all the same', async () => {
     const { test, a } = await start()
     await test.call(name, 'later', { delayMs: 20 }, { session: a })
-    const mail = await waitFor('the mail', () => mailsTo(test, a).find(({ method }) => method === 'roots/list'))
-    test.upstreams.say(a, { kind: 'answer', question: mail.id as ServerRequestId, result: asJsonText('{"roots":[]}') })
+    const notifySession = await waitFor('the mail', () =>
+      mailsTo(test, a).find(({ method }) => method === 'roots/list'),
+    )
+    test.upstreams.sendControl(a, {
+      kind: 'answer',
+      serverRequestId: notifySession.id as ServerRequestId,
+      result: asJsonText('{"roots":[]}'),
+    })
     await waitFor('the answer', async () => {
       const { said } = resultOf(await test.call(name, 'who', {}, { session: a })).structuredContent as {
         said: string[]
@@ -143,7 +153,7 @@ describe('a question of a server to a client', () => {
     const askedAt = performance.now()
     const { call, id } = await asked(test, a)
     await waitFor('more than the time', () => performance.now() > askedAt + 600)
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{"late":1}') })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{"late":1}') })
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
@@ -156,7 +166,11 @@ describe('a question of a server to a client', () => {
     void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, heard })
     const { id } = await waitFor('the question', () => heard[0])
     await waitFor('more than the time', () => performance.now() > askedAt + 600)
-    test.upstreams.say(a, { kind: 'answer', question: id as ServerRequestId, result: asJsonText('{"late":1}') })
+    test.upstreams.sendControl(a, {
+      kind: 'answer',
+      serverRequestId: id as ServerRequestId,
+      result: asJsonText('{"late":1}'),
+    })
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
@@ -164,7 +178,7 @@ describe('a question of a server to a client', () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const { call, id } = await asked(test, a, { ...question, hangs: true })
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText('{}') })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{}') })
     expect(messageOf(await call)).toMatch(/^server sessions did not answer tools\/call ask within \d+ ms$/)
   })
 
@@ -303,28 +317,28 @@ describe('a task of a client', () => {
       const heard: Heard[] = []
       const call = test.call(server, 'ask', sampling, { session: a, heard })
       const id = (await waitFor('the question', () => heard[0])).id as ServerRequestId
-      test.upstreams.say(a, { kind: 'answer', question: id, result: task(`of ${server}`) })
+      test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: task(`of ${server}`) })
       expect(await answered(call)).toMatchObject({ answer: { result: { task: { taskId: `of ${server}` } } } })
       ids.set(server, id)
     }
     const heardBy = async (server: ServerName) =>
       resultOf(await test.call(server, 'who', {}, { session: a })).structuredContent as Record<string, unknown[]>
-    return { test, a, other, question: ids.get(name) as ServerRequestId, heardBy }
+    return { test, a, other, serverRequestId: ids.get(name) as ServerRequestId, heardBy }
   }
 
   it('has its progress and its status told to the server that asked for it, and to no other', async () => {
-    const { test, a, other, question: token, heardBy } = await startTwo()
+    const { test, a, other, serverRequestId: token, heardBy } = await startTwo()
     const b = addSession(test, 'b', askable)
     const progress = (session: SessionId, value: number): void =>
-      test.upstreams.say(session, {
+      test.upstreams.sendControl(session, {
         kind: 'progress',
-        question: token,
+        serverRequestId: token,
         params: toJsonText({ progressToken: token, progress: value }),
       })
     progress(b, 1)
     progress(a, 2)
-    for (const session of [b, a]) test.upstreams.say(session, status('of sessions', ',"x":1.0'))
-    test.upstreams.say(a, status('of nobody'))
+    for (const session of [b, a]) test.upstreams.sendControl(session, status('of sessions', ',"x":1.0'))
+    test.upstreams.sendControl(a, status('of nobody'))
     expect(await heardBy(name)).toMatchObject({
       progress: [{ progressToken: 'mine', progress: 2 }],
       statuses: [{ taskId: 'of sessions', status: 'completed', x: 1 }],
@@ -336,7 +350,7 @@ describe('a task of a client', () => {
     const { test, a } = await startTwo()
     const { call, id } = await asked(test, a, { method: 'tasks/list', params: {} })
     const list = '{"tasks":[{"taskId":"of other"},{"taskId":"of sessions","x":1.0}],"y":2.0}'
-    test.upstreams.say(a, { kind: 'answer', question: id, result: asJsonText(list) })
+    test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText(list) })
     expect(await answered(call)).toMatchObject({
       answer: { result: { tasks: [{ taskId: 'of sessions', x: 1 }], y: 2 } },
     })

@@ -10,7 +10,7 @@ function begun(id: number, session: SessionId, taskId: string): AnsweredCall {
   const origin = { session, requestId: toJsonText(id), isKept: false, isContinued: false }
   return {
     id,
-    party: { origin, listener: { hear: () => undefined, hasCaller: true } },
+    party: { origin, listener: { onEvent: () => undefined, hasCaller: true } },
     token: null,
     result: toJsonText({ task: { taskId } }),
   }

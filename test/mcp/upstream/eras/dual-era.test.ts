@@ -34,7 +34,7 @@ it('keeps the output schemas and results that an SDK 2 server has in the legacy 
   const outputOf = async (server, name, client?) => {
     const params = JSON.stringify({ name })
     const call = { id: 'c', server, method: 'tools/call', params, timeoutMs: null, origin: null, client }
-    const listener = { hear: () => undefined, hasCaller: true }
+    const listener = { onEvent: () => undefined, hasCaller: true }
     return resultOf(await under.upstreams.call(call, listener, new AbortController().signal)).structuredContent
   }
 

@@ -51,7 +51,7 @@ async function start(given: object, settings = {}) {
     }
     const outcome = await under.upstreams.call(
       call,
-      { hear: () => undefined, hasCaller: true },
+      { onEvent: () => undefined, hasCaller: true },
       new AbortController().signal,
     )
     return outcome.kind === 'result' && resultOf(outcome)['era']

@@ -23,11 +23,11 @@ async function suspend() {
   const send = (params, continuation?) =>
     calls.call(
       { method: 'tools/call', params: JSON.stringify(params), client: { capabilities: '{"roots":{}}' }, continuation },
-      { hear: (text) => heard.push(JSON.parse(text)) },
+      { onEvent: (text) => heard.push(JSON.parse(text)) },
       new LightSignal(),
     )
   const first = send({ _meta: { progressToken: 'first' } })
-  started[0].listener.hear('{"id":"q","method":"roots/list"}')
+  started[0].listener.onEvent('{"id":"q","method":"roots/list"}')
   const continuation = continuationOf((await first).result)
   const retry = () => send({ inputResponses: { q: { roots: [] } }, _meta: { progressToken: 'second' } }, continuation)
   return { calls, started, responses, timers, heard, retry, traffic }
@@ -39,7 +39,7 @@ it('delivers the input once and reports progress with the token of the retry', a
   const { started, responses, heard, retry } = await suspend()
   const outcome = retry()
   expect((await retry()).kind).toBe('error')
-  started[0].listener.hear('{"method":"notifications/progress","params":{"progressToken":"first"}}')
+  started[0].listener.onEvent('{"method":"notifications/progress","params":{"progressToken":"first"}}')
   started[0].resolve(done)
   expect(await outcome).toEqual(done)
   expect(responses).toEqual([{ result: '{"roots":[]}' }])

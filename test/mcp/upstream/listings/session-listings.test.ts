@@ -5,7 +5,7 @@ import { asJsonText } from '../../../../src/std/json-text.ts'
 import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import type { McpConnection } from '../../../../src/mcp/upstream/connection/mcp-connection.ts'
 import type { ListReply } from '../../../../src/mcp/upstream/listings/listings.ts'
-import { OwnLists, type Listed } from '../../../../src/mcp/upstream/listings/session-listings.ts'
+import { SessionListings, type Listed } from '../../../../src/mcp/upstream/listings/session-listings.ts'
 import type { ConfiguredServer } from '../../../../src/model/configured-server.ts'
 import type { ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { countingClock } from '../../../counting-clock.ts'
@@ -109,7 +109,7 @@ describe("a session's own lists", () => {
     const session = addSession(test, 'a', { path: `/mcp/${name}`, capabilities: {} })
     await play(test, session, { growOwn: true })
     await told(test, 1)
-    expect(test.mails.map((mail) => mail.session)).toEqual([session])
+    expect(test.mails.map((notifySession) => notifySession.session)).toEqual([session])
   })
 
   it('are told of a change of what all are offered by the catalog alone', async () => {
@@ -192,13 +192,13 @@ describe("a session's own lists", () => {
     const other = addSession(test, 'b', { path: `/mcp/${name}`, capabilities: { roots: whole } })
     await play(test, session, { growOwn: true })
     await changesUntilAnother(test, other)
-    expect(test.mails.map((mail) => mail.session)).toEqual([other])
+    expect(test.mails.map((notifySession) => notifySession.session)).toEqual([other])
   })
 })
 
 /** Of one session, `upstream` of which is what it has now. */
-function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = new Set<object>()): OwnLists {
-  return new OwnLists({
+function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = new Set<object>()): SessionListings {
+  return new SessionListings({
     server: name,
     clock: countingClock(timers),
     log: silentLog,
@@ -206,7 +206,7 @@ function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = 
     find: () => test.upstream,
     offered: () => Promise.resolve(null),
     allowed: (_kind, list) => list,
-    mail: (_session, message) => test.mails.push(message),
+    notifySession: (_session, message) => test.mails.push(message),
   })
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { keptCallsDefaults } from '../../../../src/mcp/calls/resumable-calls.ts'
+import { resumableCallsDefaults } from '../../../../src/mcp/calls/resumable-calls.ts'
 import { defaultLimits } from '../../../../src/mcp/gateway/shared/limits.ts'
 import { callTime, timeOf } from '../../../../src/mcp/upstream/server/supervised-upstream.ts'
 
@@ -20,6 +20,6 @@ describe('the time that a server has for a call', () => {
 
 describe('the outcome of a call', () => {
   it('is kept wherever its client may have been given an event id', () => {
-    expect(keptCallsDefaults.keepAfterMs * 2).toBeLessThanOrEqual(defaultLimits.streamAfterMs)
+    expect(resumableCallsDefaults.keepAfterMs * 2).toBeLessThanOrEqual(defaultLimits.streamAfterMs)
   })
 })

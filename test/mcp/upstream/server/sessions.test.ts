@@ -67,7 +67,7 @@ async function who(test: UnderTest, session?: SessionId): Promise<Who> {
 
 const pids = (): number[] => (existsSync(record) ? readFileSync(record, 'utf8').trim().split('\n').map(Number) : [])
 const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((mail) => mail.session === session).map(({ message }) => heardOf(message))
+  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
 const subscriptionsTo = (...uris: string[]) => uris.map((uri) => ({ server: name, uri }))
 const pinned = { pins: new Map([[name, testNode]]) }
 
@@ -324,7 +324,7 @@ describe("a session's own process", () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: null } as const
-    test.upstreams.say(a, { ...word, server: name })
+    test.upstreams.sendControl(a, { ...word, server: name })
     // It has no older answer about roots: it asks for them when it wants to know them.
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
     expect(pids()).toHaveLength(2)
@@ -335,8 +335,8 @@ describe("a session's own process", () => {
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
     await Promise.all([who(test, a), who(test, b)])
     const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: asJsonText('{}') } as const
-    test.upstreams.say(a, { ...word, server: null })
-    test.upstreams.say(a, { ...word, server: 'other' as ServerName })
+    test.upstreams.sendControl(a, { ...word, server: null })
+    test.upstreams.sendControl(a, { ...word, server: 'other' as ServerName })
     expect((await who(test, a)).said).toEqual(['notifications/initialized', 'notifications/roots/list_changed'])
     expect((await who(test, b)).said).toEqual(['notifications/initialized'])
   })
@@ -349,7 +349,7 @@ describe("a session's own process", () => {
       ['tools/call', '{"name":"rm"}'],
       ['vendor/x', '{"name":"rm"}'],
     ] as const)
-      test.upstreams.say(a, { kind: 'notification', server: name, method, params: asJsonText(params) })
+      test.upstreams.sendControl(a, { kind: 'notification', server: name, method, params: asJsonText(params) })
     expect((await who(test, a)).said).toEqual(['notifications/initialized', 'vendor/x'])
   })
 

@@ -59,7 +59,7 @@ async function open({ server, test }: { server: AskingServer; test: UnderTest },
 const whats = ({ heard }: AskingServer, of: RegExp): string[] =>
   heard.map(({ what }) => what).filter((what) => of.test(what))
 const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((mail) => mail.session === session).map(({ message }) => heardOf(message))
+  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
 const setLevel = (level: string) => ({ method: 'logging/setLevel', params: toJsonText({ level }) })
 const subscribe = (uri: string) => ({ method: 'resources/subscribe', params: toJsonText({ uri }) })
 const unsubscribe = (uri: string) => ({ method: 'resources/unsubscribe', params: toJsonText({ uri }) })
@@ -120,7 +120,11 @@ describe('a question on a connection that sessions share', () => {
     call.send({ id: 'second', method: 'elicitation/create', params: {} })
     await waitFor('the next question', () => heard.length === 2)
     expect(heard.map(({ method }) => method)).toEqual(['elicitation/create', 'elicitation/create'])
-    test.upstreams.say(a, { kind: 'answer', question: heard[0]?.id as ServerRequestId, result: asJsonText('{"x":1}') })
+    test.upstreams.sendControl(a, {
+      kind: 'answer',
+      serverRequestId: heard[0]?.id as ServerRequestId,
+      result: asJsonText('{"x":1}'),
+    })
     await waitFor('the answer', () => server.heard.some(({ message }) => message.id === 'first'))
     call.end()
     expect((await outcome).kind).toBe('result')
@@ -153,9 +157,9 @@ describe('a question on a connection that sessions share', () => {
     const two = await open({ server, test }, 'two', { session: b })
     for (const { call } of [two, one]) call.send({ id: 0, method: 'elicitation/create', params: {} })
     await waitFor('the questions', () => one.heard.length + two.heard.length === 2)
-    test.upstreams.say(b, {
+    test.upstreams.sendControl(b, {
       kind: 'answer',
-      question: two.heard[0]?.id as ServerRequestId,
+      serverRequestId: two.heard[0]?.id as ServerRequestId,
       result: asJsonText('{"from":"b"}'),
     })
     const answer = await waitFor('the answer', () => server.heard.find(({ what }) => what === 'answer'))
@@ -173,7 +177,11 @@ describe('a question on a connection that sessions share', () => {
       const before = heard.length
       call.send({ id: taskId, method: 'sampling/createMessage', params: { task: {} } })
       const question = (await waitFor('the question', () => heard[before])).id as ServerRequestId
-      test.upstreams.say(session, { kind: 'answer', question, result: toJsonText({ task: { taskId } }) })
+      test.upstreams.sendControl(session, {
+        kind: 'answer',
+        serverRequestId: question,
+        result: toJsonText({ task: { taskId } }),
+      })
     }
     await begin(one, a, 'of a')
     await begin(one, a, 'of both')
