@@ -3,28 +3,28 @@ import type { NodeId, ServerName, SessionId } from './ids.ts'
 import type { LogLevel } from './log-level.ts'
 import type { Revision } from './revision.ts'
 
-/** What is settled when a client's session begins, for its whole life. */
+/** The properties of a client session that are fixed when it opens. */
 export type SessionOpening = {
   readonly id: SessionId
-  /** Path of its endpoint: `/mcp`, `/mcp/{server}`, `/mcp/group/{group}`. */
+  /** The endpoint path: `/mcp`, `/mcp/{server}` or `/mcp/group/{group}`. */
   readonly path: string
   readonly transport: 'streamable-http' | 'sse'
   readonly protocolVersion: string
-  /** The client's own words in initialize: objects of at most `sessionTextBytesMax` bytes. */
+  /** As sent in `initialize`. This and `capabilities` are objects of at most `sessionTextBytesMax` bytes each. */
   readonly clientInfo: JsonText
   readonly capabilities: JsonText
-  /** Unused for so long in log time, ms, it ends. */
+  /** Idle timeout, in ms of log time. */
   readonly idleMs: number
 }
 
-/** A client's session of the legacy era, as all nodes know it. */
+/** The replicated record of a legacy-era client session. */
 export type SessionRecord = SessionOpening & {
-  /** Of its opening. */
+  /** The revision at which the session opened. */
   readonly revision: Revision
   /** Log time, ms. */
   readonly openedAt: number
   readonly usedAt: number
-  /** What the client asked for with logging/setLevel; null: it did not. */
+  /** The level requested with `logging/setLevel`, or null if none was. */
   readonly level: LogLevel | null
   readonly subscriptions: readonly Subscription[]
   readonly pins: ReadonlyMap<ServerName, NodeId>

@@ -19,10 +19,10 @@ export type ConfiguredServer = {
   readonly affinity?: Affinity | null
   /** Maximum number of per-session connections. */
   readonly isolatedMax: number
-  /** What clients see of it: names, or patterns with `*`. Of `allow` an empty list means all; `deny` wins. */
+  /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */
   readonly allow: OfferedNames
   readonly deny: OfferedNames
-  /** Sorted, each once. */
+  /** Sorted and unique. */
   readonly groups: readonly string[]
   readonly whenUnavailable: 'keep' | 'hide'
   readonly pinning?: 'off' | 'report' | 'withhold'
@@ -58,10 +58,10 @@ export type ConfiguredServer = {
         readonly url: string
         readonly headers: Readonly<Record<string, string>>
         readonly oauth?: OAuthSettings
-        /** `sse`: the HTTP+SSE of revision 2024-11-05. `inferred`: found out when it is first connected. */
+        /** `sse` is the HTTP+SSE transport of revision 2024-11-05. `inferred` is detected on the first connection. */
         readonly transport: 'streamable-http' | 'sse' | 'inferred'
       }
-    /** Runs inside the node's process. Whoever adds the server supplies its links. */
+    /** Runs inside the node's process. The code that adds the server supplies its links. */
     | { readonly kind: 'in-process' }
 }
 
@@ -120,5 +120,5 @@ export const endpointTiers = ['primary', 'secondary', 'tertiary'] as const
 export type EndpointTier = (typeof endpointTiers)[number]
 export type ServerEndpoint = { readonly url: string; readonly weight: number; readonly tier: EndpointTier }
 
-/** Resources by URI, resource templates by the text of theirs. */
+/** Resources are matched by URI, and resource templates by their URI template. */
 export type OfferedNames = Readonly<Record<'tools' | 'resources' | 'prompts', readonly string[]>>

@@ -1,3 +1,3 @@
-/** Groups that one server is in, and the longest name of one in UTF-16 units; all nodes must agree on both. */
+/** Maximum groups per server, and maximum name length in UTF-16 units. All nodes must agree on both. */
 export const groupsMax = 64
 export const groupLengthMax = 64

@@ -4,40 +4,40 @@ import type { ErrorCode, OperatingError } from './operating-error.ts'
 import type { LevelSupport } from './feature-level.ts'
 
 /**
- * What two nodes say to each other before their connection counts: a hello from each side, a proof of the cluster's
- * secret from each side over both hellos, and a welcome or a refusal. The rules are in identity/handshake, the bytes in
- * wire/handshake-codec.
+ * The messages that authenticate a connection between two nodes: a hello from each side, a proof of the cluster secret
+ * from each side over both hellos, then a welcome or a refusal. See net/identity/handshake.ts for the protocol and
+ * net/wire/handshake-codec.ts for the encoding.
  */
 
-/** What a node says of itself in the handshake; covered by both proofs. */
+/** A node's identity in the handshake. Both proofs cover it. */
 export type PeerHello = LevelSupport & {
   readonly node: NodeId
   /** Boot counter of the data directory. */
   readonly generation: number
-  /** Random id of the process, so that two live processes with one id are told apart. */
+  /** Random process id. It distinguishes two live processes that have the same node id. */
   readonly boot: string
   readonly clusterName: string
   readonly clusterId: ClusterId | null
-  /** The cluster id that an unformed node has promised to form, if any. */
+  /** The cluster id that the node has promised during bootstrap, if any. */
   readonly promised: ClusterId | null
   readonly addresses: Addresses
-  /** The product's version, for display. */
+  /** The Quorate version, for display. */
   readonly version: string
 }
 
 /**
- * Asked on both sides once the other has proven the secret; an error refuses the connection and is told to the other side.
- * The transport itself checks wire version, cluster name, differing cluster ids, and second live processes.
+ * Called on each side once the peer has proven the secret. An error refuses the connection and is sent to the peer. The
+ * transport itself checks the wire version, the cluster name and id, and duplicate node ids.
  */
 export type AdmitPeer = (hello: PeerHello) => OperatingError | null
 
-/** The two listeners that nodes have for each other. */
+/** The two node-to-node listeners. */
 export type ListenerKind = 'raft' | 'peer'
 
-/** Both ends included. The highest version that both sides speak is spoken. */
+/** An inclusive range. A connection uses the highest version that both sides support. */
 export type WireVersions = { readonly min: number; readonly max: number }
 
-/** The hello of one connection: who the node is, and what this connection is for. */
+/** The hello of one connection: the node's identity and the connection's purpose. */
 export type ConnectionHello = {
   readonly versions: WireVersions
   /** 32 random bytes, new for each connection. */
@@ -48,18 +48,18 @@ export type ConnectionHello = {
 }
 
 /**
- * A hello together with the bytes that were sent: the proofs cover the bytes, so that fields which only a newer node
- * knows are covered too. `hello` is null when no common version lets us read more than the range and the id.
+ * A hello and its bytes as sent. The proofs cover the bytes, and so include fields that only a newer node knows.
+ * Without a common wire version, only the version range and node id are readable, and `hello` is null.
  */
 export type SentHello = {
   readonly versions: WireVersions
-  /** Null when it can not be read. */
+  /** Null if unreadable. */
   readonly node: NodeId | null
   readonly hello: ConnectionHello | null
   readonly bytes: Uint8Array
 }
 
-/** `already-connected` is no error: another connection of this lane won, or is about to. */
+/** `already-connected` is not an error: another connection has won this lane, or is about to. */
 export type HandshakeRefusalCode = ErrorCode | 'already-connected'
 
 export type HandshakeMessage =
@@ -71,11 +71,11 @@ export type HandshakeMessage =
       readonly kind: 'refuse'
       readonly code: HandshakeRefusalCode
       readonly message: string
-      /** Proves the secret over both hellos, code and message; empty when the refuser has not seen both hellos. */
+      /** Covers both hellos, the code and the message. Empty unless the recipient has proven the secret. */
       readonly proof: Uint8Array
     }
 
-/** Of the cluster's secret, in UTF-8: fewer could be guessed. */
+/** Minimum length of the cluster secret in UTF-8. A shorter one could be guessed. */
 export const secretBytesMin = 32
 
 /** The cluster secret and, during a rotation, its successor. Both are accepted. */

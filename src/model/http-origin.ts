@@ -2,16 +2,16 @@ import { isLoopbackHost } from './addresses.ts'
 import { OperatingError } from './operating-error.ts'
 
 /**
- * Which Host and Origin headers an HTTP surface answers: the defence against pages that reach a local port through the
- * browser (DNS rebinding, cross-site requests). One copy for every surface.
+ * Validates the Host and Origin headers of every HTTP endpoint. This stops web pages from reaching a local port through
+ * the browser (DNS rebinding, cross-site requests).
  *
- * Allowed are loopback names with any port, and what the options name. A request without Host is refused, one without
- * Origin (no browser sent it) is not. The opaque Origin `null` is refused, unless it is listed.
+ * Loopback names on any port are allowed, as are the configured hosts and origins. A request without Host is refused.
+ * One without Origin did not come from a browser and is accepted. The opaque origin `null` is refused unless listed.
  */
 export function makeOriginCheck(options: OriginOptions): OriginCheck {
   const hosts = new Set(options.allowedHosts.map((host) => host.toLowerCase()))
   const origins = new Set(options.allowedOrigins.map((origin) => origin.toLowerCase().replace(/\/$/, '')))
-  // Nearly all requests name the same.
+  // Caches the last allowed host, because nearly all requests use the same one.
   let allowed = ''
   const isAllowed = (host: string): boolean => {
     if (host === allowed) return true
@@ -46,7 +46,7 @@ function isAllowedHost(header: string, hosts: ReadonlySet<string>): boolean {
   return hosts.has(host) || hosts.has(`${host}:${port ?? '80'}`) || (port === undefined && hosts.has(`${host}:443`))
 }
 
-/** A page that one of our own names served, or that the operator listed. */
+/** Allows the listed origins, and pages served from an allowed host. */
 function isAllowedOrigin(header: string, hosts: ReadonlySet<string>, origins: ReadonlySet<string>): boolean {
   const origin = header.toLowerCase()
   if (origins.has(origin)) return true
@@ -57,7 +57,7 @@ function isAllowedOrigin(header: string, hosts: ReadonlySet<string>, origins: Re
   return isAllowedHost(parseAuthority(authority)?.port === undefined ? `${authority}:${defaultPort}` : authority, hosts)
 }
 
-/** In lower case, without the root's trailing dot; IPv6 keeps its brackets. Undefined: nothing of the form `HOST[:PORT]`. */
+/** Parses `HOST[:PORT]`, or returns undefined. Lowercases the host, drops a trailing dot and keeps IPv6 brackets. */
 function parseAuthority(text: string): { host: string; port: string | undefined } | undefined {
   const match = /^(\[[0-9a-f:.]+\]|[a-z0-9_-]+(?:\.[a-z0-9_-]+)*)\.?(?::(\d{1,5}))?$/.exec(text.toLowerCase())
   const host = match?.[1]

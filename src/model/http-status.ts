@@ -1,8 +1,8 @@
 import type { ErrorCode } from './operating-error.ts'
 
 /**
- * The one table from error codes to HTTP status. 503 stays for what provably was not begun, so that whoever reads it may
- * simply try again; what may have been done is 504.
+ * Maps error codes to HTTP statuses. 503 is reserved for requests that certainly had no effect, so clients can safely
+ * retry them. A request that may have taken effect gets 504.
  */
 export const httpStatus: Readonly<Record<ErrorCode, HttpErrorStatus>> = {
   'bad-request': 400,
@@ -55,7 +55,7 @@ export const httpStatus: Readonly<Record<ErrorCode, HttpErrorStatus>> = {
   'generation-failed': 502,
 }
 
-/** 499 is nginx's: whoever asked is gone, so nobody reads it but the log. */
+/** 499 is nginx's "client closed request". It appears only in logs. */
 export type HttpErrorStatus =
   | 400
   | 401

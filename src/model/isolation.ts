@@ -1,16 +1,16 @@
 /**
- * Who shares an upstream. Places in the list are numbers on the disk. `session`: each client session has its own. `asking`: each session whose client can be asked
- * (sampling, elicitation, roots) has its own, the others share one.
+ * Which client sessions get their own upstream connection. With `session`, all do. With `asking`, those whose client
+ * accepts server-initiated requests do, and the rest share one. The list positions are stored on disk.
  */
 export const isolations = ['shared', 'session', 'asking'] as const
 export type Isolation = (typeof isolations)[number]
 
-/** Whether a session has an upstream of the server to itself. `asks`: its client can be asked. */
+/** Whether a session gets a per-session connection. `asks`: its client accepts server-initiated requests. */
 export function isIsolated(isolation: Isolation, session: { readonly asks: boolean } | null): boolean {
   return session !== null && (isolation === 'session' || (isolation === 'asking' && session.asks))
 }
 
-/** Whether a client with these capabilities can be asked by a server. */
+/** Whether a client with these capabilities accepts server-initiated requests. */
 export function canBeAsked(capabilities: Readonly<Record<string, unknown>>): boolean {
   return ['sampling', 'elicitation', 'roots'].some((name) => capabilities[name] !== undefined)
 }

@@ -1,18 +1,18 @@
-/** Limits of join tokens. The HTTP edge, the commands and the codec of commands hold the same. */
+/** Join token limits, shared by the HTTP API, the commands and their codec. */
 
-/** Tokens that have not expired, and tokens that are known at all: the longest expired is forgotten for a newer one. */
+/** Maximum unexpired tokens, and maximum stored tokens. A new token evicts the one that expired first. */
 export const joinTokensMax = 256
 export const joinTokensKnownMax = 1024
-/** From making to expiry, and what is taken where nothing else is asked for. */
+/** The range and default of the time from creation to expiry. */
 export const joinTokenLifetimeMinMs = 1000
 export const joinTokenLifetimeMaxMs = 7 * 24 * 60 * 60 * 1000
 export const joinTokenLifetimeDefaultMs = 60 * 60 * 1000
-/** Nodes that one token lets in. */
+/** How many nodes one token admits. */
 export const joinTokenUsesMax = 100
 export const joinTokenUsesDefault = 1
 /** In UTF-16 units. */
 export const joinTokenNoteMax = 200
-/** How long an expired token is still known, so that who comes with it learns that it has expired. Log time. */
+/** How long an expired token is retained, in log time, so that its holder is told that it has expired. */
 export const joinTokenKnownForMs = 24 * 60 * 60 * 1000
 
 /** 16 hexadecimal digits. */

@@ -1,5 +1,5 @@
-/** Limits of the replicated key-value pairs, in bytes of UTF-8. The HTTP edge and the codec of commands hold the same. */
+/** Limits of the replicated key-value store, in UTF-8 bytes. The HTTP API and the command codec share them. */
 export const keyBytesMax = 1024
 export const valueBytesMax = 1024 * 1024
-/** All keys and values together: with the rest of the state they have to fit into a snapshot. Kept by who takes a put. */
+/** Total size of all keys and values, so that the state fits in a snapshot. The node that accepts a put enforces it. */
 export const kvBytesMax = 768 * 1024 * 1024

@@ -1,3 +1,3 @@
-/** Labels of one node, and the longest name or value of one in UTF-16 units; all nodes must agree on both. */
+/** Maximum labels per node, and maximum name or value length in UTF-16 units. All nodes must agree on both. */
 export const labelsMax = 64
 export const labelLengthMax = 256

@@ -1,5 +1,5 @@
-/** The levels of MCP's logging, as RFC 5424 names them. */
-/** From the most to the least talkative. Their places are numbers on the disk. */
+/** The MCP logging levels, named as in RFC 5424. */
+/** From most to least verbose. The list positions are stored on disk. */
 export const logLevels = ['debug', 'info', 'notice', 'warning', 'error', 'critical', 'alert', 'emergency'] as const
 export type LogLevel = (typeof logLevels)[number]
 

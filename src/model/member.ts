@@ -12,8 +12,8 @@ export type Member = {
   readonly startedAt: number
 }
 
-/** What an operator wants of a node. `leave`: drained, then out of the configuration, then its process ends. */
+/** An operator's request to a node. `leave` drains it, removes it from the Raft configuration and stops its process. */
 export type Drain = (typeof drains)[number]
 
-/** Their places are numbers on the disk; never used again for another meaning. */
+/** The list positions are stored on disk and never reused. */
 export const drains = ['drain', 'leave'] as const

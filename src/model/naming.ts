@@ -1,6 +1,6 @@
 /**
- * When a tool or prompt has its server's name before its own, as `{server}__{name}`, where several servers stand on one URL:
- * always; where two of them have the same name; never, and then one of the two is shown.
+ * When tools and prompts are prefixed as `{server}__{name}` on an endpoint with several servers: always, only when
+ * names collide, or never (in which case only one of the colliding names is listed).
  */
 export const namings = ['always', 'conditional', 'never'] as const
 export type Naming = (typeof namings)[number]

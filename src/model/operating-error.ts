@@ -1,51 +1,51 @@
 import type { JsonText } from '../std/json-text.ts'
 
 /**
- * The one class of expected errors, and the closed union of their codes. Each edge maps the codes outward by a table of
- * its own (HTTP status, JSON-RPC error, exit code). A broken invariant is not an operating error: see std/assert.
+ * The codes of all expected errors. Each edge has its own table that maps them to an HTTP status, JSON-RPC error or
+ * exit code. An invariant violation is not an operating error: see std/assert.ts.
  */
 
 export const errorCodes = [
-  'bad-request', // the input is not what the operation takes; the message names the part
-  'bad-config', // the configuration can not be used; the message names file, key and line
-  'not-found', // the named thing does not exist
+  'bad-request', // the input is invalid; the message names the field
+  'bad-config', // the configuration is invalid; the message names the file, key and line
+  'not-found', // the named item does not exist
   'method-not-allowed',
-  'too-large', // a stated size limit was passed; the message names it
+  'too-large', // a size limit was exceeded; the message names it
   'unsupported-media-type',
   'not-acceptable',
   'forbidden-host', // Host or Origin is not allowed
   'denied', // authentication or authorization failed
-  'revision-mismatch', // compare-and-set found another revision; details.revision is today's
-  'compacted', // changes from that revision on are no longer kept; details.revision is the oldest that are
-  'change-under-way', // the configuration can not be changed yet: another change is not committed, or too few voters are known to be well
-  'change-refused', // the change of the configuration makes no sense now; nothing was changed
-  'not-leader', // only the leader does this; details.leader and details.address say who it is, as far as known
-  'no-leader', // no leader is known, or the proposal provably never reached one
-  'no-quorum', // a leader may be known, but a majority does not answer
-  'disk-full', // the leader's disk has no room but what it keeps for itself; nothing was done
-  'overloaded', // a stated limit of queue, bytes or sessions is reached
-  'outcome-unknown', // it may or may not have happened, and nobody can tell now
-  'draining', // this node is being drained and takes nothing new, or nothing at all; nothing was done
+  'revision-mismatch', // compare-and-set failed; details.revision is the current revision
+  'compacted', // that revision was compacted; details.revision is the oldest retained
+  'change-under-way', // another membership change is uncommitted, or too few voters are known to be healthy
+  'change-refused', // the membership change is invalid in the current configuration; nothing was changed
+  'not-leader', // only the leader can do this; details.leader and details.address identify it, if known
+  'no-leader', // no leader is known, or the proposal certainly never reached one
+  'no-quorum', // a leader may be known, but a majority does not respond
+  'disk-full', // free disk space is down to the reserve; nothing was done
+  'overloaded', // a queue, size or session limit was reached
+  'outcome-unknown', // the operation may or may not have taken effect
+  'draining', // this node is draining and refuses the request; nothing was done
   'not-here', // a forwarded call reached a node that does not run the server
   'server-unavailable', // no replica of the server can take the call now
-  'server-failed', // the server died, broke the protocol or could not start
-  'timeout', // a read or a connection attempt did not end in time (never said of a write)
-  'cancelled', // the caller went away or cancelled
+  'server-failed', // the server exited, violated the protocol or failed to start
+  'timeout', // a read or connection attempt timed out (never used for a write)
+  'cancelled', // the caller disconnected or cancelled
   'locked', // another process holds the data directory
   'duplicate-node', // another live process has the same node id
-  'wiped-node', // a known id came with an empty data directory
-  'wrong-cluster', // another cluster's name or id
-  'wrong-secret', // the peer could not prove the cluster's secret
+  'wiped-node', // a known node id connected with an empty data directory
+  'wrong-cluster', // the cluster name or id does not match
+  'wrong-secret', // the peer could not prove the cluster secret
   'incompatible-version', // no common wire version
   'upgrade-required', // the cluster's feature level is too low; details.nodes names the nodes to upgrade
-  'token-refused', // the join token is unknown, expired, used up or revoked, or none of this cluster
+  'token-refused', // the join token is unknown, expired, used up, revoked or for another cluster
   'clock-skew', // the wall clocks of two nodes are too far apart
-  'removed', // this node was taken out of the cluster
-  'storage-failed', // the disk refused a write or returned damage
-  'state-diverged', // this node's state is another than the cluster's; it repairs itself at its next start
-  'listen-failed', // an address could not be listened on
+  'removed', // this node was removed from the cluster
+  'storage-failed', // a disk write failed, or stored data is corrupt
+  'state-diverged', // this node's state differs from the cluster's; it repairs itself at its next start
+  'listen-failed', // a listener could not bind its address
   'stopped', // this node is stopping
-  'internal', // an accident of ours; the log has the cause under the trace id
+  'internal', // an unexpected failure; the log has the cause under the trace id
   'unauthenticated', // the credential is missing, invalid or expired
   'conflict', // the name is taken, or the current state does not allow the change; nothing was changed
   'rate-limited', // the caller exceeded a rate limit; retryAfterMs says when to retry
@@ -58,7 +58,7 @@ export const errorCodes = [
 
 export type ErrorCode = (typeof errorCodes)[number]
 
-/** Whether and where a retry makes sense. `outcome-unknown` means: only if doing it twice does no harm. */
+/** Whether and where to retry. With `outcome-unknown`, retry only if the operation is idempotent. */
 export type Retry = 'never' | 'elsewhere' | 'after' | 'outcome-unknown'
 
 export type OperatingErrorOptions = {
@@ -69,14 +69,14 @@ export type OperatingErrorOptions = {
   cause?: unknown
 }
 
-/** `message` names the operation and on what, lower case, and never repeats the cause's text. */
+/** An expected error. `message` is lowercase, names the operation and its target, and does not repeat the cause. */
 export class OperatingError extends Error {
   override readonly name = 'OperatingError'
   readonly code: ErrorCode
   readonly retry: Retry
   readonly retryAfterMs: number | undefined
   readonly details: Readonly<Record<string, unknown>> | undefined
-  /** Where a server refused: the JSON-RPC error object that it made for its client, which gets that in the place of ours. */
+  /** The JSON-RPC error object of an upstream server's rejection. The client receives it instead of this error. */
   readonly said: JsonText | undefined
 
   constructor(code: ErrorCode, message: string, options: OperatingErrorOptions = {}) {
@@ -89,7 +89,7 @@ export class OperatingError extends Error {
   }
 }
 
-/** The chain of messages, outermost first, for the one place where an error is printed. */
+/** Joins the messages of an error and its causes, outermost first. */
 export function describeError(error: unknown): string {
   const parts: string[] = []
   for (let at: unknown = error; at !== undefined && at !== null && parts.length < 8;) {

@@ -1,6 +1,6 @@
 /**
- * Which names carry secrets, and how secrets are taken out of text that carries them inside: the one rule that the log,
- * `config show` and error texts share. It errs on the side of hiding: `progressToken` is hidden too.
+ * Secret detection and redaction, shared by the log, `config show` and error messages. It errs on the side of
+ * redacting: `progressToken` is hidden too.
  */
 
 export const redacted = '[redacted]'
@@ -12,18 +12,18 @@ const secretParts =
   /secret|token|passw|passphrase|authorization|cookie|apikey|credential|privatekey|accesskey|signingkey|bearer|jwt/
 const secretEnds = /(?:^|[_.-])(?:pass|pwd|pw|auth)$|[_.-]key$/i
 const camelKey = /[a-z]Key$/
-/** Where a secret is kept is none: `secretFile`, `TOKEN_FILE`. */
+/** The path of a secret is not itself secret: `secretFile`, `TOKEN_FILE`. */
 const fileEnds = /[a-z]File$|[_.-](?:file|FILE)$/
 
-/** True when a field, header, variable or flag of this name is taken to hold a secret. */
+/** Whether a field, header, variable or flag with this name is treated as a secret. */
 export function isSecretName(name: string): boolean {
   if (fileEnds.test(name)) return false
   return secretEnds.test(name) || camelKey.test(name) || secretParts.test(name.toLowerCase().replaceAll(/[^a-z]/g, ''))
 }
 
 /**
- * Hides credentials that stand in running text: bearer and basic tokens, join tokens, API keys, user information of URLs, and what
- * stands behind a secret's name: in JSON, and as `name=value` (parameters, environment, flags).
+ * Redacts credentials in free text: bearer and basic tokens, join tokens, API keys, URL user information, and the
+ * values of secret names in JSON or in `name=value` form (parameters, environment, flags).
  */
 export function redactText(text: string): string {
   return text

@@ -25,5 +25,5 @@ export function newTraceparent(traceId: string, samplePercent: number): string {
   return `00-${traceId}-${noSpanId}-${flags}`
 }
 
-/** Stands in a new trace until its root span begins. All zeros would be invalid. */
+/** Placeholder in a new trace until its root span begins. All zeros would be invalid. */
 export const noSpanId = 'ffffffffffffffff'

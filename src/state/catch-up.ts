@@ -1,6 +1,6 @@
 /**
- * Whether this node has once had all that was committed when it asked: until then its state is of an earlier life, and what
- * operators want may have changed since. A linearizable read says so: unlike a write it needs no room on any disk.
+ * Tracks whether this node has caught up with the cluster since it started. Until then, its state may miss changes made
+ * while it was down. The check is a linearizable read because, unlike a write, that needs no disk space.
  */
 export class CatchUp {
   readonly #options: CatchUpOptions
@@ -15,7 +15,7 @@ export class CatchUp {
     return this.#isDone
   }
 
-  /** With each status of Raft, which comes every second at least: so a read that failed is tried again. */
+  /** Called on every Raft status update, at least once a second, which also retries a failed read. */
   async look(): Promise<void> {
     const { hasLeader, read, done } = this.#options
     if (this.#isDone || this.#isAsking || !hasLeader()) return

@@ -7,14 +7,14 @@ import type { StateMachine } from './machine/state-machine.ts'
 import { Slice } from '../std/slice.ts'
 
 /**
- * What consensus hands to the state, in order. A snapshot is decoded and made the state in slices, between which the event
- * loop turns; what comes behind it waits meanwhile, and is applied in slices too. A newer snapshot takes the place of one
- * that is under way. Until the last step of it the state is what it was.
+ * Applies snapshots and committed entries from consensus, in order. A snapshot is decoded and restored in time slices
+ * so that the event loop stays responsive. Entries that arrive meanwhile are queued, then also applied in slices. A
+ * newer snapshot replaces one in progress. The state is unchanged until the last step of a restore.
  */
 export class Intake<Lists extends RecordLists> {
   readonly #options: IntakeOptions<Lists>
   #snapshot: RestoredSnapshot | null = null
-  /** Behind the snapshot. Consensus bounds what it hands out before it is applied. */
+  /** Entries queued behind the snapshot. Consensus bounds the number of unapplied entries. */
   #waiting: (readonly Entry[])[] = []
   #underWay: Promise<void> | null = null
   #isEnded = false
@@ -42,12 +42,12 @@ export class Intake<Lists extends RecordLists> {
     return this.#underWay !== null
   }
 
-  /** Resolves when the state is all that was handed in before, or never will be. */
+  /** Resolves once all earlier input has been applied or discarded. */
   async settled(): Promise<void> {
     await this.#underWay
   }
 
-  /** Takes nothing more, and leaves what waits. */
+  /** Discards queued input and ignores further input. */
   end(): void {
     this.#isEnded = true
     this.#snapshot = null
@@ -90,7 +90,7 @@ function isMalformed(decoded: object): decoded is Malformed {
   return 'malformed' in decoded
 }
 
-/** Null: it was not wanted any more before it was done. */
+/** Returns null if the work was abandoned before it finished. */
 async function inSteps<Result>(
   steps: Generator<void, Result, void>,
   { slice, isWanted }: { readonly slice: Slice; readonly isWanted: () => boolean },
@@ -103,18 +103,18 @@ async function inSteps<Result>(
   return null
 }
 
-/** Entries that waited are applied so many at a time. */
+/** Batch size for queued entries. */
 const appliedAtOnce = 256
 
 export type RestoredSnapshot = SnapshotMeta & { readonly bytes: Uint8Array }
 
 export type IntakeOptions<Lists extends RecordLists> = {
   readonly state: Pick<StateMachine<Tagged, Lists>, 'decodingSnapshot' | 'restoring' | 'describe'>
-  /** Comes in index order, from behind the snapshot that was restored last. */
+  /** Called in index order, starting after the last restored snapshot. */
   readonly apply: (entries: readonly Entry[]) => void
-  /** The state is the image now. */
+  /** Called once the state has been replaced. */
   readonly restored: (snapshot: RestoredSnapshot, how: Readonly<Record<string, number>>) => void
-  /** The bytes are no snapshot of that index; nothing more is taken. */
+  /** The bytes are not a valid snapshot at that index. No further input is accepted. */
   readonly malformed: (snapshot: RestoredSnapshot, why: string) => void
   readonly clock: Clock
 }

@@ -2,8 +2,8 @@ import type { MachineReader } from './machine/state-machine.ts'
 import type { Clock } from '../std/clock.ts'
 
 /**
- * Log time by now, as far as a node can tell: that of the newest entry, and what has passed since. The node's own clock has no
- * part in it, as it may differ from those that made log time by more than a session may be unused.
+ * Estimates the current log time as the newest entry's time plus the time elapsed since. The local wall clock is not
+ * used, because its skew against the leaders' clocks may exceed a session's idle timeout.
  */
 export class LogTime {
   readonly #options: LogTimeOptions
@@ -18,7 +18,7 @@ export class LogTime {
     return this.#newest.time + this.#options.clock.monotonic() - this.#newest.seenAtMs
   }
 
-  /** An entry counts from when it was first seen here. */
+  /** Records when the newest entry was first seen on this node. */
   see(): void {
     const { state, clock } = this.#options
     if (state.logTime !== this.#newest.time) this.#newest = { time: state.logTime, seenAtMs: clock.monotonic() }

@@ -5,16 +5,16 @@ import { OperatingError } from '../model/operating-error.ts'
 import type { Index } from '../cluster/raft/entry.ts'
 
 /**
- * Linearizable reads: each waits for a read index that was asked for after it came in, and then until the state has
- * applied up to it. One request is under way at a time; reads that come meanwhile share the next. A read changes nothing,
- * so every error (`no-leader`, `no-quorum`, `overloaded`) may simply be tried again.
+ * Linearizable reads. Each read waits for a read index that was requested after the read arrived, then for the state to
+ * apply that index. One request is in flight at a time, and reads that arrive meanwhile share the next. Reads have no
+ * effect, so every error (`no-leader`, `no-quorum`, `overloaded`) is safe to retry.
  */
 export class Reads {
   readonly #options: ReadsOptions
-  /** Not asked for yet. */
+  /** Reads that wait for the next request. */
   #waiting = new Set<Read>()
   #asked: { readonly id: number; readonly reads: ReadonlySet<Read>; readonly timer: Timer } | null = null
-  /** Confirmed, and not applied up to their index yet. */
+  /** Confirmed reads that wait for their index to be applied. */
   readonly #confirmed = new Map<Read, Index>()
   #nextId = 0
   #open = 0
@@ -28,7 +28,7 @@ export class Reads {
     return this.#figures
   }
 
-  /** Reads that are not answered. */
+  /** The number of pending reads. */
   get waiting(): number {
     return this.#open
   }
@@ -59,21 +59,21 @@ export class Reads {
       })
   }
 
-  /** From consensus: the request sees everything once `index` is applied. */
+  /** Called by consensus: the request's reads may proceed once `index` is applied. */
   readable(id: number, index: Index): void {
     for (const read of this.#take(id)) if (!read.isOver) this.#confirmed.set(read, index)
     this.applied(this.#options.appliedIndex())
     this.#ask()
   }
 
-  /** From consensus: nobody confirmed the request, or nobody does any more. */
+  /** Called by consensus: no leader confirmed the request. */
   refused(id: number): void {
     const why = new OperatingError('no-leader', 'read: no leader confirmed it; an election may be under way', soon)
     for (const read of this.#take(id)) read.settled.reject(why)
     this.#ask()
   }
 
-  /** The state has applied up to here. */
+  /** Resolves the reads whose index is now applied. */
   applied(index: Index): void {
     for (const [read, awaited] of this.#confirmed) {
       if (awaited > index) continue
@@ -102,7 +102,7 @@ export class Reads {
     ask(id)
   }
 
-  /** Request or answer may have been lost with a leader: the reads that still wait share the next request. */
+  /** The request or its response may have been lost in a leader change. Pending reads join the next request. */
   #askAgain(id: number): void {
     const lost = [...this.#take(id)].filter((read) => !read.isOver)
     this.#waiting = new Set([...lost, ...this.#waiting])
@@ -124,20 +124,19 @@ export class Reads {
 }
 
 export type ReadsOptions = {
-  /** Asks consensus; `readable` or `refused` follows with the id, or neither. */
+  /** Requests a read index. Consensus calls `readable` or `refused` with the id, unless the request is lost. */
   readonly ask: (id: number) => void
   readonly appliedIndex: () => Index
   readonly clock: Clock
 }
 
-/** Monotone since the start of the process. */
+/** Counters since process start. */
 export type ReadFigures = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
 
-/** `isOver`: its time is up. */
 type Read = { readonly settled: Deferred<void>; isOver: boolean }
 
-/** Linearizable reads of this node that wait. */
+/** Maximum pending linearizable reads on this node. */
 const readsMax = 16_384
-/** After so long without an answer the request counts as lost. */
+/** A request without a response is considered lost after this time. */
 const answerMs = 1000
 const soon = { retry: 'after', retryAfterMs: 1000 } as const

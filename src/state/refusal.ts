@@ -3,8 +3,8 @@ import type { ConfigurationChange } from '../cluster/raft/configuration.ts'
 import type { RefusalReason } from '../cluster/raft/messages.ts'
 
 /**
- * A refusal of consensus as an operating error. All but `outcome-unknown` say that nothing entered a log. `change`: what kind
- * of change of the configuration was proposed, if it was one.
+ * Converts a consensus refusal to an operating error. Every code except `outcome-unknown` means that nothing was
+ * appended to a log. `change` is the kind of membership change, if the proposal was one.
  */
 export function refusal(
   { title, change }: { readonly title: string; readonly change: ConfigurationChange['kind'] | null },
@@ -43,7 +43,7 @@ export function refusal(
   }
 }
 
-/** Why a leader does not make a change, whenever it is asked for. */
+/** Why a leader rejects each kind of membership change. */
 const senseless: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'the node is already a voter or learner',
   promote: 'the node is not a learner, or has not caught up with the log',

@@ -23,11 +23,11 @@ import type { ReadFigures } from './reads.ts'
 import { refusal } from './refusal.ts'
 
 /**
- * The replicated state as this node sees it, and the way to change it: hands proposals to consensus, applies what was
- * committed, and settles each proposer with the result of its own entry.
+ * This node's copy of the replicated state. It submits proposals to consensus, applies committed entries, and resolves
+ * each proposal with the result of its entry.
  *
- * Guarantees: entries are applied once, in index order; a proposer learns either the applied result, or a refusal that says
- * that the command provably never entered a log (`no-leader`, `overloaded`, `too-large`), or `outcome-unknown`.
+ * Entries are applied once, in index order. A proposer gets the applied result, an error which guarantees that the
+ * command never entered a log (`no-leader`, `overloaded`, `too-large`), or `outcome-unknown`.
  */
 export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLists> {
   readonly #state: StateMachine<Own, Lists>
@@ -35,14 +35,14 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   readonly #options: ClusterOptions
   readonly #waiting = new Map<ProposalId, Waiting>()
   readonly #reads: Reads
-  /** Of the newest applied entry. */
+  /** The term of the last applied entry. */
   #term: Term = 0
-  /** The newest applied one; the first entry of every log is one. */
+  /** The last applied configuration. Every log starts with one. */
   #configuration: Configuration | null = null
   readonly #intake: Intake<Lists>
   #changes = 0
   #restores = 0
-  /** Why nothing is taken in or answered any more. */
+  /** Set once the state is closed. Later proposals and reads fail with it. */
   #ended: OperatingError | null = null
 
   constructor(state: StateMachine<Own, Lists>, options: ClusterOptions) {
@@ -88,23 +88,23 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     }
   }
 
-  /** Proposals and linearizable reads of this node that wait for their outcome. */
+  /** The numbers of pending proposals and linearizable reads on this node. */
   get queues(): { readonly proposals: number; readonly reads: number } {
     return { proposals: this.#waiting.size, reads: this.#reads.waiting }
   }
 
-  /** Resolves to the result of applying the command; see the class for the errors. `timeoutMs` from now. */
+  /** Resolves to the command's result. See the class comment for the errors. */
   propose(command: Own | CoreCommand, timeoutMs: number): Promise<CommandResult> {
     return this.proposeOnce({ command, idempotencyKey: null }, timeoutMs)
   }
 
-  /** As `propose`; of the same command under the same key only the first is applied, and all are answered alike. */
+  /** Like `propose`, but a command with an idempotency key is applied once, and repeats get the first result. */
   proposeOnce(envelope: Logged<Own>, timeoutMs: number): Promise<CommandResult> {
     const content = { kind: 'command', data: this.#state.commands.encode(envelope) } as const
     return this.#propose(content, { title: this.#state.commands.title(envelope.command), change: null, timeoutMs })
   }
 
-  /** Resolves when the change is committed; also `change-under-way` and `change-refused` say that nothing was logged. */
+  /** Resolves when the change is committed. `change-under-way` and `change-refused` mean that nothing was logged. */
   async change(change: ConfigurationChange, timeoutMs: number): Promise<void> {
     this.#changes += 1
     const title = `${titles[change.kind]} ${change.node}`
@@ -131,60 +131,60 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     return settled.promise
   }
 
-  /** Resolves when the state holds everything that was committed before the call: a linearizable read; see Reads. */
+  /** A linearizable read: resolves once the state holds everything that was committed before the call. */
   barrier(timeoutMs: number): Promise<void> {
     return this.#ended === null ? this.#reads.read(timeoutMs) : Promise.reject(this.#ended)
   }
 
-  /** The state is older than what came from consensus: it is becoming a snapshot's. */
+  /** True while a snapshot is being restored, and the state therefore lags behind consensus. */
   get isRestoring(): boolean {
     return this.#intake.isBusy
   }
 
-  /** Resolves when the state is all that came from consensus before, or never will be. */
+  /** Resolves once everything received from consensus so far has been applied or discarded. */
   settled(): Promise<void> {
     return this.#intake.settled()
   }
 
-  /** As it is after a barrier. */
+  /** Reads the configuration linearizably. */
   async newestConfiguration(timeoutMs: number): Promise<Configuration> {
     await this.barrier(timeoutMs)
     assert(this.#configuration !== null, 'a state that was read is of a log')
     return this.#configuration
   }
 
-  /** Everything as it is now, for a snapshot. */
+  /** Captures the current state for a snapshot. */
   capture(): MachineImage & Lists {
     return this.#state.capture()
   }
 
-  /** Where in the log the state is; null while nothing is applied. */
+  /** The log position of the state, or null before anything is applied. */
   get position(): LogPosition | null {
     const configuration = this.#configuration
     return configuration === null ? null : { term: this.#term, configuration }
   }
 
-  /** From consensus: entries newly committed. */
+  /** Called by consensus with newly committed entries. */
   committed(entries: readonly Entry[]): void {
     this.#intake.committed(entries)
   }
 
   /**
-   * From consensus: this node starts from a snapshot, or is so far behind that the entries it lacks are gone. Proposals
-   * whose entries are among those stay without an outcome. The state becomes the snapshot's some time later, and what is
-   * committed behind it waits so long. Bytes that are no snapshot: the state is lost, with `storage-failed`.
+   * Called by consensus when this node starts from a snapshot, or lags so far that the entries it needs were compacted.
+   * Proposals that the snapshot covers get no result. The restore is asynchronous, and later entries wait for it. An
+   * invalid snapshot halts the state with `storage-failed`.
    */
   restore(snapshot: RestoredSnapshot): void {
     this.#intake.restore(snapshot)
   }
 
-  /** From consensus: a proposal of this node was refused. */
+  /** Called by consensus when it refuses a proposal from this node. */
   refused(id: ProposalId, why: RefusalReason): void {
     const waiting = this.#take(id)
     waiting?.settled.reject(refusal(waiting, why))
   }
 
-  /** From consensus: the read sees everything once `index` is applied. */
+  /** Called by consensus: the read may proceed once `index` is applied. */
   readable(id: number, index: Index): void {
     this.#reads.readable(id, index)
   }
@@ -197,7 +197,9 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     this.end(new OperatingError('stopped', 'this node is stopping', { retry: 'elsewhere' }))
   }
 
-  /** Nothing is taken in, told or answered from the state any more: it is not to be believed, or the node stops. */
+  /**
+   * Stops applying entries, notifying watchers and serving reads, because the state is invalid or the node is stopping.
+   */
   end(why: OperatingError): void {
     if (this.#ended !== null) return
     this.#ended = why
@@ -273,38 +275,38 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 export type ClusterOptions = {
   /** Called when an action needs a higher feature level than the current one. */
   readonly reachLevel: (level: number, action: string, timeoutMs: number) => Promise<void>
-  /** Hands a proposal to consensus. */
+  /** Submits a proposal to consensus. */
   readonly submit: (id: ProposalId, content: ProposalContent) => void
-  /** Asks consensus for a read index. */
+  /** Requests a read index from consensus. */
   readonly ask: (id: number) => void
-  /** Tells consensus up to where the state is. */
+  /** Reports the applied index to consensus. */
   readonly applied: (index: Index) => void
-  /** Unique in the cluster's life. */
+  /** Returns an id that is unique over the cluster's lifetime. */
   readonly nextId: () => ProposalId
-  /** The node has to stop: there is no state. */
+  /** The state is unusable, and the node must stop. */
   readonly failed: (why: OperatingError) => void
   readonly clock: Clock
   readonly log: Log
 }
 
-/** The term of the newest applied entry, and the newest configuration among the applied ones. */
+/** The term of the last applied entry, and the last applied configuration. */
 export type LogPosition = Pick<RestoredSnapshot, 'term' | 'configuration'>
 
-/** Counts since the start of the process; `answers` is a gauge. */
+/** Counters since process start, except for the gauge `answers`. */
 export type ClusterFigures = ReadFigures & {
-  /** Changes of the configuration that were asked for here. */
+  /** Membership changes requested through this node. */
   readonly changes: number
   readonly restores: number
-  /** Of writes under an idempotency key. */
+  /** Size of the idempotency cache. */
   readonly answers: number
 }
 
-/** `title`: what a proposer reads in a message. */
+/** `title` names the operation in error messages. */
 type Titled = { readonly title: string; readonly change: ConfigurationChange['kind'] | null }
 type Proposal = Titled & { readonly timeoutMs: number }
 type Waiting = Titled & { readonly settled: Deferred<CommandResult>; readonly timer: Timer }
 
-/** Proposals of this node that wait for their outcome. */
+/** Maximum pending proposals on this node. */
 const waitingMax = 4096
 const soon = { retry: 'after', retryAfterMs: 1000 } as const
 

@@ -10,9 +10,9 @@ import type { LogPosition } from './replicated-state.ts'
 import { Slice } from '../std/slice.ts'
 
 /**
- * Takes snapshots of the state while it goes on: what the state holds is collected by reference in one go, then encoded
- * and joined in slices of a few milliseconds, between which the event loop turns and entries are applied. One at a time
- * for consensus, and one for people, which is handed out part by part and never held as a whole.
+ * Takes snapshots without pausing the state. The state is captured by reference in one step, then encoded in slices of
+ * a few milliseconds while entries continue to be applied. At most one snapshot for consensus and one export for an
+ * operator run at a time. An export is streamed and never held in memory as a whole.
  */
 export class Snapshots<Image extends MachineImage = MachineImage> {
   readonly #options: SnapshotsOptions<Image>
@@ -29,23 +29,24 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     return this.#figures
   }
 
-  /** From consensus. The snapshot is of the state as it is now; a second wish while one is under way is the same wish. */
+  /** Called by consensus to snapshot the current state. Ignored while a snapshot is in progress. */
   wanted(): void {
     if (this.#stopped || this.#underWay !== null) return
     this.#underWay = this.#take().finally(() => (this.#underWay = null))
   }
 
-  /** Resolves when none is under way any more. What is not done by now is not handed out. */
+  /** Abandons a snapshot in progress, and resolves once it has stopped. */
   async stop(): Promise<void> {
     this.#stopped = true
     await this.#underWay
   }
 
   /**
-   * The state as it is now, as a file to keep (storage/snapshot-record). The beginning of a file tells length and checksum of
-   * all of it, so the image is encoded once for each of them before, and a third time on its way: equal images have equal
-   * bytes, and memory holds none of them. `close` is owed. Errors: `overloaded` (one is under way), `not-found` (there is
-   * no state yet), `stopped`, `cancelled`.
+   * Exports the current state as a snapshot file (cluster/storage/snapshot-record.ts). The header holds the length and
+   * checksum of the whole file, so the image is encoded three times: to measure, to checksum and to stream it. Encoding
+   * is deterministic, and no pass keeps its bytes. The caller must call `close`.
+   *
+   * Errors: `overloaded` (another export is running), `not-found` (no state yet), `stopped`, `cancelled`.
    */
   async export(signal: AbortSignal): Promise<SnapshotExport> {
     const position = this.#options.position()
@@ -101,7 +102,9 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     this.#noteSlice(slice)
   }
 
-  /** Throws `state-diverged` at the end when a record is not what it was when it came to be; whoever holds the state is told. */
+  /**
+   * If a record changed in memory after it was applied, reports the corruption and throws `state-diverged` at the end.
+   */
   *#parts(image: Image): Generator<Uint8Array, void, void> {
     const sum = yield* this.#options.encode(image)
     if (sum.low === image.sum.low && sum.high === image.sum.high) return
@@ -122,7 +125,7 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     if (signal.aborted) throw new OperatingError('cancelled', 'take a snapshot: the client disconnected')
   }
 
-  /** A state that is still being restored has nothing to give before it is. */
+  /** Waits for a restore in progress before it captures the state. */
   async #take(): Promise<void> {
     const { settled, capture, save, clock, log } = this.#options
     await settled()
@@ -139,7 +142,7 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     save({ index: image.appliedIndex, bytes })
   }
 
-  /** Null: the node stops, or its memory is not sound. */
+  /** Returns null if the node is stopping or the in-memory state is corrupt. */
   async #joined(image: Image): Promise<Uint8Array<ArrayBuffer> | null> {
     const slice = new Slice(this.#options.clock)
     const parts: Uint8Array[] = []
@@ -169,32 +172,32 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
 }
 
 export type SnapshotsOptions<Image> = {
-  /** Resolves when the state is what it was handed. */
+  /** Resolves once the state has applied everything that it received. */
   readonly settled: () => Promise<void>
   readonly capture: () => Image
   encode(image: Image): Generator<Uint8Array, Sum, void>
-  /** Of what would be captured now; null while there is no state. */
+  /** The position of the current state, or null if there is none yet. */
   readonly position: () => LogPosition | null
   readonly save: (snapshot: { readonly index: number; readonly bytes: Uint8Array }) => void
-  /** The state in memory is not what was applied. */
+  /** Called when the in-memory state fails its checksum. */
   readonly damaged: (why: OperatingError) => void
   readonly clock: Clock
   readonly log: Log
 }
 
 export type SnapshotExport = {
-  /** Of all parts together. */
+  /** Total size of all parts. */
   readonly bytes: number
   readonly parts: AsyncIterable<Uint8Array>
-  /** Nobody takes parts any more. */
+  /** Releases the export, so that another can start. */
   close(): void
 }
 
 export type SnapshotFigures = {
-  /** Since the start of the process, and the time from the first byte to the last, ms together. */
+  /** Snapshots taken since process start. `takenMs` is their total duration. */
   readonly taken: number
   readonly takenMs: number
   readonly lastBytes: number
-  /** Longest time for which the event loop did not turn because of a snapshot, ms. */
+  /** The longest time that a snapshot blocked the event loop. */
   readonly longestSliceMs: number
 }

@@ -12,18 +12,19 @@ import type { Log } from '../std/log/log.ts'
 import { Reconciler } from './reconciler.ts'
 
 /**
- * Compares this node's state with the others'. At each check index (state/checks) a voter reports its digest, once, and
- * only of the newest; so checks cost one entry of each voter in `checkInterval`, and nothing while nothing happens. When
- * a majority of the voters reported one digest, that is what the state was at the index; a node that had another there is
- * diverged and says so. As long as reports differ and there is no majority, nobody knows who is right: then it is logged.
+ * Detects state divergence. Each voter reports its digest once, for the newest check index only (machine/checks.ts).
+ * That costs one entry per voter every `checkInterval` entries, and nothing in an idle cluster.
+ *
+ * A digest that a majority of voters reported is authoritative, and a node with a different digest declares itself
+ * diverged. If reports differ without a majority, no node is known to be right, and the dispute is only logged.
  */
 export class StateChecks {
   readonly #options: StateChecksOptions
   readonly #reconciler: Reconciler
-  /** The newest index of which it was logged that others' states differ. */
+  /** The newest index for which a mismatch was logged. */
   #told = 0
   #isDiverged = false
-  /** What is still to be said of the divergence. */
+  /** The pending call of `condemn` after a divergence. */
   #condemnation: (() => void) | null = null
 
   constructor(options: StateChecksOptions) {
@@ -31,7 +32,7 @@ export class StateChecks {
     this.#reconciler = new Reconciler({ ...options, differences: () => this.#differences() })
   }
 
-  /** After a change of the state's checks, or of Raft's status. The own report goes first: all are to see it. */
+  /** Call when the checks or the Raft status change. Reports before it evaluates, so that peers see a mismatch too. */
   trigger(): void {
     this.#reconciler.trigger()
     this.#judge()
@@ -42,7 +43,7 @@ export class StateChecks {
     this.#condemnation?.()
   }
 
-  /** Of the newest index at which reports have settled anything. */
+  /** The outcome at the newest index that has a majority or a mismatch. */
   get outcome(): CheckOutcome {
     const { raft, state } = this.#options
     const configuration = raft()?.configuration
@@ -61,7 +62,7 @@ export class StateChecks {
     if (status === null || newest === undefined || newest.own === null) return []
     if (!isVoter(status.configuration, node) || newest.reports.get(node) === newest.own) return []
     if (!state.members().some((member) => member.node === node)) return []
-    // While this node applies what was committed long ago, a report would be one of the past.
+    // This node is replaying old entries, so the report would be stale.
     if (status.commitIndex >= newest.index + checkInterval) return []
     return [{ kind: 'state-digest', node, index: newest.index, digest: newest.own }]
   }
@@ -76,7 +77,7 @@ export class StateChecks {
       const { index, own } = check
       if (own !== null && outcome.digest !== null && own !== outcome.digest) return this.#diverge(check, outcome)
       if (outcome.diverged.length === 0 || index <= this.#told) continue
-      // Who has not reported yet may make the majority; at the next index at the latest it is time to say something.
+      // Missing reports may still produce a majority. Wait for them until the next check index.
       if (outcome.digest === null && outcome.isOpen && check === checks[0]) continue
       this.#tell(check, outcome)
     }
@@ -88,7 +89,7 @@ export class StateChecks {
     log.error('state-diverged', { index, own, majority: digest, agreed })
     const why = `the state of node ${node} at entry ${index} (${own}) differs from that of ${agreed.join(', ')} (${digest})`
     diverged(why)
-    // A report that was handed in just now is to leave this node before it ends: the others are to know.
+    // Give a just-proposed report time to leave this node before it stops, so that peers learn of the mismatch.
     const timer = clock.after(reports.has(node) ? 0 : reportLeavesMs, () => this.#condemnation?.())
     this.#condemnation = () => {
       this.#condemnation = null
@@ -107,29 +108,29 @@ export class StateChecks {
 
 export type StateChecksOptions = {
   readonly node: NodeId
-  /** Null before the cluster has formed. */
+  /** Null before bootstrap. */
   readonly raft: () => Pick<RaftStatus, 'configuration' | 'commitIndex'> | null
   readonly state: { checks(): readonly StateCheck[]; members(): readonly { readonly node: NodeId }[] }
   readonly propose: (command: DigestCommand, timeoutMs: number) => Promise<CommandResult>
-  /** This node's state is another than the cluster's, and not to be served from; `why` is a sentence. Said at most once. */
+  /** This node's state differs from the cluster's and must not be served. Called at most once, with a sentence. */
   readonly diverged: (why: string) => void
-  /** Follows soon: log and snapshots of this node are not to be trusted at its next start. */
+  /** Called shortly after `diverged`: the next start must not trust this node's log and snapshots. */
   readonly condemn: (why: string) => void
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
 }
 
-/** Both lists are of voters that have reported, sorted. */
+/** Both lists are sorted and contain only voters that have reported. */
 export type CheckOutcome = {
-  /** 0: nothing was compared yet. */
+  /** 0 if nothing has been compared yet. */
   readonly index: number
-  /** What a majority reported; null: there is none. */
+  /** The digest that a majority reported, if any. */
   readonly digest: string | null
   readonly agreed: readonly NodeId[]
-  /** Reported something else than the majority; without one, all whose reports differ from each other. */
+  /** Voters that disagree with the majority. If reports conflict without a majority, all that reported. */
   readonly diverged: readonly NodeId[]
-  /** There is no majority, but there may be one when all voters have reported. */
+  /** There is no majority yet, but the missing reports could produce one. */
   readonly isOpen: boolean
 }
 

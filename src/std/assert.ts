@@ -1,10 +1,10 @@
-/** Broken invariants. They are bugs: whoever catches one stops the node, nobody goes on (safety before liveness). */
+/** A violated invariant, which is always a bug. Code that catches one stops the node: safety comes before liveness. */
 
 export class InvariantError extends Error {
   override readonly name = 'InvariantError'
 }
 
-/** A message with values in it is given as a function: to make it each time costs more than most of what is checked. */
+/** Pass an interpolated message as a function, because building it costs more than most checks. */
 export function assert(condition: boolean, message: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantError(typeof message === 'string' ? message : message())
 }

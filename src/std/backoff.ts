@@ -1,6 +1,6 @@
 import type { Random } from './random.ts'
 
-/** Exponential back-off with full jitter: the n-th wait is uniform in [min, min(max, min * 2^n)]. */
+/** Exponential backoff with full jitter: the nth delay is uniform in [min, min(max, min * 2^n)]. */
 export class Backoff {
   readonly #limits: BackoffLimits
   readonly #random: Random
@@ -11,12 +11,12 @@ export class Backoff {
     this.#random = random
   }
 
-  /** How many waits have been handed out since the last reset. */
+  /** The number of delays since the last reset. */
   get attempt(): number {
     return this.#attempt
   }
 
-  /** The next wait in ms. */
+  /** The next delay in ms. */
   next(): number {
     const { minMs, maxMs } = this.#limits
     const ceiling = Math.min(maxMs, minMs * 2 ** Math.min(this.#attempt, 30))

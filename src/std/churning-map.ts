@@ -1,8 +1,9 @@
 /**
- * A Map for what comes and goes thousands of times a second. V8 gives a Map a new table each time that the one it has is
- * full of what was deleted, and the outgrown table keeps what stood in it and leads to the next: once one of them is old,
- * all that ever stood in the later ones is kept until a full collection, and has been copied twice before. Here the
- * tables hold cells, and a cell is emptied when its entry goes.
+ * A Map for entries that are added and deleted thousands of times per second.
+ *
+ * V8 replaces a Map's table when it fills with deleted entries. The old table keeps its contents and links to the new
+ * one. Once a table reaches the old generation, every value in the later tables is copied twice and retained until a
+ * full collection. This map stores values in cells and clears the cell on delete, so the values can be collected.
  */
 export class ChurningMap<Key, Value> {
   readonly #cells = new Map<Key, Cell<Value>>()
@@ -36,7 +37,7 @@ export class ChurningMap<Key, Value> {
     for (const key of this.#cells.keys()) this.delete(key)
   }
 
-  /** In the order of their coming. Entries may come and go meanwhile, as with a Map. */
+  /** In insertion order. As with a Map, entries may be added and deleted during iteration. */
   *entries(): Generator<[Key, Value]> {
     for (const [key, { value }] of this.#cells) if (value !== undefined) yield [key, value]
   }

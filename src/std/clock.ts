@@ -1,11 +1,11 @@
-/** The port through which time comes in. Tests and the simulator pass their own. */
+/** Time as an injectable dependency. Tests and the simulator supply their own clock. */
 
 export type Timer = { cancel(): void }
 
 export type Clock = {
-  /** Wall time in ms since 1970; may jump. For records that people read. */
+  /** Wall time in ms since the Unix epoch. It may jump, so use it only for timestamps. */
   now(): number
-  /** Monotonic ms; for every duration and deadline. */
+  /** Monotonic time in ms, for all durations and deadlines. */
   monotonic(): number
   /** Runs `fire` once after `ms`. */
   after(ms: number, fire: () => void): Timer
@@ -17,7 +17,7 @@ export const realClock: Clock = {
   after: (ms, fire) => new RealTimer(setTimeout(fire, ms)),
 }
 
-/** There are several in every call. */
+/** A class rather than a closure, because every call allocates several timers. */
 class RealTimer implements Timer {
   readonly #handle: NodeJS.Timeout
 

@@ -1,4 +1,4 @@
-/** A promise together with its two ends (Promise.withResolvers is not in Node 20). */
+/** A promise with its resolve and reject functions. Node 20 lacks Promise.withResolvers. */
 export type Deferred<T> = {
   readonly promise: Promise<T>
   resolve(value: T): void

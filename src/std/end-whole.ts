@@ -1,12 +1,12 @@
 import type { ServerResponse } from 'node:http'
 
 /**
- * Ends a response with its whole body, head and body in one piece: `end(body)` hands the system two, the second one empty,
- * which costs every short answer a tenth more.
+ * Ends a response, writing its headers and body as one chunk. `end(body)` passes a second, empty chunk to the operating
+ * system, which makes a short response about 10% more expensive.
  */
 export function endWhole(response: ServerResponse, body: string): void {
   response.write(body)
-  // node:http holds the first piece back for what may follow in this turn.
+  // node:http corks the socket until the next tick.
   response.socket?.uncork()
   response.end()
 }

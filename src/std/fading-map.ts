@@ -1,9 +1,9 @@
 import type { Clock } from './clock.ts'
 
-/** A Map that forgets: beyond `max` entries the one set longest ago, and each `keptMs` after it was set. */
+/** A bounded Map whose entries expire `keptMs` after they were set. Beyond `max` entries, the oldest is evicted. */
 export class FadingMap<Key, Value> {
   readonly #options: FadingMapOptions
-  /** The one set longest ago is first. */
+  /** Ordered by the time of the last `set`, oldest first. */
   readonly #entries = new Map<Key, { readonly value: Value; readonly untilMs: number }>()
 
   constructor(options: FadingMapOptions) {
@@ -26,7 +26,7 @@ export class FadingMap<Key, Value> {
     this.#entries.delete(key)
   }
 
-  /** In the order in which they were set. Entries may go meanwhile, as with a Map. */
+  /** Oldest first. As with a Map, entries may be deleted during iteration. */
   *entries(): Generator<[Key, Value]> {
     this.#fade()
     for (const [key, { value }] of this.#entries) yield [key, value]

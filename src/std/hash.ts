@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
 import { crc32 as zlibCrc32 } from 'node:zlib'
 
-/** Hashes for the pure folders, so that none of them imports `node:crypto`. All are functions of their input only. */
+/** Deterministic hash functions, so that the pure modules need not import `node:crypto`. */
 
-/** CRC-32 (IEEE), for damage, not for adversaries. */
+/** CRC-32 (IEEE). It detects corruption, not tampering. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
   return zlibCrc32(bytes, seed)
 }
@@ -13,11 +13,11 @@ export function sha256Hex(text: string): string {
 }
 
 /**
- * 64 bits over a sequence of values, for damage and differences, not for adversaries: equal sequences have equal hashes on
- * every machine. Used over and over: `begin`, the values in turn, `end`, then `low` and `high`.
+ * A non-cryptographic 64-bit hash of a sequence of values, identical on every machine. An instance is reusable: call
+ * `begin`, `add` and `end`, then read `low` and `high`.
  */
 export class SequenceHash {
-  /** Both signed 32-bit, so that the engine keeps them as small integers. */
+  /** Both halves are signed 32-bit values, so that V8 stores them as small integers. */
   low = 0
   high = 0
 
@@ -26,7 +26,7 @@ export class SequenceHash {
     this.high = Math.imul(seed, 0x85ebca77) ^ 0x6c078965
   }
 
-  /** Texts, whole numbers (-0 counts as 0), nothing, and lists of them. */
+  /** Accepts strings, integers (-0 hashes as 0), null and arrays of these. */
   add(value: SequenceValue): void {
     if (typeof value === 'string') this.#addText(value)
     else if (typeof value === 'number') this.#addWhole(value)
@@ -53,7 +53,7 @@ export class SequenceHash {
       for (let at = 0; at < 16; at += 8) this.#mix(Number.parseInt(hex.slice(at, at + 8), 16))
       return
     }
-    // As #mix does: one call for each unit would be most of the cost.
+    // #mix is inlined here, because a call per code unit would dominate the cost.
     let { low, high } = this
     for (let at = 0; at < length; at += 1) {
       const unit = text.charCodeAt(at)
@@ -83,10 +83,10 @@ export class SequenceHash {
 export type SequenceValue = string | number | null | readonly SequenceValue[]
 
 const tags = { text: 1, whole: 2, null: 3, list: 4 } as const
-/** Longer texts, in UTF-16 units, are hashed natively, which is faster from here on. */
+/** Above this length in UTF-16 units, the native hash is faster. */
 const shortTextMax = 512
 
-/** Each bit of the result depends on each of the word. */
+/** Finalizer: every output bit depends on every input bit. */
 function scatter(word: number): number {
   let mixed = Math.imul(word ^ (word >>> 16), 0x85ebca6b)
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)

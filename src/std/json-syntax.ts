@@ -1,9 +1,9 @@
 /**
- * Whether a text is JSON, as JSON.parse takes it (RFC 8259), without building what it says: where a few MiB hold millions of
- * small objects JSON.parse builds for seconds, and this takes a fifth of that at most.
+ * Validates JSON as JSON.parse does (RFC 8259), without building the value. JSON.parse takes seconds on a few MiB of
+ * small objects; this takes at most a fifth of that time.
  */
 export function isJson(text: string): boolean {
-  /** What closes each object and array that is open, the innermost last. */
+  /** The closing characters of the open objects and arrays, innermost last. */
   const open: number[] = []
   let at = skipSpace(text, 0)
   for (;;) {
@@ -46,10 +46,10 @@ export const openBrace = 0x7b
 export const closeBrace = 0x7d
 const colon = 0x3a
 const letterU = 0x75
-/** No place in a text. */
+/** Stands for an invalid position. */
 const none = -1
 
-/** Spaces, tabs and line breaks are all that may stand between two tokens. */
+/** Skips JSON whitespace: spaces, tabs and line breaks. */
 export function skipSpace(text: string, from: number): number {
   let at = from
   for (;;) {
@@ -59,7 +59,7 @@ export function skipSpace(text: string, from: number): number {
   }
 }
 
-/** At the value of the member whose name begins there. */
+/** Skips a member's name and colon, and returns the position of its value. */
 function behindName(text: string, from: number): number {
   if (text.charCodeAt(from) !== quote) return none
   const end = behindString(text, from)
@@ -93,7 +93,7 @@ function isHexDigit(text: string, at: number): boolean {
   return (code >= 0x30 && code <= 0x39) || (letter >= 0x61 && letter <= 0x66)
 }
 
-/** Behind a number, `true`, `false` or `null`. */
+/** Skips a number, `true`, `false` or `null`. */
 function behindWord(text: string, from: number): number {
   word.lastIndex = from
   return word.test(text) ? word.lastIndex : none

@@ -1,15 +1,15 @@
 import { backslash, closeBrace, closeBracket, comma, openBrace, openBracket, quote, skipSpace } from './json-syntax.ts'
 
 /**
- * JSON as text that is cut and spliced, never parsed and printed again, so that what passes through keeps every byte
- * that nobody had to change: big integers, unknown members, order, escapes.
+ * Reads and edits JSON as text, without parsing and reserializing it. Everything outside an edit is preserved byte for
+ * byte: big integers, unknown members, member order and escapes.
  *
- * Every function takes text that is JSON (`isJson`; the edge asks that once); on such text none throws.
+ * Every function requires valid JSON, which the edge checks once with `isJson`. None throws on valid JSON.
  */
 declare const brand: unique symbol
 export type JsonText = string & { readonly [brand]: 'JsonText' }
 
-/** A value's place in its text: [start, end). */
+/** The position of a value in its text: [start, end). */
 export type JsonRange = { readonly start: number; readonly end: number }
 
 export type JsonEdit = JsonRange & { readonly text: string }
@@ -18,14 +18,14 @@ export function toJsonText(value: unknown): JsonText {
   return JSON.stringify(value) as JsonText
 }
 
-/** Marks text as JSON. The caller knows that it is. */
+/** Brands text as JSON without validating it. */
 export function asJsonText(text: string): JsonText {
   return text as JsonText
 }
 
 /**
- * The members of the object that the text is, or those of the given names; empty when it is none. Of a name that stands
- * twice the last counts, as in JSON.parse.
+ * The members of an object, optionally only those in `names`. Empty if the text is not an object. As in JSON.parse, the
+ * last of duplicate names wins.
  */
 export function jsonMembers(text: string, names?: ReadonlySet<string>): Map<string, JsonRange> {
   const members = new Map<string, JsonRange>()
@@ -36,7 +36,7 @@ export function jsonMembers(text: string, names?: ReadonlySet<string>): Map<stri
   return members
 }
 
-/** One of them. Cheaper than all where an object has very many. */
+/** Finds one member. Cheaper than `jsonMembers` on a large object. */
 export function jsonMember(text: string, name: string, from = 0): JsonRange | undefined {
   let found: JsonRange | undefined
   eachMember(text, from, (raw, start, end) => {
@@ -46,8 +46,8 @@ export function jsonMember(text: string, name: string, from = 0): JsonRange | un
 }
 
 /**
- * Whether all readers find the same at the end of the path, or nothing: they differ in which of two equal names they take, and
- * some do not tell capitals from other letters.
+ * Whether every JSON parser resolves the path to the same value, or to none. Parsers differ in which duplicate name
+ * they use, and some match names case-insensitively.
  */
 export function isUnambiguous(text: string, path: readonly string[]): boolean {
   let from = 0
@@ -70,12 +70,12 @@ function nameOf(raw: string): string {
   return raw.includes('\\') ? (JSON.parse(`"${raw}"`) as string) : raw
 }
 
-/** Escaped, a name is longer, up to six times: most are told from it by that. */
+/** Escapes make a name up to six times longer, so the length alone rules out most candidates. */
 function isNamed(raw: string, name: string): boolean {
   return raw.length >= name.length && raw.length <= 6 * name.length && nameOf(raw) === name
 }
 
-/** `raw`: the name as it is written. */
+/** `raw` is the name with its escapes intact. */
 function eachMember(text: string, from: number, member: (raw: string, start: number, end: number) => void): void {
   let at = skipSpace(text, from)
   if (text.charCodeAt(at) !== openBrace) return
@@ -91,7 +91,7 @@ function eachMember(text: string, from: number, member: (raw: string, start: num
   }
 }
 
-/** The elements of the array that begins at or after `from`, as many as are wanted; none when the value there is no array. */
+/** Up to `max` elements of the array that starts at or after `from`. Empty if that value is not an array. */
 export function jsonElements(text: string, from = 0, max = Infinity): JsonRange[] {
   const elements: JsonRange[] = []
   let at = skipSpace(text, from)
@@ -110,17 +110,17 @@ export function sliceJson(text: string, range: JsonRange): JsonText {
   return text.slice(range.start, range.end) as JsonText
 }
 
-/** To be kept for long: V8 keeps the whole text from which a slice was cut for as long as there is the slice. */
+/** Copies a slice for long-term storage. V8 keeps the whole source string alive as long as a slice of it exists. */
 export function detachJson(slice: JsonText): JsonText {
   return slice.length < slicedLength ? slice : (Buffer.from(slice).toString() as JsonText)
 }
 
-/** Of a shorter one it makes a copy by itself. */
+/** V8 copies shorter slices anyway. */
 const slicedLength = 13
 
 /**
- * What stands there, parsed, if that is neither an object nor an array; null for those: who wants something in them looks for
- * it by its name, so that nothing large is ever built. Undefined: there is no such place.
+ * Parses the scalar in `range`. Returns null for an object or array, so that no large value is ever built, and
+ * undefined if there is no range.
  */
 export function jsonScalar(text: string, range: JsonRange | undefined): JsonScalar {
   if (range === undefined) return undefined
@@ -130,12 +130,12 @@ export function jsonScalar(text: string, range: JsonRange | undefined): JsonScal
 
 export type JsonScalar = string | number | boolean | null | undefined
 
-/** Of the value at the end of the path, by names of members; see `jsonScalar`. */
+/** The scalar at a path of member names. See `jsonScalar`. */
 export function jsonScalarAt(text: string, ...path: readonly string[]): JsonScalar {
   return jsonScalar(text, jsonAt(text, path))
 }
 
-/** Where the path leads, by names of members, from what stands at `within`. */
+/** The range at a path of member names, starting from the value in `within`. */
 export function jsonAt(
   text: string,
   path: readonly string[],
@@ -146,14 +146,13 @@ export function jsonAt(
   return range
 }
 
-/** Of the value that begins at or after `from`. */
+/** The kind of the value that starts at or after `from`. */
 export function jsonKind(text: string, from = 0): 'object' | 'array' | 'scalar' {
   const first = text.charCodeAt(skipSpace(text, from))
   if (first === openBrace) return 'object'
   return first === openBracket ? 'array' : 'scalar'
 }
 
-/** With another value in that place. */
 export function replaceJson(text: string, { start, end }: JsonRange, value: string): JsonText {
   return (text.slice(0, start) + value + text.slice(end)) as JsonText
 }
@@ -169,7 +168,7 @@ export function editJson(text: string, edits: readonly JsonEdit[]): JsonText {
   return (result + text.slice(at)) as JsonText
 }
 
-/** The object with the member, in its place where it had one, else as the last. */
+/** Replaces a member's value in place, or appends the member. */
 export function withJsonMember(object: JsonText, name: string, value: JsonText): JsonText {
   const range = jsonMember(object, name)
   if (range !== undefined) return replaceJson(object, range, value)
@@ -178,16 +177,16 @@ export function withJsonMember(object: JsonText, name: string, value: JsonText):
   return editJson(object, [{ start: end, end, text: `${isEmpty ? '' : ','}${JSON.stringify(name)}:${value}` }])
 }
 
-/** The object without the member; the others' values stay as they are. */
+/** Removes a member. The other members' values are unchanged. */
 export function withoutJsonMember(object: JsonText, name: string): JsonText {
   const others = [...jsonMembers(object)].filter(([other]) => other !== name)
   return `{${others.map(([other, range]) => `${JSON.stringify(other)}:${sliceJson(object, range)}`).join(',')}}` as JsonText
 }
 
-/** On one line, a space for line breaks: in JSON they stand between tokens only. */
+/** Replaces line breaks with spaces. This is safe because JSON allows them only between tokens. */
 export function jsonLine(text: string): string {
   if (!/[\r\n]/.test(text)) return text
-  // Not by a regular expression or a split, which take seconds where there are millions of them.
+  // A regular expression or `split` would take seconds on millions of line breaks.
   const bytes = Buffer.from(text)
   let end = 0
   let isBreak = false
@@ -205,7 +204,7 @@ const lineFeed = 0x0a
 const carriageReturn = 0x0d
 const space = 0x20
 
-/** `from` is at the opening quote; the result is behind the closing one. */
+/** `from` is at the opening quote. Returns the position after the closing quote. */
 function skipString(text: string, from: number): number {
   let at = from + 1
   for (;;) {

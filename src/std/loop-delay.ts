@@ -1,9 +1,9 @@
 import { createHistogram } from 'node:perf_hooks'
 
 /**
- * How late the event loop of this thread runs its timers. It looks ten times a second, since each look wakes a quiet process:
- * what blocks the loop for less than that is seen in part, or not. Node's own `monitorEventLoopDelay` sees nothing of what
- * begins soon after it was read.
+ * Measures this thread's event loop delay. It samples only ten times a second, because each sample wakes an idle
+ * process, so it may underreport or miss shorter stalls. Node's `monitorEventLoopDelay` is not used because it misses
+ * stalls that begin shortly after it was read.
  */
 export class LoopDelay {
   readonly #histogram = createHistogram()
@@ -19,7 +19,7 @@ export class LoopDelay {
     this.#timer = null
   }
 
-  /** Since it was last taken, ms; 0 where there was no look. */
+  /** The delays since the last call, in ms. All zero if there was no sample. */
   take(): { readonly meanMs: number; readonly p50Ms: number; readonly p99Ms: number; readonly maxMs: number } {
     const histogram = this.#histogram
     if (histogram.count === 0) return { meanMs: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 }
@@ -31,7 +31,7 @@ export class LoopDelay {
 
   #look(): void {
     const nowMs = performance.now()
-    // In microseconds, and at least one: it takes whole numbers from there on.
+    // In microseconds. The histogram accepts only positive integers.
     this.#histogram.record(Math.max(1, Math.round((nowMs - this.#dueMs) * 1000)))
     this.#arm(nowMs)
   }

@@ -1,7 +1,7 @@
 /**
- * Foreign MessagePack, read in one pass that knows only what we write (null, booleans, numbers, strings, bytes, arrays): no
- * maps, records or extensions, alike on every platform, and nothing is allocated on the word of a length field. Bytes that
- * are no UTF-8 become replacement characters.
+ * Decodes untrusted MessagePack in one pass, identically on every platform. It accepts only the types that Quorate
+ * writes (null, booleans, numbers, strings, bytes, arrays), and no maps, records or extensions. Length fields are
+ * checked before anything is allocated. Invalid UTF-8 becomes replacement characters.
  */
 export function unpackArray(
   bytes: Uint8Array,
@@ -15,16 +15,16 @@ export function unpackArray(
 }
 
 export type UnpackLimits = {
-  /** Levels of arrays. */
+  /** Maximum nesting of arrays. */
   readonly depthMax: number
-  /** All levels together: what an array of nothing costs in memory is many times its bytes. */
+  /** Maximum values at all levels. A decoded array of empty values takes many times its encoded size. */
   readonly valuesMax: number
 }
 
-/** Bytes. */
+/** In bytes. */
 const shortText = 8
 
-/** Reads until the first flaw; what it returned is of use only when there is none. */
+/** Stops at the first error. Its results are valid only while `flaw` is null. */
 class Reader {
   flaw: string | null = null
   readonly #bytes: Buffer
@@ -41,7 +41,7 @@ class Reader {
     return this.#at === this.#bytes.length
   }
 
-  /** `depth`: levels of arrays that may still open. */
+  /** `depth` is the remaining nesting allowance. */
   value(depth: number): unknown {
     if (!this.#has(1)) return this.#fail('is cut')
     if ((this.#values += 1) > this.#valuesMax) return this.#fail('holds too many values')
@@ -86,7 +86,7 @@ class Reader {
   }
 
   #array(length: number, depth: number): unknown {
-    // Each value is one byte at least.
+    // Each value takes at least one byte.
     if (!this.#has(length)) return this.#fail('declares more than it holds')
     if (depth === 0) return this.#fail('is nested too deep')
     if (length > this.#valuesMax - this.#values) return this.#fail('holds too many values')
@@ -102,7 +102,7 @@ class Reader {
     return length < shortText ? this.#ascii(end) : this.#utf8(end)
   }
 
-  /** The call into the platform costs more than a few characters do. */
+  /** For a few characters, this is cheaper than the native decoder. */
   #ascii(end: number): string {
     let text = ''
     for (let at = this.#at; at < end; at += 1) {
@@ -127,7 +127,7 @@ class Reader {
     return new Uint8Array(buffer, byteOffset + this.#at - length, length)
   }
 
-  /** Unsigned and big-endian; whoever asks has looked that it is there. */
+  /** Reads an unsigned big-endian integer. The caller has checked the bounds. */
   #number(width: number): number {
     let number = 0
     for (const end = this.#at + width; this.#at < end; this.#at += 1)
@@ -145,7 +145,7 @@ class Reader {
   }
 }
 
-/** Bytes of the number behind a token of two bytes and more, be it a value or a length; -1 for what we never write. */
+/** Width in bytes of the value or length that follows a token, or -1 for a token that Quorate never writes. */
 function widthBehind(token: number): number {
   switch (token) {
     case 0xc0: // nil

@@ -1,6 +1,6 @@
 import type { Clock } from './clock.ts'
 
-/** Of what may come in masses, once a second: how many have come since it was told last. */
+/** Limits a frequent log event to one line per second, and counts the occurrences in between. */
 export class Paced {
   readonly #clock: Pick<Clock, 'monotonic'>
   #quietUntilMs = -Infinity
@@ -10,7 +10,7 @@ export class Paced {
     this.#clock = clock
   }
 
-  /** One more has come. How many to tell of now, this one included; null: none now. */
+  /** Records an occurrence. Returns the count to log now, including this one, or null to log nothing. */
   count(): number | null {
     this.#untold += 1
     const nowMs = this.#clock.monotonic()

@@ -2,7 +2,7 @@ import { realClock } from './clock.ts'
 import type { Clock } from './clock.ts'
 import type { Signal } from './signal.ts'
 
-/** Waits so long, or until the signal is aborted. */
+/** Waits for `ms`, or until the signal aborts. */
 export function pause(
   ms: number,
   { signal, clock = realClock }: { readonly signal?: Signal; readonly clock?: Pick<Clock, 'after'> },

@@ -1,6 +1,6 @@
 /**
- * Bytes that come in pieces, until they are wanted as one. However small the pieces are, they take little more memory than they
- * are long: each alone costs some hundred bytes, and keeps the whole block alive in which it was read.
+ * Accumulates chunks of bytes. Chunks are merged in batches to keep memory close to their total length, because each
+ * costs a few hundred bytes of overhead and keeps alive the whole block that it was read into.
  */
 export class Pieces {
   #joined: Buffer[] = []
@@ -17,7 +17,7 @@ export class Pieces {
     if (this.#small.length === joinedAtOnce) this.#join()
   }
 
-  /** All of them, which go. A single one is not copied. */
+  /** Returns all bytes and empties the buffer. A single chunk is not copied. */
   take(): Buffer {
     const [first] = this.#small
     const isSingle = this.#joined.length === 0 && this.#small.length === 1 && first !== undefined

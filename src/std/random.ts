@@ -1,6 +1,6 @@
 /**
- * Seeded random numbers: xoshiro128** (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators", 2018),
- * seeded by splitmix32. Not for secrets. The state is part of the owner's state, so a core stays a function of its input.
+ * A seeded generator: xoshiro128** (Blackman and Vigna, "Scrambled Linear Pseudorandom Number Generators", 2018),
+ * initialized by splitmix32. It keeps the cores deterministic, and must not be used for secrets.
  */
 export class Random {
   #a: number
@@ -37,7 +37,7 @@ export class Random {
     return result
   }
 
-  /** An integer in [0, bound), bound at most 2^32; without modulo bias. */
+  /** An integer in [0, bound), without modulo bias. `bound` is at most 2^32. */
   below(bound: number): number {
     const limit = 4_294_967_296 - (4_294_967_296 % bound)
     for (;;) {

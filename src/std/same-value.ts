@@ -1,4 +1,4 @@
-/** Equality of plain data, whatever the order of members. */
+/** Deep equality of plain data, ignoring member order. */
 export function sameValue(a: unknown, b: unknown): boolean {
   if (a === b) return true
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false

@@ -1,6 +1,6 @@
 /**
- * Tells once that something is not wanted any more: as much of an AbortSignal as calls need, and every AbortSignal is one.
- * A listener that comes after it was aborted is not called.
+ * The subset of AbortSignal that calls need. Every AbortSignal satisfies it. A listener added after the abort is not
+ * called.
  */
 export type Signal = {
   readonly aborted: boolean
@@ -10,13 +10,13 @@ export type Signal = {
 }
 
 /**
- * A signal with its switch, for what there is of in every call: an AbortController with a listener costs a hundred times more,
- * and a Set of the one listener that there mostly is costs more than all the rest of it.
+ * A cheap replacement for AbortController on the call path, where one with a listener costs a hundred times more.
+ * Listeners are held in an array because there is usually just one, and a Set would dominate the cost.
  */
 export class LightSignal implements Signal {
   #aborted = false
   #reason: unknown = null
-  /** In the order of their coming. Never changed in place. */
+  /** In registration order. Never mutated in place. */
   #listeners: readonly (() => void)[] = none
 
   get aborted(): boolean {
@@ -27,12 +27,12 @@ export class LightSignal implements Signal {
     return this.#reason
   }
 
-  /** The first counts. */
+  /** Only the first call has an effect. */
   abort(reason: unknown = null): void {
     if (this.#aborted) return
     this.#aborted = true
     this.#reason = reason
-    // One that another takes away meanwhile is not called any more.
+    // Skip a listener that an earlier one removed.
     for (const listener of this.#listeners) if (this.#listeners.includes(listener)) listener()
     this.#listeners = none
   }

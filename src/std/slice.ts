@@ -1,7 +1,7 @@
 import { setImmediate as afterIo } from 'node:timers/promises'
 import type { Clock } from './clock.ts'
 
-/** A long piece of work in slices of a few milliseconds, between which the event loop turns. */
+/** Splits long work into slices of a few milliseconds, and yields to the event loop between them. */
 export class Slice {
   readonly #clock: Clock
   #startedAt: number
@@ -12,12 +12,12 @@ export class Slice {
     this.#startedAt = clock.monotonic()
   }
 
-  /** Longest time for which the event loop did not turn, ms. */
+  /** The longest time that the work blocked the event loop. */
   get longestMs(): number {
     return this.#longestMs
   }
 
-  /** To be awaited after each small step: at once while the slice is short, else when the event loop has turned. */
+  /** Await this after each small step. It yields to the event loop once the slice is used up. */
   rest(): Promise<void> | undefined {
     const sliceMs = this.#clock.monotonic() - this.#startedAt
     this.#longestMs = Math.max(this.#longestMs, sliceMs)
@@ -30,5 +30,5 @@ export class Slice {
   }
 }
 
-/** A slice ends with the first step after this. */
+/** A slice ends with the first step that finishes after this time. */
 const sliceMsMax = 4

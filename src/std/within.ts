@@ -2,10 +2,7 @@ import type { Clock } from './clock.ts'
 import { deferred } from './deferred.ts'
 import type { Signal } from './signal.ts'
 
-/**
- * What the promise brings; `late`: it takes longer than that, or is not wanted any more. If it rejects after that, nothing
- * comes of it.
- */
+/** Resolves to the promise's value, or to `late` on timeout or cancellation. A later rejection is ignored. */
 export async function within<Value>(
   promise: Promise<Value>,
   { clock, ms, cancelled }: { readonly clock: Pick<Clock, 'after'>; readonly ms: number; readonly cancelled: Signal },

@@ -1,6 +1,6 @@
 import { assert } from '../../std/assert.ts'
 
-/** A map of items by their names. A step for every thousand: what takes long on one thread is to be done in slices. */
+/** Indexes items by name, yielding between batches so that the caller can run it in time slices. */
 export function* byName<Item, Name extends string>(
   items: readonly Item[],
   nameOf: (item: Item) => Name,

@@ -5,14 +5,14 @@ import { isText, isWhole } from './fields.ts'
 import type { CommandResult } from './result.ts'
 
 /**
- * What nodes said of their own state at the newest few check indexes, so that a node whose state is another learns of it.
- * Part of the state, like everything else in it; what the reports mean is for others to judge, who know who votes.
+ * The state digests that nodes reported at the latest check indexes, which let a node detect that it has diverged. The
+ * reports are replicated state. StateChecks evaluates them, because that needs the set of voters.
  */
 export class Checks {
   /** By index, ascending. */
   #byIndex: ReadonlyMap<Revision, ReadonlyMap<NodeId, string>> = new Map()
 
-  /** A report of an index that has passed out of sight finds nothing to be added to. */
+  /** A report for an index that is no longer retained returns `not-found`. */
   report(report: DigestReport): Exclude<CommandResult, { kind: 'done' }> | null {
     const { node, index, digest } = report
     const indexes = [...this.#byIndex.keys()]
@@ -28,7 +28,7 @@ export class Checks {
     return null
   }
 
-  /** What a node said that is no member any more. */
+  /** Drops the reports of a removed member. */
   forget(node: NodeId): void {
     const kept = this.all().map(({ index, reports }) => ({
       index,
@@ -45,7 +45,7 @@ export class Checks {
     return [...this.#byIndex.keys()]
   }
 
-  /** Oldest index first, each in the order of the reports. */
+  /** Oldest index first, each with its reports in arrival order. */
   all(): CheckRecord[] {
     return [...this.#byIndex].map(([index, reports]) => ({
       index,
@@ -67,9 +67,9 @@ export type CheckRecord = {
 
 export type DigestReport = { readonly node: NodeId; readonly index: Revision; readonly digest: string }
 
-/** At each index that is a multiple of this, every node takes the digest of its state. */
+/** Every node computes its state digest at each multiple of this index. */
 export const checkInterval = 4096
-/** Indexes of which reports are kept: a report may stand behind what other proposers have under way. */
+/** Check indexes retained. More than one is needed because a report may queue behind other proposals. */
 export const checksMax = 8
 
 export function isCheckIndex(index: Revision): boolean {
@@ -83,12 +83,11 @@ export function isDigest(value: unknown): value is string {
 
 export type DigestCommand = { readonly kind: 'state-digest' } & DigestReport
 
-/** What the states of nodes were found to be at one index: equal digests mean equal states. */
+/** The digests of the nodes' states at one index. Equal digests mean equal states. */
 export type StateCheck = {
   readonly index: Revision
-  /** This node's own; null: it has not been there in this process's life. */
+  /** This node's digest, or null if this process has not computed one at the index. */
   readonly own: string | null
-  /** What nodes reported. */
   readonly reports: ReadonlyMap<NodeId, string>
 }
 
@@ -108,7 +107,7 @@ export function checkOf(fields: readonly unknown[]): CheckRecord | undefined {
   return { index, reports }
 }
 
-/** Their indexes ascend, and in each a node stands once. */
+/** Indexes must ascend, and a node may appear only once per index. */
 export function areChecks(checks: readonly CheckRecord[]): boolean {
   return (
     checks.length <= checksMax &&

@@ -8,7 +8,7 @@ export function isWhole(value: unknown): value is number {
   return isInteger(value) && value >= 0
 }
 
-/** Not -0: it would come back from its bytes as another number. */
+/** Rejects -0, which would not survive encoding. */
 export function isInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && !Object.is(value, -0)
 }
@@ -33,7 +33,7 @@ export function isJsonWithin(value: unknown, bytesMax: number): value is JsonTex
   return typeof value === 'string' && value !== '' && fitsBytes(value, bytesMax)
 }
 
-/** One UTF-16 unit is three bytes at most: short text needs no counting. */
+/** A UTF-16 unit takes at most three bytes, so short text needs no counting. */
 export function fitsBytes(text: string, bytesMax: number): boolean {
   return text.length * 3 <= bytesMax || Buffer.byteLength(text) <= bytesMax
 }

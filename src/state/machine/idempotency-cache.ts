@@ -6,17 +6,17 @@ import type { RecordChange, RecordCodec } from './records.ts'
 import type { CommandResult } from './result.ts'
 
 /**
- * What writes under an idempotency key answered, so that a repeated one is answered alike and applied only once.
+ * The results of writes that had an idempotency key, so that a repeated write is applied once and gets the same result.
  *
- * A record is kept for `answerWindowMs` of log time, and while there are no more than `answersMax` newer ones. Both
- * depend on the applied entries alone, so every node forgets at the same entry.
+ * A record is retained for `idempotencyWindowMs` of log time, up to `idempotencyRecordsMax` records. Both limits depend
+ * only on the applied entries, so every node evicts at the same entry.
  */
 export class Answers {
-  /** In the order of first application; log time never falls, so the oldest is the first to expire. */
+  /** In order of first application. Log time never decreases, so this is also expiry order. */
   #records = new Map<string, AnswerRecord>()
   readonly #changing: (key: string, change: RecordChange<AnswerRecord>) => void
 
-  /** `changing` is told of each record that is about to come or go, except in `restore`. */
+  /** `onChange` is called before each record is added or removed, except by `restore`. */
   constructor(changing: (key: string, change: RecordChange<AnswerRecord>) => void) {
     this.#changing = changing
   }
@@ -25,7 +25,7 @@ export class Answers {
     return this.#records.size
   }
 
-  /** Log time, which never falls, has come to here: forgets what has expired. */
+  /** Evicts the records that have expired at this log time. */
   advance(time: number): void {
     for (const record of this.#records.values()) {
       if (record.time + answerWindowMs > time) return
@@ -37,7 +37,7 @@ export class Answers {
     return this.#records.get(key)
   }
 
-  /** A key that is not there. One too many, and the oldest is forgotten. */
+  /** Adds a record with a new key, and evicts the oldest if the cache is full. */
   add(record: AnswerRecord): void {
     assert(!this.#records.has(record.key), 'an idempotency key is recorded once')
     this.#changing(record.key, { before: undefined, after: record })
@@ -52,7 +52,7 @@ export class Answers {
     return [...this.#records.values()]
   }
 
-  /** Begins anew with these records, by their keys, oldest first. */
+  /** Replaces all records. They must be ordered oldest first. */
   restore(records: Map<string, AnswerRecord>): void {
     this.#records = records
   }
@@ -65,16 +65,16 @@ export class Answers {
 
 export type AnswerRecord = {
   readonly key: string
-  /** Of the command, so that the key of one request is not taken for another's. */
+  /** Hash of the command, to detect a key that is reused for a different request. */
   readonly fingerprint: string
   readonly result: CommandResult
   /** Log time of the entry. */
   readonly time: number
 }
 
-/** How long a result is kept, in log time. */
+/** How long a result is retained, in log time. */
 export const answerWindowMs = 24 * 60 * 60 * 1000
-/** Results that are kept; the oldest is forgotten for a newer one. */
+/** Maximum results retained. A new one evicts the oldest. */
 export const answersMax = 100_000
 
 /** 1 to 255 visible ASCII characters. */
@@ -93,7 +93,7 @@ export const answerRecords: RecordCodec<AnswerRecord> = {
 /** Part of the state digest: never reword it. */
 export const keyReusedReason = 'the idempotency key was used for another request; every request has a key of its own'
 
-/** Numbers on the disk; never used again for another meaning. */
+/** The list positions are stored on disk and never reused. */
 const resultKinds = ['done', 'revision-mismatch', 'not-found', 'refused'] as const
 
 function resultFields(result: CommandResult): SequenceValue[] {

@@ -34,7 +34,7 @@ export class SnapshotCodec<Lists extends RecordLists> {
     this.#counted = [...Object.keys(layout), 'checks']
   }
 
-  /** Returns the sum of what was written. If it differs from the image's, a record was damaged in memory. */
+  /** Returns the sum of what was written. If it differs from the image's, a record was corrupted in memory. */
   *encode(image: MachineImage & Lists): Generator<Uint8Array, Sum, void> {
     const content = new RecordSum()
     yield block([sections.head, formatBase + image.featureLevel, image.appliedIndex, image.time])
@@ -88,7 +88,7 @@ export type MachineImage = Head & {
   readonly rows: readonly Row[]
   /** Oldest index first. */
   readonly checks: readonly CheckRecord[]
-  /** Of all records except the checks, as they were when they were applied. */
+  /** The sum of all records except the checks, as they were when applied. */
   readonly sum: Sum
 }
 
@@ -106,10 +106,10 @@ const packr = new Packr({ useRecords: false, mapsAsObjects: true, moreTypes: fal
 /** Level 1 writes format 5, and each level adds one, so a release refuses the snapshots of a level that it lacks. */
 const formatBase = 4
 const sections = { head: 0, end: 5, checks: 6 } as const
-/** Text of one block, in UTF-16 units, about; its last record may pass it. */
+/** Approximate text per block, in UTF-16 units. The last record may exceed it. */
 const blockLengthMax = 64 * 1024
 
-/** More than any block has. */
+/** Exceeds the number of values in any valid block. */
 const valuesMax = 65_536
 
 function headOf([section, format, appliedIndex, time]: readonly unknown[]): Head | Malformed {

@@ -100,8 +100,8 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   }
 
   /**
-   * 16 hexadecimal digits that are a function of the content alone, whether it was applied or restored: other content has
-   * another digest, but for one chance in 2^64.
+   * A 64-bit hash of the state, as 16 hexadecimal digits. It depends only on the content, whether that was applied or
+   * restored from a snapshot.
    */
   digest(): string {
     const { low, high } = this.content.total()
@@ -167,7 +167,7 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
       .map((index) => ({ index, own: this.#ownDigests.get(index) ?? null, reports: this.#checks.at(index) }))
   }
 
-  /** Figures about an image for the log. */
+  /** Statistics of an image, for the log. */
   abstract describe(lists: Lists): Readonly<Record<string, number>>
   protected abstract applyOwn(command: Own, position: Position): CommandResult
   /** Expires records. Called before every entry. */

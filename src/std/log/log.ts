@@ -1,13 +1,13 @@
 /**
- * The log as every part sees it: one fixed event name (kebab-case) and structured fields a line. The real one is pino
- * behind a redactor (log/pino-log); tests pass their own.
+ * A structured logger. Each line has a fixed kebab-case event name and fields. pino-log.ts implements it, and tests
+ * supply their own.
  */
 export type Log = {
   debug(event: string, fields?: LogFields): void
   info(event: string, fields?: LogFields): void
   warn(event: string, fields?: LogFields): void
   error(event: string, fields?: LogFields): void
-  /** A log that adds the fields to each line. */
+  /** Returns a logger that adds the fields to every line. */
   child(fields: LogFields): Log
   /** Also changes the level of its parent and children. */
   setLevel?(level: 'debug' | 'info' | 'warn' | 'error'): void

@@ -1,7 +1,6 @@
 /**
- * The real log: pino, one JSON line an event on stderr, ISO time, every field through the redactor. Lines are written
- * before the call returns, so that none is lost when the process dies; but whoever holds the other end and does not
- * read does not stop the node.
+ * The production logger: one JSON line per event on stderr, with an ISO timestamp and redacted fields. Lines are
+ * written before the call returns, so a crash loses none. A reader that stops draining stderr does not block the node.
  */
 import { pino, type DestinationStream, type Logger } from 'pino'
 import { escapeControls } from '../escape-controls.ts'
@@ -10,10 +9,10 @@ import { redact } from './redactor.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error'
 
-/** What waits for a reader of stderr, bytes; lines beyond it are lost, and counted in `log-lines-lost`. */
+/** Maximum bytes buffered for stderr. Further lines are dropped, and counted in `log-lines-lost`. */
 const unreadBytesMax = 256 * 1024
 
-/** `destination`: where lines go; stderr when left out. */
+/** `destination` defaults to stderr. */
 export function makeLog(options: { level: LogLevel; destination?: DestinationStream }): Log {
   let lost = 0
   const stderr: DestinationStream = {
@@ -43,7 +42,7 @@ export function makeLog(options: { level: LogLevel; destination?: DestinationStr
 
 class PinoLog implements Log {
   readonly #logger: Logger
-  /** Of this log and its parents; a line's own field wins over one of the same name. */
+  /** The fields of this logger and its parents. A line's own field overrides one with the same name. */
   readonly #fields: Readonly<Record<string, unknown>>
 
   constructor(logger: Logger, fields: Readonly<Record<string, unknown>>) {
@@ -81,7 +80,7 @@ class PinoLog implements Log {
   }
 }
 
-/** The line's own names; a field of such a name gets a `_` behind it, so that no name stands twice. */
+/** Keys that the logger itself writes. A field with such a name gets a `_` suffix, to avoid duplicate keys. */
 const ownNames: readonly string[] = ['level', 'time', 'event', 'msg', 'err']
 
 function lineFields(fields: LogFields): Record<string, unknown> {

@@ -1,27 +1,27 @@
 /**
- * Makes any value fit for a log line: a copy as plain JSON values, secrets replaced by name of their key at any depth,
- * credentials in texts hidden, errors as their chain of messages, depth and size bounded. Never throws, never changes
- * its input, never calls its methods.
+ * Copies any value to plain JSON that is safe to log. Values of secret keys are redacted at any depth, as are
+ * credentials inside strings. Errors become their chain of messages, and depth and size are bounded. It never throws,
+ * mutates its input or calls the input's methods.
  */
 import { describeError } from '../../model/operating-error.ts'
 import { isSecretName, redacted, redactText } from '../../model/secrets.ts'
 
-/** Deeper values become a note. */
+/** Deeper values are replaced by a placeholder. */
 const depthMax = 8
-/** Entries shown of one object or list. */
+/** Per object or array. */
 const entriesMax = 100
-/** Values shown in all of one line. */
+/** Per log line. */
 const valuesMax = 2000
-/** Characters shown of one text. */
+/** Characters per string. */
 const textMax = 4096
-/** A cause's cause and so on, as in describeError. */
+/** Length of a cause chain, as in describeError. */
 const causesMax = 8
 
 export function redact(value: unknown): unknown {
   return new Redactor().copy(value, 0)
 }
 
-/** For one value: counts what was copied, and knows the objects that it is inside of. */
+/** Copies one value, tracking its total size and any circular references. */
 class Redactor {
   readonly #inside = new Set<object>()
   #values = 0
@@ -65,7 +65,7 @@ class Redactor {
       const shown = names.slice(0, entriesMax + 1).map((name) => [name, readable(value, name)] as const)
       return this.#entries(shown, names.length, depth)
     } catch {
-      // A proxy may throw at anything; what it guards is not worth a log line's failure.
+      // A proxy can throw on any access, which must not make logging fail.
       return '[unreadable]'
     } finally {
       this.#inside.delete(value)
@@ -90,13 +90,13 @@ class Redactor {
     return size > entriesMax ? [...copy, `${size - entriesMax} more`] : copy
   }
 
-  /** JSON in a text is redacted as the value that it is; what only looks like JSON is not shown at all. */
+  /** A string that holds JSON is parsed and redacted. One that only resembles JSON is omitted. */
   #text(text: string, depth: number): string {
     if (/^\s*[[{]/.test(text) && /["']/.test(text)) {
       try {
         if (text.length <= textMax) return JSON.stringify(this.copy(JSON.parse(text), depth + 1))
       } catch {
-        // Not JSON, or cut: a secret in it can not be told from the rest.
+        // Invalid or truncated JSON, in which secrets cannot be located.
       }
       return `[${text.length} characters of JSON]`
     }
@@ -104,7 +104,7 @@ class Redactor {
     return text.length > textMax ? `${shown}... (${text.length} characters)` : shown
   }
 
-  /** The chain of messages once; a cause that is no error is copied before it is printed. */
+  /** Prints the chain of messages. A cause that is not an Error is redacted first. */
   #error(error: Error, depth: number): unknown {
     const message = this.#text(describeError(this.#bareError(error, depth, 0)), depth)
     const code = readable(error, 'code')
@@ -121,7 +121,7 @@ class Redactor {
   }
 }
 
-/** Nothing to hide in `hasToken: true`, `password: null`. */
+/** Booleans and null need no redaction: `hasToken: true`, `password: null`. */
 function holdsText(value: unknown): boolean {
   return value !== null && value !== undefined && typeof value !== 'boolean'
 }
