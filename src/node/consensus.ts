@@ -76,7 +76,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
   const cluster: Cluster = new Cluster({
     reachLevel: (...required) => levels.require(...required),
     submit: (id, content) => running().consensus.propose(id, content),
-    ask: (id) => running().consensus.read(id),
+    requestReadIndex: (id) => running().consensus.read(id),
     applied(index) {
       started?.consensus.applied(index)
       if (index >= hadIndex) regained.resolve()
@@ -136,7 +136,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
       refused: (id, why) => cluster.refused(id, why),
       readable: (id, index) => cluster.readable(id, index),
       readRefused: (id) => cluster.readRefused(id),
-      snapshotWanted: () => snapshots.wanted(),
+      snapshotWanted: () => snapshots.request(),
       status(next) {
         const newLeader = next.raft !== null && next.raft.leader !== null && next.raft.leader !== status.raft?.leader
         status = next
@@ -159,7 +159,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     if (cluster.state.appliedIndex <= hadIndex) return
     log.info('feature-level-raised', { featureLevel: level })
     // The first release skips unknown commands but refuses a newer snapshot, which keeps it off an upgraded data directory.
-    if (hadIndex > 0) snapshots.wanted()
+    if (hadIndex > 0) snapshots.request()
   })
   const leadership = new Leadership({
     node: started.node,

@@ -40,7 +40,7 @@ export function startSecretRotation(parts: NodeParts): void {
     log.info(event, { id: secrets.ids.at(-1) })
     events.publish(event, { node, id: secrets.ids.at(-1) })
     // The next start should not begin from a snapshot that only the old secret can unseal.
-    consensus.snapshots.wanted()
+    consensus.snapshots.request()
   })
   const gauge: Gauge = new Gauge({
     name: 'quorate_secret_rotation_pending_nodes',

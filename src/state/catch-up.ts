@@ -5,7 +5,7 @@
 export class CatchUp {
   readonly #options: CatchUpOptions
   #isDone = false
-  #isAsking = false
+  #isReading = false
 
   constructor(options: CatchUpOptions) {
     this.#options = options
@@ -18,13 +18,13 @@ export class CatchUp {
   /** Called on every Raft status update, at least once a second, which also retries a failed read. */
   async look(): Promise<void> {
     const { hasLeader, read, done } = this.#options
-    if (this.#isDone || this.#isAsking || !hasLeader()) return
-    this.#isAsking = true
-    this.#isDone = await read(readMs).then(
+    if (this.#isDone || this.#isReading || !hasLeader()) return
+    this.#isReading = true
+    this.#isDone = await read(readTimeoutMs).then(
       () => true,
       () => false,
     )
-    this.#isAsking = false
+    this.#isReading = false
     if (this.#isDone) done()
   }
 }
@@ -37,4 +37,4 @@ export type CatchUpOptions = {
   readonly done: () => void
 }
 
-const readMs = 5000
+const readTimeoutMs = 5000

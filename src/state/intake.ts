@@ -4,7 +4,7 @@ import type { Entry } from '../cluster/raft/entry.ts'
 import type { Malformed, Tagged } from './machine/command-codec.ts'
 import type { RecordLists } from './machine/snapshot-codec.ts'
 import type { StateMachine } from './machine/state-machine.ts'
-import { Slice } from '../std/slice.ts'
+import { TimeSlice } from '../std/time-slice.ts'
 
 /**
  * Applies snapshots and committed entries from consensus, in order. A snapshot is decoded and restored in time slices
@@ -15,8 +15,8 @@ export class Intake<Lists extends RecordLists> {
   readonly #options: IntakeOptions<Lists>
   #snapshot: RestoredSnapshot | null = null
   /** Entries queued behind the snapshot. Consensus bounds the number of unapplied entries. */
-  #waiting: (readonly Entry[])[] = []
-  #underWay: Promise<void> | null = null
+  #queued: (readonly Entry[])[] = []
+  #running: Promise<void> | null = null
   #isEnded = false
 
   constructor(options: IntakeOptions<Lists>) {
@@ -26,48 +26,48 @@ export class Intake<Lists extends RecordLists> {
   restore(snapshot: RestoredSnapshot): void {
     if (this.#isEnded) return
     this.#snapshot = snapshot
-    this.#waiting = []
-    this.#underWay ??= this.#run()
+    this.#queued = []
+    this.#running ??= this.#run()
   }
 
   committed(entries: readonly Entry[]): void {
     if (this.#isEnded) return
-    if (this.#underWay === null) return this.#options.apply(entries)
-    for (let at = 0; at < entries.length; at += appliedAtOnce) {
-      this.#waiting.push(entries.slice(at, at + appliedAtOnce))
+    if (this.#running === null) return this.#options.apply(entries)
+    for (let at = 0; at < entries.length; at += applyBatchSize) {
+      this.#queued.push(entries.slice(at, at + applyBatchSize))
     }
   }
 
   get isBusy(): boolean {
-    return this.#underWay !== null
+    return this.#running !== null
   }
 
   /** Resolves once all earlier input has been applied or discarded. */
   async settled(): Promise<void> {
-    await this.#underWay
+    await this.#running
   }
 
   /** Discards queued input and ignores further input. */
   end(): void {
     this.#isEnded = true
     this.#snapshot = null
-    this.#waiting = []
+    this.#queued = []
   }
 
   async #run(): Promise<void> {
-    const slice = new Slice(this.#options.clock)
+    const slice = new TimeSlice(this.#options.clock)
     for (;;) {
       const snapshot = this.#snapshot
-      const entries = snapshot === null ? this.#waiting.shift() : undefined
+      const entries = snapshot === null ? this.#queued.shift() : undefined
       if (snapshot !== null) await this.#restore(snapshot, slice)
       else if (entries !== undefined) this.#options.apply(entries)
       else break
-      await slice.rest()
+      await slice.yieldIfDue()
     }
-    this.#underWay = null
+    this.#running = null
   }
 
-  async #restore(snapshot: RestoredSnapshot, slice: Slice): Promise<void> {
+  async #restore(snapshot: RestoredSnapshot, slice: TimeSlice): Promise<void> {
     const { state, restored, malformed } = this.#options
     const isWanted = (): boolean => this.#snapshot === snapshot
     const decoded = await inSteps(state.decodingSnapshot(snapshot.bytes), { slice, isWanted })
@@ -93,18 +93,18 @@ function isMalformed(decoded: object): decoded is Malformed {
 /** Returns null if the work was abandoned before it finished. */
 async function inSteps<Result>(
   steps: Generator<void, Result, void>,
-  { slice, isWanted }: { readonly slice: Slice; readonly isWanted: () => boolean },
+  { slice, isWanted }: { readonly slice: TimeSlice; readonly isWanted: () => boolean },
 ): Promise<{ readonly result: Result } | null> {
   while (isWanted()) {
     const step = steps.next()
     if (step.done === true) return { result: step.value }
-    await slice.rest()
+    await slice.yieldIfDue()
   }
   return null
 }
 
 /** Batch size for queued entries. */
-const appliedAtOnce = 256
+const applyBatchSize = 256
 
 export type RestoredSnapshot = SnapshotMeta & { readonly bytes: Uint8Array }
 
@@ -113,7 +113,7 @@ export type IntakeOptions<Lists extends RecordLists> = {
   /** Called in index order, starting after the last restored snapshot. */
   readonly apply: (entries: readonly Entry[]) => void
   /** Called once the state has been replaced. */
-  readonly restored: (snapshot: RestoredSnapshot, how: Readonly<Record<string, number>>) => void
+  readonly restored: (snapshot: RestoredSnapshot, stats: Readonly<Record<string, number>>) => void
   /** The bytes are not a valid snapshot at that index. No further input is accepted. */
   readonly malformed: (snapshot: RestoredSnapshot, why: string) => void
   readonly clock: Clock

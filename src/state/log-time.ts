@@ -14,12 +14,12 @@ export class LogTime {
   }
 
   now(): number {
-    this.see()
+    this.observe()
     return this.#newest.time + this.#options.clock.monotonic() - this.#newest.seenAtMs
   }
 
   /** Records when the newest entry was first seen on this node. */
-  see(): void {
+  observe(): void {
     const { state, clock } = this.#options
     if (state.logTime !== this.#newest.time) this.#newest = { time: state.logTime, seenAtMs: clock.monotonic() }
   }

@@ -13,64 +13,64 @@ export class Reads {
   readonly #options: ReadsOptions
   /** Reads that wait for the next request. */
   #waiting = new Set<Read>()
-  #asked: { readonly id: number; readonly reads: ReadonlySet<Read>; readonly timer: Timer } | null = null
+  #inFlight: { readonly id: number; readonly reads: ReadonlySet<Read>; readonly timer: Timer } | null = null
   /** Confirmed reads that wait for their index to be applied. */
   readonly #confirmed = new Map<Read, Index>()
   #nextId = 0
-  #open = 0
-  readonly #figures = { reads: 0, readsFailed: 0, readRequests: 0 }
+  #pendingCount = 0
+  readonly #stats = { reads: 0, readsFailed: 0, readRequests: 0 }
 
   constructor(options: ReadsOptions) {
     this.#options = options
   }
 
-  get figures(): ReadFigures {
-    return this.#figures
+  get stats(): ReadStats {
+    return this.#stats
   }
 
   /** The number of pending reads. */
   get waiting(): number {
-    return this.#open
+    return this.#pendingCount
   }
 
   read(timeoutMs: number): Promise<void> {
-    this.#figures.reads += 1
-    if (this.#open >= readsMax)
+    this.#stats.reads += 1
+    if (this.#pendingCount >= readsMax)
       return this.#fail(
-        new OperatingError('overloaded', `read: ${readsMax} reads are already pending on this node`, soon),
+        new OperatingError('overloaded', `read: ${readsMax} reads are already pending on this node`, retrySoon),
       )
-    const read: Read = { settled: deferred<void>(), isOver: false }
-    this.#open += 1
+    const read: Read = { settled: deferred<void>(), isTimedOut: false }
+    this.#pendingCount += 1
     const timer = this.#options.clock.after(timeoutMs, () => {
-      read.isOver = true
+      read.isTimedOut = true
       this.#waiting.delete(read)
       this.#confirmed.delete(read)
       read.settled.reject(
-        new OperatingError('no-quorum', `read: no majority confirmed it within ${timeoutMs} ms`, soon),
+        new OperatingError('no-quorum', `read: no majority confirmed it within ${timeoutMs} ms`, retrySoon),
       )
     })
     this.#waiting.add(read)
-    this.#ask()
+    this.#sendRequest()
     return read.settled.promise
       .catch((error: unknown) => this.#fail(error))
       .finally(() => {
-        this.#open -= 1
+        this.#pendingCount -= 1
         timer.cancel()
       })
   }
 
   /** Called by consensus: the request's reads may proceed once `index` is applied. */
   readable(id: number, index: Index): void {
-    for (const read of this.#take(id)) if (!read.isOver) this.#confirmed.set(read, index)
+    for (const read of this.#take(id)) if (!read.isTimedOut) this.#confirmed.set(read, index)
     this.applied(this.#options.appliedIndex())
-    this.#ask()
+    this.#sendRequest()
   }
 
   /** Called by consensus: no leader confirmed the request. */
   refused(id: number): void {
-    const why = new OperatingError('no-leader', 'read: no leader confirmed it; an election may be under way', soon)
+    const why = new OperatingError('no-leader', 'read: no leader confirmed it; an election may be under way', retrySoon)
     for (const read of this.#take(id)) read.settled.reject(why)
-    this.#ask()
+    this.#sendRequest()
   }
 
   /** Resolves the reads whose index is now applied. */
@@ -83,60 +83,60 @@ export class Reads {
   }
 
   stop(why: OperatingError): void {
-    const reads = [...this.#waiting, ...(this.#asked?.reads ?? []), ...this.#confirmed.keys()]
-    this.#asked?.timer.cancel()
-    this.#asked = null
+    const reads = [...this.#waiting, ...(this.#inFlight?.reads ?? []), ...this.#confirmed.keys()]
+    this.#inFlight?.timer.cancel()
+    this.#inFlight = null
     this.#waiting.clear()
     this.#confirmed.clear()
     for (const read of reads) read.settled.reject(why)
   }
 
-  #ask(): void {
-    if (this.#asked !== null || this.#waiting.size === 0) return
-    const { clock, ask } = this.#options
+  #sendRequest(): void {
+    if (this.#inFlight !== null || this.#waiting.size === 0) return
+    const { clock, requestReadIndex } = this.#options
     const id = (this.#nextId += 1)
-    const timer = clock.after(answerMs, () => this.#askAgain(id))
-    this.#asked = { id, reads: this.#waiting, timer }
+    const timer = clock.after(requestTimeoutMs, () => this.#retryRequest(id))
+    this.#inFlight = { id, reads: this.#waiting, timer }
     this.#waiting = new Set()
-    this.#figures.readRequests += 1
-    ask(id)
+    this.#stats.readRequests += 1
+    requestReadIndex(id)
   }
 
   /** The request or its response may have been lost in a leader change. Pending reads join the next request. */
-  #askAgain(id: number): void {
-    const lost = [...this.#take(id)].filter((read) => !read.isOver)
+  #retryRequest(id: number): void {
+    const lost = [...this.#take(id)].filter((read) => !read.isTimedOut)
     this.#waiting = new Set([...lost, ...this.#waiting])
-    this.#ask()
+    this.#sendRequest()
   }
 
   #take(id: number): ReadonlySet<Read> {
-    if (this.#asked?.id !== id) return new Set()
-    const { reads, timer } = this.#asked
+    if (this.#inFlight?.id !== id) return new Set()
+    const { reads, timer } = this.#inFlight
     timer.cancel()
-    this.#asked = null
+    this.#inFlight = null
     return reads
   }
 
   #fail(error: unknown): Promise<never> {
-    this.#figures.readsFailed += 1
+    this.#stats.readsFailed += 1
     return Promise.reject(error instanceof Error ? error : new Error(String(error)))
   }
 }
 
 export type ReadsOptions = {
   /** Requests a read index. Consensus calls `readable` or `refused` with the id, unless the request is lost. */
-  readonly ask: (id: number) => void
+  readonly requestReadIndex: (id: number) => void
   readonly appliedIndex: () => Index
   readonly clock: Clock
 }
 
 /** Counters since process start. */
-export type ReadFigures = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
+export type ReadStats = { readonly reads: number; readonly readsFailed: number; readonly readRequests: number }
 
-type Read = { readonly settled: Deferred<void>; isOver: boolean }
+type Read = { readonly settled: Deferred<void>; isTimedOut: boolean }
 
 /** Maximum pending linearizable reads on this node. */
 const readsMax = 16_384
 /** A request without a response is considered lost after this time. */
-const answerMs = 1000
-const soon = { retry: 'after', retryAfterMs: 1000 } as const
+const requestTimeoutMs = 1000
+const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const

@@ -12,18 +12,18 @@ export function refusal(
 ): OperatingError {
   switch (why) {
     case 'no-leader':
-      return new OperatingError('no-leader', `${title}: no leader is known; an election may be under way`, soon)
+      return new OperatingError('no-leader', `${title}: no leader is known; an election may be under way`, retrySoon)
     case 'not-leader':
-      return new OperatingError('no-leader', `${title}: the leader has just changed`, soon)
+      return new OperatingError('no-leader', `${title}: the leader has just changed`, retrySoon)
     case 'transferring':
-      return new OperatingError('no-leader', `${title}: leadership is being handed over`, shortly)
+      return new OperatingError('no-leader', `${title}: leadership is being handed over`, retryShortly)
     case 'overloaded':
-      return new OperatingError('overloaded', `${title}: too many log entries are pending; retry shortly`, soon)
+      return new OperatingError('overloaded', `${title}: too many log entries are pending; retry shortly`, retrySoon)
     case 'disk-full':
       return new OperatingError(
         'disk-full',
         `${title}: free disk space is below consensus.reserveBytes on the leader or on a majority of voters; free some space`,
-        later,
+        retryLater,
       )
     case 'too-large':
       return new OperatingError('too-large', `${title}: the request exceeds the maximum log entry size`)
@@ -31,12 +31,12 @@ export function refusal(
       return new OperatingError(
         'change-under-way',
         `${title}: another membership change is in progress, the leader was just elected, or too few voters are healthy; retry shortly`,
-        soon,
+        retrySoon,
       )
     case 'change-refused':
       return new OperatingError(
         'change-refused',
-        `${title}: ${change === null ? 'the leader rejected the change' : senseless[change]}`,
+        `${title}: ${change === null ? 'the leader rejected the change' : rejectionReasons[change]}`,
       )
     case 'overwritten':
       return new OperatingError('outcome-unknown', `${title}: the leader changed before the write was committed`)
@@ -44,11 +44,11 @@ export function refusal(
 }
 
 /** Why a leader rejects each kind of membership change. */
-const senseless: Readonly<Record<ConfigurationChange['kind'], string>> = {
+const rejectionReasons: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'the node is already a voter or learner',
   promote: 'the node is not a learner, or has not caught up with the log',
   remove: 'the node is not a member, or is the only voter',
 }
-const soon = { retry: 'after', retryAfterMs: 1000 } as const
-const later = { retry: 'after', retryAfterMs: 5000 } as const
-const shortly = { retry: 'after', retryAfterMs: 100 } as const
+const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
+const retryLater = { retry: 'after', retryAfterMs: 5000 } as const
+const retryShortly = { retry: 'after', retryAfterMs: 100 } as const

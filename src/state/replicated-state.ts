@@ -19,7 +19,7 @@ import type { StateMachine } from './machine/state-machine.ts'
 import { moduleHandle } from './module-handle.ts'
 import type { ModuleHandle } from './module-handle.ts'
 import { Reads } from './reads.ts'
-import type { ReadFigures } from './reads.ts'
+import type { ReadStats } from './reads.ts'
 import { refusal } from './refusal.ts'
 
 /**
@@ -33,7 +33,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   readonly #state: StateMachine<Own, Lists>
   readonly #moduleWatchers = new Set<(module: string, change: ModuleChange) => void>()
   readonly #options: ClusterOptions
-  readonly #waiting = new Map<ProposalId, Waiting>()
+  readonly #pending = new Map<ProposalId, PendingProposal>()
   readonly #reads: Reads
   /** The term of the last applied entry. */
   #term: Term = 0
@@ -46,10 +46,10 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
   #ended: OperatingError | null = null
 
   constructor(state: StateMachine<Own, Lists>, options: ClusterOptions) {
-    const { ask, clock } = options
+    const { requestReadIndex, clock } = options
     this.#options = options
     this.#state = state
-    this.#reads = new Reads({ ask, clock, appliedIndex: () => this.#state.appliedIndex })
+    this.#reads = new Reads({ requestReadIndex, clock, appliedIndex: () => this.#state.appliedIndex })
     this.#intake = new Intake({
       state: this.#state,
       apply: (entries) => this.#apply(entries),
@@ -79,18 +79,18 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     if (this.#state.featureLevel < level) await this.#options.reachLevel(level, action, timeoutMs)
   }
 
-  get figures(): ClusterFigures {
+  get figures(): ClusterStats {
     return {
-      ...this.#reads.figures,
+      ...this.#reads.stats,
       changes: this.#changes,
       restores: this.#restores,
-      answers: this.#state.answerCount,
+      answers: this.#state.idempotencyCacheSize,
     }
   }
 
   /** The numbers of pending proposals and linearizable reads on this node. */
   get queues(): { readonly proposals: number; readonly reads: number } {
-    return { proposals: this.#waiting.size, reads: this.#reads.waiting }
+    return { proposals: this.#pending.size, reads: this.#reads.waiting }
   }
 
   /** Resolves to the command's result. See the class comment for the errors. */
@@ -113,9 +113,9 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   #propose(content: ProposalContent, { title, change, timeoutMs }: Proposal): Promise<CommandResult> {
     if (this.#ended !== null) return Promise.reject(this.#ended)
-    if (this.#waiting.size >= waitingMax) {
+    if (this.#pending.size >= pendingMax) {
       return Promise.reject(
-        new OperatingError('overloaded', `${title}: ${waitingMax} writes are already pending on this node`, soon),
+        new OperatingError('overloaded', `${title}: ${pendingMax} writes are already pending on this node`, retrySoon),
       )
     }
     const { clock, nextId, submit } = this.#options
@@ -126,7 +126,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
         new OperatingError('outcome-unknown', `${title}: no outcome within ${timeoutMs} ms`),
       )
     })
-    this.#waiting.set(id, { settled, timer, title, change })
+    this.#pending.set(id, { settled, timer, title, change })
     submit(id, content)
     return settled.promise
   }
@@ -180,8 +180,8 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
 
   /** Called by consensus when it refuses a proposal from this node. */
   refused(id: ProposalId, why: RefusalReason): void {
-    const waiting = this.#take(id)
-    waiting?.settled.reject(refusal(waiting, why))
+    const pending = this.#take(id)
+    pending?.settled.reject(refusal(pending, why))
   }
 
   /** Called by consensus: the read may proceed once `index` is applied. */
@@ -204,7 +204,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     if (this.#ended !== null) return
     this.#ended = why
     this.#intake.end()
-    for (const [id, { title }] of this.#waiting) {
+    for (const [id, { title }] of this.#pending) {
       const error = new OperatingError('outcome-unknown', `${title}: this node stopped before the outcome was known`)
       this.#take(id)?.settled.reject(error)
     }
@@ -221,7 +221,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     if (this.#ended !== null) throw this.#ended
     // A node that has just joined would report everything as missing.
     if (this.#state.appliedIndex === 0)
-      throw new OperatingError('no-leader', 'read: this node has not received the cluster state yet', soon)
+      throw new OperatingError('no-leader', 'read: this node has not received the cluster state yet', retrySoon)
   }
 
   #halt(error: OperatingError): void {
@@ -245,11 +245,11 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     this.#applied()
   }
 
-  #restored({ index, term, configuration, bytes }: RestoredSnapshot, how: Readonly<Record<string, number>>): void {
+  #restored({ index, term, configuration, bytes }: RestoredSnapshot, stats: Readonly<Record<string, number>>): void {
     this.#term = term
     this.#configuration = configuration
     this.#restores += 1
-    this.#options.log.info('snapshot-restored', { index, bytes: bytes.length, ...how })
+    this.#options.log.info('snapshot-restored', { index, bytes: bytes.length, ...stats })
     this.onRestored(index)
     this.#applied()
   }
@@ -263,12 +263,12 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     this.onApplied()
   }
 
-  #take(id: ProposalId): Waiting | undefined {
-    const waiting = this.#waiting.get(id)
-    if (waiting === undefined) return undefined
-    this.#waiting.delete(id)
-    waiting.timer.cancel()
-    return waiting
+  #take(id: ProposalId): PendingProposal | undefined {
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return undefined
+    this.#pending.delete(id)
+    pending.timer.cancel()
+    return pending
   }
 }
 
@@ -278,7 +278,7 @@ export type ClusterOptions = {
   /** Submits a proposal to consensus. */
   readonly submit: (id: ProposalId, content: ProposalContent) => void
   /** Requests a read index from consensus. */
-  readonly ask: (id: number) => void
+  readonly requestReadIndex: (id: number) => void
   /** Reports the applied index to consensus. */
   readonly applied: (index: Index) => void
   /** Returns an id that is unique over the cluster's lifetime. */
@@ -293,7 +293,7 @@ export type ClusterOptions = {
 export type LogPosition = Pick<RestoredSnapshot, 'term' | 'configuration'>
 
 /** Counters since process start, except for the gauge `answers`. */
-export type ClusterFigures = ReadFigures & {
+export type ClusterStats = ReadStats & {
   /** Membership changes requested through this node. */
   readonly changes: number
   readonly restores: number
@@ -304,11 +304,11 @@ export type ClusterFigures = ReadFigures & {
 /** `title` names the operation in error messages. */
 type Titled = { readonly title: string; readonly change: ConfigurationChange['kind'] | null }
 type Proposal = Titled & { readonly timeoutMs: number }
-type Waiting = Titled & { readonly settled: Deferred<CommandResult>; readonly timer: Timer }
+type PendingProposal = Titled & { readonly settled: Deferred<CommandResult>; readonly timer: Timer }
 
 /** Maximum pending proposals on this node. */
-const waitingMax = 4096
-const soon = { retry: 'after', retryAfterMs: 1000 } as const
+const pendingMax = 4096
+const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
 
 const titles: Readonly<Record<ConfigurationChange['kind'], string>> = {
   'add-learner': 'add learner',

@@ -7,7 +7,7 @@ import type { MachineImage } from './machine/snapshot-codec.ts'
 import { checkedFrom, encodeBeginning, setChecksum } from '../cluster/storage/snapshot-record.ts'
 import type { Log } from '../std/log/log.ts'
 import type { LogPosition } from './replicated-state.ts'
-import { Slice } from '../std/slice.ts'
+import { TimeSlice } from '../std/time-slice.ts'
 
 /**
  * Takes snapshots without pausing the state. The state is captured by reference in one step, then encoded in slices of
@@ -16,8 +16,8 @@ import { Slice } from '../std/slice.ts'
  */
 export class Snapshots<Image extends MachineImage = MachineImage> {
   readonly #options: SnapshotsOptions<Image>
-  readonly #figures = { taken: 0, takenMs: 0, lastBytes: 0, longestSliceMs: 0 }
-  #underWay: Promise<void> | null = null
+  readonly #stats = { taken: 0, takenMs: 0, lastBytes: 0, longestSliceMs: 0 }
+  #inProgress: Promise<void> | null = null
   #isExporting = false
   #stopped = false
 
@@ -25,20 +25,20 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     this.#options = options
   }
 
-  get figures(): SnapshotFigures {
-    return this.#figures
+  get figures(): SnapshotStats {
+    return this.#stats
   }
 
   /** Called by consensus to snapshot the current state. Ignored while a snapshot is in progress. */
-  wanted(): void {
-    if (this.#stopped || this.#underWay !== null) return
-    this.#underWay = this.#take().finally(() => (this.#underWay = null))
+  request(): void {
+    if (this.#stopped || this.#inProgress !== null) return
+    this.#inProgress = this.#take().finally(() => (this.#inProgress = null))
   }
 
   /** Abandons a snapshot in progress, and resolves once it has stopped. */
   async stop(): Promise<void> {
     this.#stopped = true
-    await this.#underWay
+    await this.#inProgress
   }
 
   /**
@@ -63,14 +63,14 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     this.#isExporting = true
     try {
       let length = 0
-      await this.#encode(image, { signal, see: (part) => (length += part.length) })
+      await this.#encode(image, { signal, onPart: (part) => (length += part.length) })
       const { appliedIndex: index, time } = image
-      const beginning = encodeBeginning({ ...position, index, time }, length)
-      let checksum = crc32(beginning.subarray(checkedFrom))
-      await this.#encode(image, { signal, see: (part) => (checksum = crc32(part, checksum)) })
-      setChecksum(beginning, checksum)
-      const parts = this.#exported(beginning, { image, signal })
-      return { bytes: beginning.length + length, parts, close: () => (this.#isExporting = false) }
+      const header = encodeBeginning({ ...position, index, time }, length)
+      let checksum = crc32(header.subarray(checkedFrom))
+      await this.#encode(image, { signal, onPart: (part) => (checksum = crc32(part, checksum)) })
+      setChecksum(header, checksum)
+      const parts = this.#exported(header, { image, signal })
+      return { bytes: header.length + length, parts, close: () => (this.#isExporting = false) }
     } catch (error) {
       this.#isExporting = false
       throw error
@@ -78,28 +78,28 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
   }
 
   async *#exported(
-    beginning: Uint8Array,
+    header: Uint8Array,
     { image, signal }: { readonly image: Image; readonly signal: AbortSignal },
   ): AsyncGenerator<Uint8Array, void, void> {
-    yield beginning
+    yield header
     for (const part of this.#parts(image)) {
       yield part
       await afterIo()
-      this.#checkWanted(signal)
+      this.#throwIfAborted(signal)
     }
   }
 
   async #encode(
     image: Image,
-    { signal, see }: { readonly signal: AbortSignal; readonly see: (part: Uint8Array) => void },
+    { signal, onPart }: { readonly signal: AbortSignal; readonly onPart: (part: Uint8Array) => void },
   ): Promise<void> {
-    const slice = new Slice(this.#options.clock)
+    const slice = new TimeSlice(this.#options.clock)
     for (const part of this.#parts(image)) {
-      see(part)
-      await slice.rest()
-      this.#checkWanted(signal)
+      onPart(part)
+      await slice.yieldIfDue()
+      this.#throwIfAborted(signal)
     }
-    this.#noteSlice(slice)
+    this.#recordSlice(slice)
   }
 
   /**
@@ -116,11 +116,11 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     throw error
   }
 
-  #noteSlice({ longestMs }: Slice): void {
-    this.#figures.longestSliceMs = Math.max(this.#figures.longestSliceMs, longestMs)
+  #recordSlice({ longestMs }: TimeSlice): void {
+    this.#stats.longestSliceMs = Math.max(this.#stats.longestSliceMs, longestMs)
   }
 
-  #checkWanted(signal: AbortSignal): void {
+  #throwIfAborted(signal: AbortSignal): void {
     if (this.#stopped) throw new OperatingError('stopped', 'take a snapshot: this node is stopping')
     if (signal.aborted) throw new OperatingError('cancelled', 'take a snapshot: the client disconnected')
   }
@@ -132,26 +132,26 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     if (this.#stopped) return
     const startedAt = clock.monotonic()
     const image = capture()
-    const bytes = await this.#joined(image)
+    const bytes = await this.#serialize(image)
     if (bytes === null) return
     const durationMs = clock.monotonic() - startedAt
-    this.#figures.taken += 1
-    this.#figures.takenMs += durationMs
-    this.#figures.lastBytes = bytes.length
+    this.#stats.taken += 1
+    this.#stats.takenMs += durationMs
+    this.#stats.lastBytes = bytes.length
     log.info('snapshot-taken', { index: image.appliedIndex, bytes: bytes.length, durationMs: Math.round(durationMs) })
     save({ index: image.appliedIndex, bytes })
   }
 
   /** Returns null if the node is stopping or the in-memory state is corrupt. */
-  async #joined(image: Image): Promise<Uint8Array<ArrayBuffer> | null> {
-    const slice = new Slice(this.#options.clock)
+  async #serialize(image: Image): Promise<Uint8Array<ArrayBuffer> | null> {
+    const slice = new TimeSlice(this.#options.clock)
     const parts: Uint8Array[] = []
     let length = 0
     try {
       for (const part of this.#parts(image)) {
         parts.push(part)
         length += part.length
-        await slice.rest()
+        await slice.yieldIfDue()
         if (this.#stopped) return null
       }
     } catch (error) {
@@ -163,10 +163,10 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     for (const part of parts) {
       bytes.set(part, at)
       at += part.length
-      await slice.rest()
+      await slice.yieldIfDue()
       if (this.#stopped) return null
     }
-    this.#noteSlice(slice)
+    this.#recordSlice(slice)
     return bytes
   }
 }
@@ -193,7 +193,7 @@ export type SnapshotExport = {
   close(): void
 }
 
-export type SnapshotFigures = {
+export type SnapshotStats = {
   /** Snapshots taken since process start. `takenMs` is their total duration. */
   readonly taken: number
   readonly takenMs: number

@@ -22,7 +22,7 @@ export class StateChecks {
   readonly #options: StateChecksOptions
   readonly #reconciler: Reconciler
   /** The newest index for which a mismatch was logged. */
-  #told = 0
+  #loggedIndex = 0
   #isDiverged = false
   /** The pending call of `condemn` after a divergence. */
   #condemnation: (() => void) | null = null
@@ -35,7 +35,7 @@ export class StateChecks {
   /** Call when the checks or the Raft status change. Reports before it evaluates, so that peers see a mismatch too. */
   trigger(): void {
     this.#reconciler.trigger()
-    this.#judge()
+    this.#evaluate()
   }
 
   stop(): void {
@@ -67,7 +67,7 @@ export class StateChecks {
     return [{ kind: 'state-digest', node, index: newest.index, digest: newest.own }]
   }
 
-  #judge(): void {
+  #evaluate(): void {
     const { raft, state } = this.#options
     const configuration = raft()?.configuration
     if (configuration === undefined || this.#isDiverged) return
@@ -76,10 +76,10 @@ export class StateChecks {
       const outcome = outcomeOf(check, configuration)
       const { index, own } = check
       if (own !== null && outcome.digest !== null && own !== outcome.digest) return this.#diverge(check, outcome)
-      if (outcome.diverged.length === 0 || index <= this.#told) continue
+      if (outcome.diverged.length === 0 || index <= this.#loggedIndex) continue
       // Missing reports may still produce a majority. Wait for them until the next check index.
       if (outcome.digest === null && outcome.isOpen && check === checks[0]) continue
-      this.#tell(check, outcome)
+      this.#logMismatch(check, outcome)
     }
   }
 
@@ -90,7 +90,7 @@ export class StateChecks {
     const why = `the state of node ${node} at entry ${index} (${own}) differs from that of ${agreed.join(', ')} (${digest})`
     diverged(why)
     // Give a just-proposed report time to leave this node before it stops, so that peers learn of the mismatch.
-    const timer = clock.after(reports.has(node) ? 0 : reportLeavesMs, () => this.#condemnation?.())
+    const timer = clock.after(reports.has(node) ? 0 : reportFlushMs, () => this.#condemnation?.())
     this.#condemnation = () => {
       this.#condemnation = null
       timer.cancel()
@@ -98,9 +98,9 @@ export class StateChecks {
     }
   }
 
-  #tell({ index, reports }: StateCheck, { digest, diverged }: CheckOutcome): void {
+  #logMismatch({ index, reports }: StateCheck, { digest, diverged }: CheckOutcome): void {
     const { log } = this.#options
-    this.#told = index
+    this.#loggedIndex = index
     if (digest === null) log.error('state-disputed', { index, reports: Object.fromEntries(reports) })
     else log.error('state-diverged-elsewhere', { index, nodes: diverged })
   }
@@ -134,7 +134,7 @@ export type CheckOutcome = {
   readonly isOpen: boolean
 }
 
-const reportLeavesMs = 200
+const reportFlushMs = 200
 
 const noOutcome: CheckOutcome = { index: 0, digest: null, agreed: [], diverged: [], isOpen: true }
 

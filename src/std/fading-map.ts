@@ -11,7 +11,7 @@ export class FadingMap<Key, Value> {
   }
 
   get(key: Key): Value | undefined {
-    this.#fade()
+    this.#evict()
     return this.#entries.get(key)?.value
   }
 
@@ -19,7 +19,7 @@ export class FadingMap<Key, Value> {
     const { clock, keptMs } = this.#options
     this.#entries.delete(key)
     this.#entries.set(key, { value, untilMs: clock.monotonic() + keptMs })
-    this.#fade()
+    this.#evict()
   }
 
   delete(key: Key): void {
@@ -28,11 +28,11 @@ export class FadingMap<Key, Value> {
 
   /** Oldest first. As with a Map, entries may be deleted during iteration. */
   *entries(): Generator<[Key, Value]> {
-    this.#fade()
+    this.#evict()
     for (const [key, { value }] of this.#entries) yield [key, value]
   }
 
-  #fade(): void {
+  #evict(): void {
     const { clock, max } = this.#options
     for (const [key, { untilMs }] of this.#entries) {
       if (this.#entries.size <= max && untilMs > clock.monotonic()) break

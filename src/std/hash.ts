@@ -29,7 +29,7 @@ export class SequenceHash {
   /** Accepts strings, integers (-0 hashes as 0), null and arrays of these. */
   add(value: SequenceValue): void {
     if (typeof value === 'string') this.#addText(value)
-    else if (typeof value === 'number') this.#addWhole(value)
+    else if (typeof value === 'number') this.#addInteger(value)
     else if (value === null) this.#mix(tags.null)
     else {
       this.#mix(tags.list)
@@ -39,8 +39,8 @@ export class SequenceHash {
   }
 
   end(): void {
-    const low = scatter(this.low ^ Math.imul(this.high, 0xc2b2ae35))
-    this.high = scatter(this.high ^ Math.imul(low, 0x27d4eb2f))
+    const low = avalanche(this.low ^ Math.imul(this.high, 0xc2b2ae35))
+    this.high = avalanche(this.high ^ Math.imul(low, 0x27d4eb2f))
     this.low = low
   }
 
@@ -66,7 +66,7 @@ export class SequenceHash {
     this.high = high
   }
 
-  #addWhole(value: number): void {
+  #addInteger(value: number): void {
     this.#mix(tags.whole)
     this.#mix(value)
     this.#mix(Math.floor(value / 2 ** 32))
@@ -87,7 +87,7 @@ const tags = { text: 1, whole: 2, null: 3, list: 4 } as const
 const shortTextMax = 512
 
 /** Finalizer: every output bit depends on every input bit. */
-function scatter(word: number): number {
+function avalanche(word: number): number {
   let mixed = Math.imul(word ^ (word >>> 16), 0x85ebca6b)
   mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35)
   return mixed ^ (mixed >>> 16)

@@ -13,13 +13,13 @@ export function isJson(text: string): boolean {
       at = skipSpace(text, at + 1)
       if (text.charCodeAt(at) !== closer) {
         open.push(closer)
-        if (closer === closeBrace) at = behindName(text, at)
+        if (closer === closeBrace) at = skipName(text, at)
         if (at === none) return false
         continue
       }
       at += 1
     } else {
-      at = code === quote ? behindString(text, at) : behindWord(text, at)
+      at = code === quote ? skipString(text, at) : skipLiteral(text, at)
       if (at === none) return false
     }
     at = skipSpace(text, at)
@@ -32,7 +32,7 @@ export function isJson(text: string): boolean {
     if (innermost === undefined) return at === text.length
     if (text.charCodeAt(at) !== comma) return false
     at = skipSpace(text, at + 1)
-    if (innermost === closeBrace) at = behindName(text, at)
+    if (innermost === closeBrace) at = skipName(text, at)
     if (at === none) return false
   }
 }
@@ -60,16 +60,16 @@ export function skipSpace(text: string, from: number): number {
 }
 
 /** Skips a member's name and colon, and returns the position of its value. */
-function behindName(text: string, from: number): number {
+function skipName(text: string, from: number): number {
   if (text.charCodeAt(from) !== quote) return none
-  const end = behindString(text, from)
+  const end = skipString(text, from)
   if (end === none) return none
   const at = skipSpace(text, end)
   return text.charCodeAt(at) === colon ? skipSpace(text, at + 1) : none
 }
 
 /** `from` is at the opening quote. */
-function behindString(text: string, from: number): number {
+function skipString(text: string, from: number): number {
   for (let at = from + 1; at < text.length; at += 1) {
     const code = text.charCodeAt(at)
     if (code === quote) return at + 1
@@ -94,9 +94,9 @@ function isHexDigit(text: string, at: number): boolean {
 }
 
 /** Skips a number, `true`, `false` or `null`. */
-function behindWord(text: string, from: number): number {
-  word.lastIndex = from
-  return word.test(text) ? word.lastIndex : none
+function skipLiteral(text: string, from: number): number {
+  literal.lastIndex = from
+  return literal.test(text) ? literal.lastIndex : none
 }
 
-const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)/y
+const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)/y

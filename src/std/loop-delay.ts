@@ -29,7 +29,7 @@ export class LoopDelay {
     return { meanMs: mean / 1000, p50Ms: p50 / 1000, p99Ms: p99 / 1000, maxMs: max / 1000 }
   }
 
-  #look(): void {
+  #sample(): void {
     const nowMs = performance.now()
     // In microseconds. The histogram accepts only positive integers.
     this.#histogram.record(Math.max(1, Math.round((nowMs - this.#dueMs) * 1000)))
@@ -38,9 +38,9 @@ export class LoopDelay {
 
   /** Samples fall on multiples of the interval, as gossip ticks do, so that one wake-up serves all of them. */
   #arm(nowMs: number): void {
-    this.#dueMs = (Math.round(nowMs / lookMs) + 1) * lookMs
-    this.#timer = setTimeout(() => this.#look(), this.#dueMs - nowMs).unref()
+    this.#dueMs = (Math.round(nowMs / sampleIntervalMs) + 1) * sampleIntervalMs
+    this.#timer = setTimeout(() => this.#sample(), this.#dueMs - nowMs).unref()
   }
 }
 
-const lookMs = 100
+const sampleIntervalMs = 100

@@ -50,7 +50,7 @@ class Reader {
     if (token >= 0xe0) return token - 0x100
     if (token >= 0xa0 && token <= 0xbf) return this.#text(token & 0x1f)
     if (token >= 0x90 && token <= 0x9f) return this.#array(token & 0x0f, depth)
-    const width = widthBehind(token)
+    const width = operandWidth(token)
     if (width === -1) return this.#fail(`holds the token ${token}, which is never written`)
     if (!this.#has(width)) return this.#fail('is cut')
     switch (token) {
@@ -146,7 +146,7 @@ class Reader {
 }
 
 /** Width in bytes of the value or length that follows a token, or -1 for a token that Quorate never writes. */
-function widthBehind(token: number): number {
+function operandWidth(token: number): number {
   switch (token) {
     case 0xc0: // nil
     case 0xc2: // false

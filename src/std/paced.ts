@@ -4,7 +4,7 @@ import type { Clock } from './clock.ts'
 export class Paced {
   readonly #clock: Pick<Clock, 'monotonic'>
   #quietUntilMs = -Infinity
-  #untold = 0
+  #unlogged = 0
 
   constructor(clock: Pick<Clock, 'monotonic'>) {
     this.#clock = clock
@@ -12,14 +12,14 @@ export class Paced {
 
   /** Records an occurrence. Returns the count to log now, including this one, or null to log nothing. */
   count(): number | null {
-    this.#untold += 1
+    this.#unlogged += 1
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#quietUntilMs) return null
-    this.#quietUntilMs = nowMs + paceMs
-    const told = this.#untold
-    this.#untold = 0
-    return told
+    this.#quietUntilMs = nowMs + intervalMs
+    const count = this.#unlogged
+    this.#unlogged = 0
+    return count
   }
 }
 
-const paceMs = 1000
+const intervalMs = 1000

@@ -3,39 +3,39 @@
  * costs a few hundred bytes of overhead and keeps alive the whole block that it was read into.
  */
 export class Pieces {
-  #joined: Buffer[] = []
-  #small: Buffer[] = []
+  #merged: Buffer[] = []
+  #recent: Buffer[] = []
   #length = 0
 
   get length(): number {
     return this.#length
   }
 
-  add(piece: Buffer): void {
-    this.#small.push(piece)
-    this.#length += piece.length
-    if (this.#small.length === joinedAtOnce) this.#join()
+  add(chunk: Buffer): void {
+    this.#recent.push(chunk)
+    this.#length += chunk.length
+    if (this.#recent.length === mergeBatchSize) this.#merge()
   }
 
   /** Returns all bytes and empties the buffer. A single chunk is not copied. */
   take(): Buffer {
-    const [first] = this.#small
-    const isSingle = this.#joined.length === 0 && this.#small.length === 1 && first !== undefined
-    const bytes = isSingle ? first : Buffer.concat([...this.#joined, ...this.#small], this.#length)
+    const [first] = this.#recent
+    const isSingle = this.#merged.length === 0 && this.#recent.length === 1 && first !== undefined
+    const bytes = isSingle ? first : Buffer.concat([...this.#merged, ...this.#recent], this.#length)
     this.clear()
     return bytes
   }
 
   clear(): void {
-    this.#joined = []
-    this.#small = []
+    this.#merged = []
+    this.#recent = []
     this.#length = 0
   }
 
-  #join(): void {
-    this.#joined.push(Buffer.concat(this.#small))
-    this.#small = []
+  #merge(): void {
+    this.#merged.push(Buffer.concat(this.#recent))
+    this.#recent = []
   }
 }
 
-const joinedAtOnce = 256
+const mergeBatchSize = 256

@@ -33,7 +33,7 @@ function makeCluster(clock: Clock = realClock): {
   const cluster = new Cluster({
     reachLevel: () => Promise.reject(new Error('unexpected level check')),
     submit: (id, content) => submitted.push({ id, content }),
-    ask: (id) => asked.push(id),
+    requestReadIndex: (id) => asked.push(id),
     applied: (index) => applied.push(index),
     nextId: () => `n1.1.${(proposals += 1)}` as ProposalId,
     failed: (why) => failures.push(why),

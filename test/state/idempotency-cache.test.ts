@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Command } from '../../src/features/cluster-state/command.ts'
 import type { CommandResult } from '../../src/state/machine/result.ts'
-import { answersMax, answerWindowMs } from '../../src/state/machine/idempotency-cache.ts'
+import { idempotencyRecordsMax, idempotencyWindowMs } from '../../src/state/machine/idempotency-cache.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
 import { asJsonText } from '../../src/std/json-text.ts'
 
@@ -32,7 +32,7 @@ describe('a write under an idempotency key', () => {
     expect(state.feed(set('a', '1'), 'k')).toEqual({ kind: 'done', revision: 1 })
     expect(state.kvGet('a')).toEqual({ key: 'a', value: '2', revision: 2 })
     expect(state.takeChange().kv).toEqual([])
-    expect(state.answerCount).toBe(1)
+    expect(state.idempotencyCacheSize).toBe(1)
   })
 
   it.each<[string, Command, CommandResult]>([
@@ -65,10 +65,10 @@ describe('a write under an idempotency key', () => {
   it('is known for the window of log time to its last millisecond, and not longer, whatever entry ends it', () => {
     const state = new Fed()
     state.feed(set('a', '1'), 'k')
-    expect(state.feed(set('a', '1'), 'k', answerWindowMs - 1)).toEqual({ kind: 'done', revision: 1 })
-    state.apply({ index: 3, time: answerWindowMs, command: null })
-    expect(state.answerCount).toBe(0)
-    state.time = answerWindowMs
+    expect(state.feed(set('a', '1'), 'k', idempotencyWindowMs - 1)).toEqual({ kind: 'done', revision: 1 })
+    state.apply({ index: 3, time: idempotencyWindowMs, command: null })
+    expect(state.idempotencyCacheSize).toBe(0)
+    state.time = idempotencyWindowMs
     expect(state.feed(set('a', '1'), 'k')).toEqual({ kind: 'done', revision: 4 })
   })
 
@@ -81,8 +81,8 @@ describe('a write under an idempotency key', () => {
 
   it('is forgotten, the oldest first, when there are more newer ones than are kept', () => {
     const state = new Fed()
-    for (let n = 0; n <= answersMax; n += 1) state.feed(remove('missing'), `k${n}`)
-    expect(state.answerCount).toBe(answersMax)
+    for (let n = 0; n <= idempotencyRecordsMax; n += 1) state.feed(remove('missing'), `k${n}`)
+    expect(state.idempotencyCacheSize).toBe(idempotencyRecordsMax)
     const [oldest] = state.capture().answers
     expect(oldest?.key).toBe('k1')
   })

@@ -41,7 +41,7 @@ class HandClock implements Clock {
 function makeReads(clock: Clock = realClock): { reads: Reads; asked: number[]; state: { applied: number } } {
   const asked: number[] = []
   const state = { applied: 0 }
-  const reads = new Reads({ ask: (id) => asked.push(id), appliedIndex: () => state.applied, clock })
+  const reads = new Reads({ requestReadIndex: (id) => asked.push(id), appliedIndex: () => state.applied, clock })
   return { reads, asked, state }
 }
 
@@ -93,7 +93,7 @@ describe('a linearizable read', () => {
     reads.readable(2, 3)
     await settle()
     expect(others.map((read) => read.end())).toEqual(['read', 'read'])
-    expect(reads.figures).toEqual({ reads: 3, readsFailed: 0, readRequests: 2 })
+    expect(reads.stats).toEqual({ reads: 3, readsFailed: 0, readRequests: 2 })
   })
 
   it('that nobody confirms is refused with no-leader, and those behind it ask anew', async () => {
@@ -107,7 +107,7 @@ describe('a linearizable read', () => {
     reads.refused(2)
     await settle()
     expect(second.end()).toBe('no-leader')
-    expect(reads.figures.readsFailed).toBe(2)
+    expect(reads.stats.readsFailed).toBe(2)
   })
 
   it('asks again when an answer does not come, and takes no late one', async () => {

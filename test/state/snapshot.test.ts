@@ -111,7 +111,7 @@ describe('a snapshot of the state', () => {
     const version = state.catalogVersion
     state.restore(decoded(bytesOf(new ClusterState().capture())))
     expect(state.kvList({ prefix: '', after: null, limit: 10 })).toEqual({ entries: [], next: null })
-    expect([state.appliedIndex, state.answerCount]).toEqual([0, 0])
+    expect([state.appliedIndex, state.idempotencyCacheSize]).toEqual([0, 0])
     expect(state.catalogVersion).toBeGreaterThan(version)
     expect(state.takeChange()).toEqual({ ...noChange, catalog: true, members: true, tokens: true, checks: true })
   })

@@ -49,7 +49,7 @@ describe('a snapshot of a running state', () => {
   it('is of the state at the wish, whatever is applied while it is taken, and lets the event loop turn', async () => {
     const state = stateOf(100_000, 200)
     const { snapshots, saved } = makeSnapshots(state)
-    snapshots.wanted()
+    snapshots.request()
     let turns = 0
     await waitFor('the snapshot', async () => {
       await new Promise((resolve) => setImmediate(resolve))
@@ -69,8 +69,8 @@ describe('a snapshot of a running state', () => {
 
   it('is one at a time: a second wish meanwhile is the same wish', async () => {
     const { snapshots, saved } = makeSnapshots(stateOf(1000, 100))
-    snapshots.wanted()
-    snapshots.wanted()
+    snapshots.request()
+    snapshots.request()
     await waitFor('the snapshot', () => saved.length > 0)
     await snapshots.stop()
     expect(saved).toHaveLength(1)
@@ -80,7 +80,7 @@ describe('a snapshot of a running state', () => {
     const restored = deferred<void>()
     const state = stateOf(10, 1)
     const { snapshots, saved } = makeSnapshots(state, restored.promise)
-    snapshots.wanted()
+    snapshots.request()
     await new Promise((resolve) => setImmediate(resolve))
     expect(saved).toEqual([])
     state.restore(stateOf(20, 1).capture())
@@ -94,7 +94,7 @@ describe('a snapshot of a running state', () => {
     state.digest()
     Object.assign(state.kvGet('key/7') ?? {}, { revision: 8 })
     const { snapshots, saved, damages } = makeSnapshots(state)
-    snapshots.wanted()
+    snapshots.request()
     await waitFor('the alarm', () => damages.length > 0)
     await snapshots.stop()
     expect(saved).toEqual([])
@@ -103,9 +103,9 @@ describe('a snapshot of a running state', () => {
 
   it('is dropped when the node stops, and none is begun afterwards', async () => {
     const { snapshots, saved } = makeSnapshots(stateOf(50_000, 200))
-    snapshots.wanted()
+    snapshots.request()
     await snapshots.stop()
-    snapshots.wanted()
+    snapshots.request()
     await snapshots.stop()
     expect(saved).toEqual([])
   })

@@ -1,7 +1,7 @@
 import type { OperatingError } from '../../model/operating-error.ts'
 import type { Index } from '../../cluster/raft/entry.ts'
 import { ReplicatedState } from '../../state/replicated-state.ts'
-import type { ClusterFigures, ClusterOptions } from '../../state/replicated-state.ts'
+import type { ClusterStats, ClusterOptions } from '../../state/replicated-state.ts'
 import type { FeatureCommand } from './command.ts'
 import type { StateChange, StateReader } from './reader.ts'
 import type { FeatureLists } from './snapshot.ts'
@@ -32,7 +32,7 @@ export class Cluster extends ReplicatedState<FeatureCommand, FeatureLists> {
     return this.#state
   }
 
-  override get figures(): ClusterFigures & { readonly kvWatches: number } {
+  override get figures(): ClusterStats & { readonly kvWatches: number } {
     return { ...super.figures, kvWatches: this.#kvWatches.count }
   }
 

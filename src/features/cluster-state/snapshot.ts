@@ -1,7 +1,7 @@
 import type { SessionRecord } from '../../model/client-session.ts'
 import type { Replica } from '../../model/replica.ts'
 import type { Malformed } from '../../state/machine/command-codec.ts'
-import { answerRecords } from '../../state/machine/idempotency-cache.ts'
+import { idempotencyRecords } from '../../state/machine/idempotency-cache.ts'
 import { SnapshotCodec } from '../../state/machine/snapshot-codec.ts'
 import type { MachineImage } from '../../state/machine/snapshot-codec.ts'
 import { runSteps } from '../../state/machine/steps.ts'
@@ -28,7 +28,7 @@ export const snapshotCodec = new SnapshotCodec<FeatureLists>({
   kv: kvRecords,
   members: memberRecords,
   replicas: replicaRecords,
-  answers: answerRecords,
+  answers: idempotencyRecords,
   tokens: tokenRecords,
   drains: drainRecords,
   sessions: sessionRecords,

@@ -9,9 +9,9 @@ export function* byName<Item, Name extends string>(
   for (const item of items) {
     assert(!named.has(nameOf(item)), 'a name stands in an image once')
     named.set(nameOf(item), item)
-    if (named.size % namedAtOnce === 0) yield
+    if (named.size % itemsPerStep === 0) yield
   }
   return named
 }
 
-const namedAtOnce = 1024
+const itemsPerStep = 1024

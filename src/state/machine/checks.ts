@@ -96,11 +96,11 @@ export function checkFields({ index, reports }: CheckRecord): unknown[] {
 }
 
 export function checkOf(fields: readonly unknown[]): CheckRecord | undefined {
-  const [index, ...told] = fields
-  if (!isWhole(index) || !isCheckIndex(index) || told.length % 2 !== 0) return undefined
+  const [index, ...pairs] = fields
+  if (!isWhole(index) || !isCheckIndex(index) || pairs.length % 2 !== 0) return undefined
   const reports: { node: NodeId; digest: string }[] = []
-  for (let at = 0; at < told.length; at += 2) {
-    const [node, digest] = [told[at], told[at + 1]]
+  for (let at = 0; at < pairs.length; at += 2) {
+    const [node, digest] = [pairs[at], pairs[at + 1]]
     if (!isText(node) || !isNodeId(node) || !isDigest(digest)) return undefined
     reports.push({ node, digest })
   }
@@ -111,9 +111,9 @@ export function checkOf(fields: readonly unknown[]): CheckRecord | undefined {
 export function areChecks(checks: readonly CheckRecord[]): boolean {
   return (
     checks.length <= checksMax &&
-    checks.every(({ index, reports }, place) => {
+    checks.every(({ index, reports }, position) => {
       const nodes = new Set(reports.map(({ node }) => node))
-      return nodes.size === reports.length && index > (checks[place - 1]?.index ?? 0)
+      return nodes.size === reports.length && index > (checks[position - 1]?.index ?? 0)
     })
   )
 }

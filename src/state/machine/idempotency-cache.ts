@@ -11,14 +11,14 @@ import type { CommandResult } from './result.ts'
  * A record is retained for `idempotencyWindowMs` of log time, up to `idempotencyRecordsMax` records. Both limits depend
  * only on the applied entries, so every node evicts at the same entry.
  */
-export class Answers {
+export class IdempotencyCache {
   /** In order of first application. Log time never decreases, so this is also expiry order. */
-  #records = new Map<string, AnswerRecord>()
-  readonly #changing: (key: string, change: RecordChange<AnswerRecord>) => void
+  #records = new Map<string, IdempotencyRecord>()
+  readonly #onChange: (key: string, change: RecordChange<IdempotencyRecord>) => void
 
   /** `onChange` is called before each record is added or removed, except by `restore`. */
-  constructor(changing: (key: string, change: RecordChange<AnswerRecord>) => void) {
-    this.#changing = changing
+  constructor(onChange: (key: string, change: RecordChange<IdempotencyRecord>) => void) {
+    this.#onChange = onChange
   }
 
   get size(): number {
@@ -28,42 +28,42 @@ export class Answers {
   /** Evicts the records that have expired at this log time. */
   advance(time: number): void {
     for (const record of this.#records.values()) {
-      if (record.time + answerWindowMs > time) return
-      this.#forget(record)
+      if (record.time + idempotencyWindowMs > time) return
+      this.#evict(record)
     }
   }
 
-  find(key: string): AnswerRecord | undefined {
+  find(key: string): IdempotencyRecord | undefined {
     return this.#records.get(key)
   }
 
   /** Adds a record with a new key, and evicts the oldest if the cache is full. */
-  add(record: AnswerRecord): void {
+  add(record: IdempotencyRecord): void {
     assert(!this.#records.has(record.key), 'an idempotency key is recorded once')
-    this.#changing(record.key, { before: undefined, after: record })
+    this.#onChange(record.key, { before: undefined, after: record })
     this.#records.set(record.key, record)
-    if (this.#records.size <= answersMax) return
+    if (this.#records.size <= idempotencyRecordsMax) return
     const [oldest] = this.#records.values()
-    if (oldest !== undefined) this.#forget(oldest)
+    if (oldest !== undefined) this.#evict(oldest)
   }
 
   /** Oldest first. */
-  all(): AnswerRecord[] {
+  all(): IdempotencyRecord[] {
     return [...this.#records.values()]
   }
 
   /** Replaces all records. They must be ordered oldest first. */
-  restore(records: Map<string, AnswerRecord>): void {
+  restore(records: Map<string, IdempotencyRecord>): void {
     this.#records = records
   }
 
-  #forget(record: AnswerRecord): void {
-    this.#changing(record.key, { before: record, after: undefined })
+  #evict(record: IdempotencyRecord): void {
+    this.#onChange(record.key, { before: record, after: undefined })
     this.#records.delete(record.key)
   }
 }
 
-export type AnswerRecord = {
+export type IdempotencyRecord = {
   readonly key: string
   /** Hash of the command, to detect a key that is reused for a different request. */
   readonly fingerprint: string
@@ -73,21 +73,21 @@ export type AnswerRecord = {
 }
 
 /** How long a result is retained, in log time. */
-export const answerWindowMs = 24 * 60 * 60 * 1000
+export const idempotencyWindowMs = 24 * 60 * 60 * 1000
 /** Maximum results retained. A new one evicts the oldest. */
-export const answersMax = 100_000
+export const idempotencyRecordsMax = 100_000
 
 /** 1 to 255 visible ASCII characters. */
 export function isIdempotencyKey(value: unknown): value is string {
   return typeof value === 'string' && /^[\x21-\x7e]{1,255}$/.test(value)
 }
 
-export const answerRecords: RecordCodec<AnswerRecord> = {
+export const idempotencyRecords: RecordCodec<IdempotencyRecord> = {
   section: 4,
   seed: 4,
   key: ({ key }) => key,
   fields: ({ key, fingerprint, time, result }) => [key, fingerprint, time, ...resultFields(result)],
-  parse: answerOf,
+  parse: recordOf,
 }
 
 /** Part of the state digest: never reword it. */
@@ -103,26 +103,26 @@ function resultFields(result: CommandResult): SequenceValue[] {
   return [kind, result.kind === 'refused' ? result.reason : result.revision]
 }
 
-function answerOf(fields: readonly unknown[]): AnswerRecord | undefined {
+function recordOf(fields: readonly unknown[]): IdempotencyRecord | undefined {
   const [key, fingerprint, time, ...rest] = fields
   const result = resultOf(rest)
   if (!isIdempotencyKey(key) || !isText(fingerprint) || !isWhole(time) || result === undefined) return undefined
   return { key, fingerprint, time, result }
 }
 
-function resultOf([kindNumber, told, ...more]: readonly unknown[]): CommandResult | undefined {
+function resultOf([kindNumber, detail, ...more]: readonly unknown[]): CommandResult | undefined {
   const kind = typeof kindNumber === 'number' ? resultKinds[kindNumber] : undefined
   const value = more.length === 1 ? parseFrozen(more[0]) : undefined
-  if (kind === 'done' && isWhole(told) && value !== undefined) return { kind, revision: told, value }
+  if (kind === 'done' && isWhole(detail) && value !== undefined) return { kind, revision: detail, value }
   if (more.length > 0) return undefined
   switch (kind) {
     case 'done':
     case 'revision-mismatch':
-      return isWhole(told) ? { kind, revision: told } : undefined
+      return isWhole(detail) ? { kind, revision: detail } : undefined
     case 'not-found':
-      return told === undefined ? { kind } : undefined
+      return detail === undefined ? { kind } : undefined
     case 'refused':
-      return typeof told === 'string' ? { kind, reason: told } : undefined
+      return typeof detail === 'string' ? { kind, reason: detail } : undefined
     case undefined:
       return undefined
   }

@@ -9,7 +9,7 @@ import type { Malformed } from './command-codec.ts'
 import { RecordSum } from './content-sum.ts'
 import type { Sum } from './content-sum.ts'
 import { isWhole } from './fields.ts'
-import type { AnswerRecord } from './idempotency-cache.ts'
+import type { IdempotencyRecord } from './idempotency-cache.ts'
 import { rowRecords } from './records.ts'
 import type { RecordCodec } from './records.ts'
 import type { Row } from './table-store.ts'
@@ -27,7 +27,7 @@ export class SnapshotCodec<Lists extends RecordLists> {
   /** The order of `layout` is the order on disk. */
   constructor(
     layout: { readonly [Name in keyof Lists]: RecordCodec<Lists[Name][number]> } & {
-      readonly answers: RecordCodec<AnswerRecord>
+      readonly answers: RecordCodec<IdempotencyRecord>
     },
   ) {
     this.#layout = [...Object.entries<RecordCodec<unknown>>(layout), ['rows', rowRecords]]
@@ -84,7 +84,7 @@ export type RecordLists = Readonly<Record<string, readonly unknown[]>>
 /** The part of a snapshot that belongs to no feature. */
 export type MachineImage = Head & {
   /** Oldest first. */
-  readonly answers: readonly AnswerRecord[]
+  readonly answers: readonly IdempotencyRecord[]
   readonly rows: readonly Row[]
   /** Oldest index first. */
   readonly checks: readonly CheckRecord[]

@@ -11,7 +11,7 @@ import { isModuleCommand } from './command-codec.ts'
 import type { CommandCodec, CoreCommand, Logged, Malformed, Tagged } from './command-codec.ts'
 import { ContentSum } from './content-sum.ts'
 import { featureLevelState } from './feature-level.ts'
-import { Answers, answerRecords, keyReusedReason } from './idempotency-cache.ts'
+import { IdempotencyCache, idempotencyRecords, keyReusedReason } from './idempotency-cache.ts'
 import { keyringState } from './keyring.ts'
 import { ModuleStore } from './module-store.ts'
 import type { ModuleCommand, Position } from './module-store.ts'
@@ -33,7 +33,7 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   readonly modules: ModuleStore
   protected abstract readonly snapshots: SnapshotCodec<Lists>
   protected readonly content = new ContentSum()
-  readonly #answers = new Answers(this.content.track(answerRecords))
+  readonly #idempotencyCache = new IdempotencyCache(this.content.track(idempotencyRecords))
   readonly #checks = new Checks()
   /** This node's digests at the latest check indexes. */
   readonly #ownDigests = new Map<Revision, string>()
@@ -56,8 +56,8 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     return this.#time
   }
 
-  get answerCount(): number {
-    return this.#answers.size
+  get idempotencyCacheSize(): number {
+    return this.#idempotencyCache.size
   }
 
   get featureLevel(): number {
@@ -91,11 +91,11 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     assert(index === this.#appliedIndex + 1, () => `state: entry ${index} does not follow ${this.#appliedIndex}`)
     this.#appliedIndex = index
     this.#time = Math.max(this.#time, entry.time)
-    this.#answers.advance(this.#time)
+    this.#idempotencyCache.advance(this.#time)
     this.advance(this.#time)
     this.modules.advance(this.#time)
     const result = this.#applyEnvelope(command, index)
-    if (isCheckIndex(index)) this.#noteOwnDigest()
+    if (isCheckIndex(index)) this.#recordOwnDigest()
     return result
   }
 
@@ -122,7 +122,7 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
       featureLevel: this.#featureLevel,
       appliedIndex: this.#appliedIndex,
       time: this.#time,
-      answers: this.#answers.all(),
+      answers: this.#idempotencyCache.all(),
       rows: this.modules.all(),
       checks: this.#checks.all(),
       sum: this.content.total(),
@@ -152,12 +152,12 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     this.#appliedIndex = image.appliedIndex
     this.#time = image.time
     this.#readFeatureLevel()
-    this.#answers.restore(answers)
+    this.#idempotencyCache.restore(answers)
     this.content.reset(image.sum)
     this.#checks.restore(image.checks)
     this.#ownDigests.clear()
     this.#checksChanged = true
-    if (isCheckIndex(image.appliedIndex)) this.#noteOwnDigest()
+    if (isCheckIndex(image.appliedIndex)) this.#recordOwnDigest()
   }
 
   checks(): readonly StateCheck[] {
@@ -199,13 +199,13 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
   #applyOnce(command: Own | CoreCommand, entry: { index: Revision; idempotencyKey: string }): CommandResult {
     const { index, idempotencyKey: key } = entry
     const fingerprint = sha256Hex(JSON.stringify(this.commands.fields(command)))
-    const known = this.#answers.find(key)
+    const known = this.#idempotencyCache.find(key)
     if (known !== undefined) {
       if (known.fingerprint === fingerprint) return known.result
       return refused(keyReusedReason)
     }
     const result = this.#applyCommand(command, index)
-    this.#answers.add({ key, fingerprint, result, time: this.#time })
+    this.#idempotencyCache.add({ key, fingerprint, result, time: this.#time })
     return result
   }
 
@@ -216,7 +216,7 @@ export abstract class StateMachine<Own extends Tagged, Lists extends RecordLists
     return this.#checks.report(report) ?? { kind: 'done', revision: index }
   }
 
-  #noteOwnDigest(): void {
+  #recordOwnDigest(): void {
     this.#ownDigests.set(this.#appliedIndex, this.digest())
     const [oldest] = this.#ownDigests.keys()
     if (oldest !== undefined && this.#ownDigests.size > checksMax) this.#ownDigests.delete(oldest)
@@ -263,7 +263,7 @@ export type MachineReader = {
   /** Nothing of a higher feature level may be proposed or sent to a peer. */
   readonly featureLevel: number
   /** Size of the idempotency cache. */
-  readonly answerCount: number
+  readonly idempotencyCacheSize: number
   /** The latest digest checks, newest first. */
   checks(): readonly StateCheck[]
 }

@@ -81,11 +81,11 @@ class PinoLog implements Log {
 }
 
 /** Keys that the logger itself writes. A field with such a name gets a `_` suffix, to avoid duplicate keys. */
-const ownNames: readonly string[] = ['level', 'time', 'event', 'msg', 'err']
+const reservedNames: readonly string[] = ['level', 'time', 'event', 'msg', 'err']
 
 function lineFields(fields: LogFields): Record<string, unknown> {
   const copy = redact(fields) as Record<string, unknown>
   return Object.fromEntries(
-    Object.entries(copy).map(([name, value]) => [ownNames.includes(name) ? `${name}_` : name, value]),
+    Object.entries(copy).map(([name, value]) => [reservedNames.includes(name) ? `${name}_` : name, value]),
   )
 }

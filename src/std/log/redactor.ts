@@ -23,7 +23,7 @@ export function redact(value: unknown): unknown {
 
 /** Copies one value, tracking its total size and any circular references. */
 class Redactor {
-  readonly #inside = new Set<object>()
+  readonly #ancestors = new Set<object>()
   #values = 0
 
   copy(value: unknown, depth: number): unknown {
@@ -50,9 +50,9 @@ class Redactor {
   }
 
   #object(value: object, depth: number): unknown {
-    if (this.#inside.has(value)) return '[circular]'
+    if (this.#ancestors.has(value)) return '[circular]'
     if (depth >= depthMax) return '[too deep]'
-    this.#inside.add(value)
+    this.#ancestors.add(value)
     try {
       if (value instanceof Error) return this.#error(value, depth)
       if (value instanceof Date) return Number.isNaN(value.getTime()) ? '[invalid date]' : value.toISOString()
@@ -62,13 +62,13 @@ class Redactor {
       if (value instanceof Set) return this.#list([...value].slice(0, entriesMax + 1), value.size, depth)
       if (Array.isArray(value)) return this.#list(value.slice(0, entriesMax + 1), value.length, depth)
       const names = Object.keys(value)
-      const shown = names.slice(0, entriesMax + 1).map((name) => [name, readable(value, name)] as const)
+      const shown = names.slice(0, entriesMax + 1).map((name) => [name, safeGet(value, name)] as const)
       return this.#entries(shown, names.length, depth)
     } catch {
       // A proxy can throw on any access, which must not make logging fail.
       return '[unreadable]'
     } finally {
-      this.#inside.delete(value)
+      this.#ancestors.delete(value)
     }
   }
 
@@ -107,13 +107,13 @@ class Redactor {
   /** Prints the chain of messages. A cause that is not an Error is redacted first. */
   #error(error: Error, depth: number): unknown {
     const message = this.#text(describeError(this.#bareError(error, depth, 0)), depth)
-    const code = readable(error, 'code')
+    const code = safeGet(error, 'code')
     return typeof code === 'string' ? { message, code: this.#text(code, depth) } : { message }
   }
 
   #bareError(error: Error, depth: number, causes: number): Error {
-    const cause = readable(error, 'cause')
-    const message = readable(error, 'message')
+    const cause = safeGet(error, 'cause')
+    const message = safeGet(error, 'message')
     const text = this.#text(typeof message === 'string' ? message : '', depth)
     if (cause === undefined || cause === null || causes >= causesMax) return new Error(text)
     const bare = cause instanceof Error ? this.#bareError(cause, depth, causes + 1) : this.copy(cause, depth + 1)
@@ -126,7 +126,7 @@ function holdsText(value: unknown): boolean {
   return value !== null && value !== undefined && typeof value !== 'boolean'
 }
 
-function readable(value: object, name: string): unknown {
+function safeGet(value: object, name: string): unknown {
   try {
     return (value as Record<string, unknown>)[name]
   } catch {

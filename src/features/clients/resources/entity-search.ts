@@ -1,7 +1,7 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
-import { Slice } from '../../../std/slice.ts'
+import { TimeSlice } from '../../../std/time-slice.ts'
 import type { Activity } from './activity.ts'
 import { Entities, type Work } from './core/entities.ts'
 import type { GatheredServer } from './operations.ts'
@@ -25,11 +25,11 @@ export async function runSliced<Result>(
   clock: Clock,
   signal: Pick<Signal, 'aborted'>,
 ): Promise<Result> {
-  const slice = new Slice(clock)
+  const slice = new TimeSlice(clock)
   while (!signal.aborted) {
     const step = work.next()
     if (step.done === true) return step.value
-    await slice.rest()
+    await slice.yieldIfDue()
   }
   throw new OperatingError('cancelled', 'the request was cancelled')
 }

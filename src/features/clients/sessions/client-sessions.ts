@@ -57,7 +57,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     this.#expiry = new SessionExpiry({ state, logTime, isLeader, propose, clock, log })
     this.#expiry.start()
     this.#unwatch = cluster.watch(({ sessionsEnded }) => {
-      logTime.see()
+      logTime.observe()
       if (sessionsEnded.length > 0) this.#ended(sessionsEnded)
     })
   }

@@ -32,7 +32,7 @@ class World {
     this.cluster = new Cluster({
       reachLevel: () => Promise.reject(new Error('unexpected level check')),
       submit: (id, content) => this.submitted.push({ id, content }),
-      ask: (id) => this.asked.push(id),
+      requestReadIndex: (id) => this.asked.push(id),
       applied: () => undefined,
       nextId: () => `n1.1.${(this.#proposals += 1)}` as ProposalId,
       failed(why) {

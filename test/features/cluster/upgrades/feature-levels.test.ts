@@ -18,7 +18,7 @@ function makeNode() {
   const cluster: Cluster = new Cluster({
     reachLevel: (...required) => levels.require(...required),
     submit: (id, content) => content.kind === 'command' && commit(content.data, id),
-    ask: (id) => queueMicrotask(() => cluster.readable(id, cluster.state.appliedIndex)),
+    requestReadIndex: (id) => queueMicrotask(() => cluster.readable(id, cluster.state.appliedIndex)),
     applied() {},
     nextId: () => `p${cluster.state.appliedIndex}` as ProposalId,
     failed: (error) => failures.push(error),

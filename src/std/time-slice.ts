@@ -2,7 +2,7 @@ import { setImmediate as afterIo } from 'node:timers/promises'
 import type { Clock } from './clock.ts'
 
 /** Splits long work into slices of a few milliseconds, and yields to the event loop between them. */
-export class Slice {
+export class TimeSlice {
   readonly #clock: Clock
   #startedAt: number
   #longestMs = 0
@@ -18,13 +18,13 @@ export class Slice {
   }
 
   /** Await this after each small step. It yields to the event loop once the slice is used up. */
-  rest(): Promise<void> | undefined {
+  yieldIfDue(): Promise<void> | undefined {
     const sliceMs = this.#clock.monotonic() - this.#startedAt
     this.#longestMs = Math.max(this.#longestMs, sliceMs)
-    return sliceMs < sliceMsMax ? undefined : this.#turn()
+    return sliceMs < sliceMsMax ? undefined : this.#yield()
   }
 
-  async #turn(): Promise<void> {
+  async #yield(): Promise<void> {
     await afterIo()
     this.#startedAt = this.#clock.monotonic()
   }
