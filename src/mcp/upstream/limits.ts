@@ -1,60 +1,61 @@
-/**
- * Every limit and wait of an upstream, in one place. The defaults are what nodes run with; tests pass shorter ones.
- */
+/** All limits and timeouts of upstream connections. Nodes use the defaults, and tests pass smaller values. */
 export type UpstreamLimits = {
-  /** One message from a server: a line on stdout, an HTTP body, an SSE event. A longer one fails its call. */
+  /** Maximum size of one server message: a stdout line, an HTTP body or an SSE event. A larger one fails its call. */
   readonly messageBytesMax: number
-  /** A stdout line that is still not finished at this size ends the process. */
+  /** A stdout line that exceeds this size terminates the process. */
   readonly skippedBytesMax: number
-  /** Of an HTTP refusal, where it may be the server's own JSON-RPC error; of a longer one only the status counts. */
+  /** Maximum HTTP error body that is read as a possible JSON-RPC error. For a larger one, only the status counts. */
   readonly refusalBytesMax: number
-  /** One line of stderr in the log; the rest of the line is dropped. */
+  /** Maximum length of a logged stderr line. The rest of the line is dropped. */
   readonly stderrLineBytesMax: number
-  /** Lines of stderr, and complaints about rubbish, that reach the log per second and server. */
+  /** Rate limit, per server, for logging stderr lines and malformed output. */
   readonly logLinesPerSecond: number
-  /** Messages that wait for a server to read its stdin; one message may always wait. Beyond: overloaded. */
+  /** Maximum bytes queued for a server's stdin. Beyond it, calls are `overloaded`. One message is always accepted. */
   readonly stdinQueueBytesMax: number
   /**
-   * Answers to a server's questions that wait until it takes them, over stdio beside all else that waits; one may always
-   * wait. Beyond, the connection ends: the server would wait for what was dropped.
+   * Maximum bytes of queued responses to server-initiated requests. On stdio, this adds to the stdin limit. One
+   * response is always accepted. Beyond it, the connection ends, because the server would wait forever for a dropped
+   * response.
    */
   readonly answersWaitingBytesMax: number
-  /** How often an answer is posted to an HTTP server that can not be reached, or breaks off; then the connection ends. */
+  /** Attempts to post a response to an HTTP server that is unreachable or disconnects. Then the connection ends. */
   readonly answerTriesMax: number
   /**
-   * Calls without an outcome per upstream; beyond: overloaded. Over HTTP also cancels under way: beyond, the stream of a
-   * cancelled call is closed without one.
+   * Maximum calls in flight per connection. Beyond it, calls are `overloaded`. Over HTTP it also limits cancellations
+   * in flight: beyond it, a cancelled call's stream is closed without a notification.
    */
   readonly callsInFlightMax: number
-  /** ServerRequests to clients that wait for an answer, per connection; beyond, the oldest is taken back. */
+  /** Maximum pending server-initiated requests per connection. Beyond it, the oldest is cancelled. */
   readonly questionsOpenMax: number
   /**
-   * Tasks of a connection's server, elicitations by URL of a server, and tasks of all clients, of which it is remembered whose
-   * they are, each; beyond, the oldest is forgotten.
+   * Maximum entries in each ownership table: server tasks per connection, URL elicitations per server, and client tasks
+   * per node. Beyond it, the oldest is evicted.
    */
   readonly taskOwnersMax: number
-  /** So long it is remembered which server a client's task is for: longer ones are rare, and servers ask for them. */
+  /** How long a client task stays mapped to its server. Longer tasks are rare, and servers poll for them. */
   readonly clientTasksKeptMs: number
-  /** So long it is remembered whose an elicitation by URL is: a user takes a while. */
+  /** How long a URL elicitation stays mapped to its session. It must allow for a slow user. */
   readonly elicitationsKeptMs: number
-  /** Resources subscribed to by sessions that share an upstream, each by each; beyond: overloaded. */
+  /** Maximum (session, URI) subscriptions on a shared connection. Beyond it, subscribing is `overloaded`. */
   readonly subscriptionsMax: number
-  /** What is said to who has to wait until a session gives its own upstream up. */
+  /** The retry hint for a call that must wait for a per-session connection to become free. */
   readonly isolatedRetryAfterMs: number
-  /** Notifications and answers under way to one HTTP server at once. Beyond, notifications are dropped and answers wait. */
+  /**
+   * Maximum concurrent notifications and responses to one HTTP server. Excess notifications drop, and responses wait.
+   */
   readonly tellsInFlightMax: number
   /** All lists of a server after filtering, as JSON text. They must fit in one Raft entry (2 MiB). */
   readonly offerBytesMax: number
-  /** Entries of one list after filtering, and its pages. */
+  /** Maximum entries, after filtering, and maximum pages of one list. */
   readonly offerItemsMax: number
   readonly offerPagesMax: number
-  /** initialize and each page of a list. */
+  /** Timeout of `initialize` and of each page of a list. */
   readonly handshakeTimeoutMs: number
-  /** From a list_changed to asking for the list, so that a burst asks once. */
+  /** The delay from `list_changed` to the refetch, so that a burst causes one request. */
   readonly relistDelayMs: number
   /**
-   * Lists that a server says have changed are asked for so many times at once, and again each time so long has passed: all nodes
-   * agree on each change, and clients ask for the lists anew.
+   * Rate limit for refetching changed lists: a burst of `relistsMax`, then one per `relistEveryMs`. Each change goes
+   * through consensus and makes clients refetch their lists.
    */
   readonly relistsMax: number
   readonly relistEveryMs: number
@@ -67,46 +68,46 @@ export type UpstreamLimits = {
   /** The minimum interval between refreshes triggered by unknown names. */
   readonly refreshEveryMs: number
   readonly connectTimeoutMs: number
-  /** A notification or DELETE over HTTP. */
+  /** Timeout of a notification or DELETE over HTTP. */
   readonly tellTimeoutMs: number
-  /** How long an answered POST may keep its stream open. */
+  /** How long a POST stream may stay open after its response. */
   readonly lingerMs: number
-  /** How long a cancel waits for the request's response head, so that it does not overtake the request. */
+  /** How long a cancellation waits for the request's response headers, so that it does not overtake the request. */
   readonly cancelDelayMs: number
   /**
-   * From the end of a stream that can be resumed to its resumption; within the bounds, the server may name another time.
-   * So many tries in a row without a stream are the end.
+   * The delay before a broken stream is resumed. The server may set another within the minimum and maximum. Resumption
+   * stops after `resumeFailuresMax` consecutive failures.
    */
   readonly resumeDelayMs: number
   readonly resumeDelayMinMs: number
   readonly resumeDelayMaxMs: number
   readonly resumeFailuresMax: number
   /**
-   * How long a session's first call waits for the response head of its GET stream. Some servers send none before they have
-   * something to say.
+   * How long a session's first call waits for the response headers of the GET stream. Some servers send none until they
+   * have a message.
    */
   readonly listenWaitMs: number
-  /** The shortest wait until a GET stream that ended is asked for again; the longest is that of a restart. */
+  /** The minimum delay before a GET stream is reopened. The maximum is `restartDelayMaxMs`. */
   readonly listenDelayMinMs: number
   readonly restartDelayMinMs: number
   readonly restartDelayMaxMs: number
   /**
-   * Restarts of a child process within the window; the next one waits until one of them is older. And how often in a row a
-   * session's own process is started again for its subscriptions alone.
+   * Maximum restarts of a child process within `restartsWindowMs`. The next one waits until the oldest leaves the
+   * window. Also limits consecutive restarts of a per-session process that only its subscriptions need.
    */
   readonly restartsMax: number
   readonly restartsWindowMs: number
-  /** Ready for this long: back-off and restarts count from zero again. */
+  /** After a server has been ready this long, its backoff and restart count are reset. */
   readonly healthyAfterMs: number
-  /** The same of a server over HTTP: to ask whether it listens again costs little, while a program has to be started. */
+  /** The same for HTTP servers. It is shorter because reconnecting is cheaper than starting a process. */
   readonly httpHealthyAfterMs: number
-  /** From the end of stdin to SIGTERM. */
+  /** The delay from closing stdin to SIGTERM. */
   readonly exitGraceMs: number
-  /** From SIGTERM to SIGKILL. */
+  /** The delay from SIGTERM to SIGKILL. */
   readonly termGraceMs: number
-  /** From SIGKILL until we stop waiting for a process that the kernel does not let die. */
+  /** How long to wait for a process to disappear after SIGKILL. */
   readonly killWaitMs: number
-  /** From a child's exit until output that others hold open is given up. */
+  /** How long output is read after a child exits, if other processes hold its pipes open. */
   readonly drainMs: number
 }
 

@@ -4,8 +4,8 @@ import type { ConfiguredServer } from '../../model/configured-server.ts'
 import type { Environment } from './stdio/environment.ts'
 
 /**
- * Takes a server's configured values out of what it prints: they may be secrets, and servers print their environment. Short
- * values stay: they are no secrets, and to hide `1` would hide everything.
+ * Masks a server's configured values in its output, because they may be secrets and servers often print their
+ * environment. Short values are left alone: they are not secrets, and masking `1` would garble everything.
  */
 export function makeMask(link: ConfiguredServer['link'], nodeEnv: Environment = process.env): (text: string) => string {
   if (link.kind === 'in-process') return redactText

@@ -1,8 +1,8 @@
 import { jsonMember, replaceJson, sliceJson, type JsonText } from '../../../std/json-text.ts'
 
 /**
- * The one thing that changes in a client's params on their way down: `_meta.progressToken`. Clients choose equal
- * tokens, so each request carries its own id as token instead; every other byte stays.
+ * Replaces `_meta.progressToken` with the upstream request id, because different clients may choose the same token.
+ * Every other byte of the params is preserved.
  */
 export function withProgressToken(params: JsonText, id: number): OwnParams {
   const meta = jsonMember(params, '_meta')
@@ -14,16 +14,16 @@ export function withProgressToken(params: JsonText, id: number): OwnParams {
 
 export type OwnParams = {
   readonly params: JsonText
-  /** The client's own; null: it has none. */
+  /** The client's original token, or null if it sent none. */
   readonly token: JsonText | null
-  /** Whether the params ask for a task; they are read once. */
+  /** Whether the params request a task. Recorded here to avoid scanning them again. */
   readonly wantsTask: boolean
 }
 
 const namedBy = ['name', 'uri']
 const nameLengthMax = 128
 
-/** `tools/call add`: the method and what it is about, for messages. */
+/** Describes a request for error messages by its method and target, such as `tools/call add`. */
 export function describeRequest(method: string, params: JsonText): string {
   for (const member of namedBy) {
     const range = jsonMember(params, member)

@@ -8,10 +8,10 @@ import type { Asker } from './server-requests.ts'
 import { withTasks } from './task-list.ts'
 
 /**
- * The tasks that clients own: a server asked for one, its client has answered with it and works on. A task belongs to the
- * connection that asked: what its client tells of it goes there and nowhere else, and what is asked about it on a connection
- * that sessions share goes to its client and to no other. One that is forgotten has to be asked for by its server, as the
- * protocol wants it anyway.
+ * Tracks the tasks that clients create in response to server-initiated requests. A task belongs to the connection that
+ * requested it, so the client's status updates go only there. On a shared connection, requests about a task go only to
+ * the client that owns it. If an entry is evicted, the server must poll for the status, which the protocol requires
+ * anyway.
  */
 export class ClientTasks {
   readonly #byQuestion: FadingMap<ServerRequestId, ClientTask>
@@ -20,7 +20,7 @@ export class ClientTasks {
     this.#byQuestion = new FadingMap(options)
   }
 
-  /** Remembers the task with which the question has been answered, if it was. */
+  /** Records the task if the client's result created one. */
   answered(id: ServerRequestId, { asker, session, serverToken }: TaskQuestion, result: JsonText): void {
     const taskId = jsonScalarAt(result, 'task', 'taskId')
     if (typeof taskId !== 'string' || taskId.length + (serverToken?.length ?? 0) > idsLengthMax) return
@@ -28,12 +28,12 @@ export class ClientTasks {
     this.#byQuestion.set(id, { asker, session, serverToken: token, taskId })
   }
 
-  /** By the question that it answered: the token of its progress. */
+  /** Looks up a task by the id of the request that created it, which is also its progress token. */
   get(id: ServerRequestId): TaskQuestion | undefined {
     return this.#byQuestion.get(id)
   }
 
-  /** Params of a client's `notifications/tasks/status`. */
+  /** Forwards a client's `notifications/tasks/status` to the connection that requested the task. */
   tellStatus(session: SessionId, params: JsonText): void {
     const taskId = jsonScalarAt(params, 'taskId')
     const asked = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
@@ -41,8 +41,9 @@ export class ClientTasks {
   }
 
   /**
-   * Whom a question is for on a connection that sessions share; `near`: the session in whose call it came. One about a task
-   * is for the client that has it; undefined: nobody known, or several that have chosen the same id.
+   * Returns the session that should receive a request from a shared connection. `near` is the session whose call
+   * carried the request. A request about a task goes to the task's owner. Returns undefined if the owner is unknown or
+   * ambiguous.
    */
   addressee(asker: Asker, request: ServerRequest, near: SessionId | undefined): SessionId | undefined {
     if (!isOfTask(request)) return near
@@ -53,13 +54,13 @@ export class ClientTasks {
     return owners.size === 1 ? meant[0]?.session : undefined
   }
 
-  /** The client's result of `tasks/list`, without what it does for other servers. */
+  /** Filters a client's `tasks/list` result down to the tasks that this connection requested. */
   onlyOf(asker: Asker, session: SessionId, result: JsonText): JsonText {
     const own = this.#all().filter((task) => task.asker === asker && task.session === session)
     return withTasks(result, (taskId) => own.some((task) => task.taskId === taskId))
   }
 
-  /** Nobody hears of its tasks any more. */
+  /** Forgets the tasks of a closed connection. */
   lost(asker: Asker): void {
     this.#forget((task) => task.asker === asker)
   }
@@ -77,15 +78,15 @@ export class ClientTasks {
   }
 }
 
-/** What is left of the question that a task has answered. */
+/** The part of a server-initiated request that is retained while its task runs. */
 export type TaskQuestion = {
   readonly asker: Asker
   readonly session: SessionId
-  /** As the server wrote it; null: it wants no progress. */
+  /** The server's original progress token, or null if it did not request progress. */
   readonly serverToken: JsonText | null
 }
 
 type ClientTask = TaskQuestion & { readonly taskId: string }
 
-/** Of a task and its token; with longer ones it is not remembered. */
+/** Maximum combined length of a task id and its token. Tasks with longer ones are not tracked. */
 const idsLengthMax = 1024

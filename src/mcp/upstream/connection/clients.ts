@@ -4,7 +4,7 @@ import type { JsonText } from '../../../std/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import type { ClientSession, ClientSessions } from '../server/upstream.ts'
 
-/** The clients' sessions, and which of them can be asked: what few words capabilities are is read once. */
+/** Looks up client sessions and caches which of them accept server-initiated requests. */
 export class Clients {
   /** Sessions that stand in for stateless clients. They exist only on this node. */
   readonly pooled = new Map<SessionId, ClientSession>()
@@ -23,13 +23,13 @@ export class Clients {
     return this.#sessions.seek(id)
   }
 
-  /** For how long the cluster will still have the session if nobody uses it, ms; -Infinity: it has it no more. */
+  /** Time until the session expires if it stays idle. Returns -Infinity if it no longer exists. */
   leftMs(id: SessionId): number {
     const session = this.#sessions.find(id)
     return session === undefined ? -Infinity : session.usedAt + session.idleMs - this.#sessions.logTime()
   }
 
-  /** Those that are subscribed to something of the server, where the node keeps that. */
+  /** Sessions that have subscriptions on the server and are pinned to the node. */
   subscribers(server: ServerName, node: NodeId): readonly SessionId[] {
     return this.#sessions
       .all()
@@ -37,7 +37,7 @@ export class Clients {
       .map(({ id }) => id)
   }
 
-  /** Whether a session that has an upstream to itself is shown the lists of that: at the server's own address. */
+  /** Whether the session sees the listings of its per-session connection. Only sessions at `/mcp/SERVER` do. */
   isShownOwnLists(id: SessionId, server: ServerName): boolean {
     return this.#sessions.find(id)?.path === `/mcp/${server}`
   }
@@ -56,5 +56,5 @@ export function isSubscribed({ subscriptions }: ClientSession, server: ServerNam
   return subscriptions.some((subscription) => subscription.server === server)
 }
 
-/** Texts of capabilities that are remembered. */
+/** Maximum number of distinct capability texts in the cache. */
 const capabilitiesMax = 256

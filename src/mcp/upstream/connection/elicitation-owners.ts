@@ -4,11 +4,11 @@ import { jsonAt, jsonElements, jsonMember, jsonScalar, jsonScalarAt, type JsonTe
 import { paramOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
 
 /**
- * Whose the elicitations by URL are, on an upstream that sessions share: that one is complete is told after its call, on no
- * call's stream. A server announces one by a question, or by the error with which it ends a call.
+ * Maps URL elicitations on a shared connection to their sessions. The completion notification arrives after the call
+ * has ended, outside any call's stream. A server starts such an elicitation with a request or with an error response.
  */
 export class ElicitationOwners {
-  /** By the server's own id. */
+  /** Keyed by the server's elicitation id. */
   readonly #byId: FadingMap<string, SessionId>
 
   constructor(options: FadingMapOptions) {
@@ -19,7 +19,7 @@ export class ElicitationOwners {
     if (request.method === 'elicitation/create') this.#remember(paramOf(request, 'elicitationId'), session)
   }
 
-  /** A call of the session was answered with this error. */
+  /** Records the elicitations named in the error response to a session's call. */
   refused(error: JsonText, session: SessionId): void {
     if (!error.includes(urlElicitationRequired)) return
     const elicitations = jsonAt(error, ['data', 'elicitations'])
@@ -28,7 +28,7 @@ export class ElicitationOwners {
       this.#remember(jsonScalar(error, jsonMember(error, 'elicitationId', start)), session)
   }
 
-  /** Whose the elicitation is that the notification is about; undefined: nobody's that is known. */
+  /** The session that owns the notification's elicitation, or undefined if it is unknown. */
   ownerOf(notification: ServerNotification): SessionId | undefined {
     const id = paramOf(notification, 'elicitationId')
     return typeof id === 'string' ? this.#byId.get(id) : undefined
@@ -43,9 +43,9 @@ export class ElicitationOwners {
   }
 }
 
-/** The code of the error that says: first the user has to go to these URLs. */
+/** The MCP error code for "URL elicitation required". */
 const urlElicitationRequired = '-32042'
-/** Of one error. */
+/** Maximum number of elicitations tracked from one error. */
 const perErrorMax = 64
-/** Longer ids are not remembered. */
+/** Longer ids are not tracked. */
 const idLengthMax = 256

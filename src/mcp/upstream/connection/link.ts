@@ -3,39 +3,41 @@ import type { Signal } from '../../../std/signal.ts'
 import type { Call } from '../../calls/call.ts'
 
 /**
- * The port between an MCP connection and what carries its messages: a child's pipes, or HTTP. A link knows which
- * requests it has provably not delivered; it does not read messages.
+ * The transport of an MCP connection, such as a child's pipes or HTTP. A link knows which requests it has provably not
+ * delivered. It does not interpret messages.
  */
 export type Link = {
-  /** The server has given us a session: what it keeps, it keeps by it. Settled with `negotiated`. */
+  /** Whether the server assigned a session id. Final once `negotiated` has been called. */
   readonly hasSession: boolean
-  /** Each request has a stream of its own: what comes on none of them belongs to none of them. */
+  /** Whether each request has its own stream. If so, a message outside those streams belongs to no request. */
   readonly hasStreams: boolean
-  /** Sends a request. What becomes of it arrives as events under its id. The node's own requests have no `call`. */
+  /** Sends a request. Its response or failure arrives as an event with this id. Internal requests have no `call`. */
   request(id: number, text: string, call?: Call): void
-  /** Sends a notification; settles when it is handed over or lost, and never rejects. Where too many wait it is dropped. */
+  /** Sends a notification, or drops it if too many are queued. Resolves once it is sent or lost. Never rejects. */
   notify(text: string): Promise<void>
-  /** Sends the answer to what the server asked. It is never dropped: a link that can not deliver it ends. */
+  /**
+   * Sends the response to a server-initiated request. Responses are never dropped: if delivery fails, the link ends.
+   */
   answer(text: string): void
   /**
-   * Gives a request up: `withdrawn` when it never left, otherwise `cancelText` is sent after it and the request's own
-   * stream is closed. No event under the id follows.
+   * Abandons a request. Returns `withdrawn` if it was never sent. Otherwise sends `cancelText` after it and closes its
+   * stream. No further event has this id.
    */
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent'
-  /** Reads no more of what comes for the request until told otherwise, where that has a stream of its own. */
+  /** Pauses or resumes reading the request's stream, if it has its own. */
   setHeld(id: number, isHeld: boolean): void
-  /** The request has its answer; whatever is still open for it may go. */
+  /** Frees the resources of a request that has its response. */
   release(id: number): void
-  /** The protocol version that initialize has settled. */
+  /** Records the protocol version negotiated by `initialize`. */
   negotiated(protocolVersion: string): void
   /**
-   * Opens what carries messages that belong to no request, where the link has such a thing. Settles when it is open, or is
-   * waited for no longer, and never rejects.
+   * Opens the stream for messages that belong to no request, if the transport has one. Resolves when the stream is open
+   * or the wait ends. Never rejects.
    */
   listen(): Promise<void>
   /**
-   * Ends everything, politely first; settles when nothing is left. Requests that never left are failed at once. It is called
-   * once.
+   * Closes the link, gracefully at first, and resolves once everything is released. Unsent requests fail immediately.
+   * Must be called only once.
    */
   close(): Promise<void>
 }
@@ -46,13 +48,13 @@ export type RequestTransport = Pick<Link, 'abandon' | 'setHeld' | 'release' | 'c
 }
 
 export type LinkEvents = {
-  /** `requestId`: the request on whose own stream it came; null when the link can not tell. */
+  /** `requestId` is the request whose stream carried the message, or null if the link cannot tell. */
   message(text: string, requestId: number | null): void
-  /** The request will have no answer. */
+  /** The request will get no response. */
   failed(requestId: number, failure: LinkFailure): void
   /** Messages that belong to no request may have been missed. */
   missed(): void
-  /** Once: no new request can be carried. */
+  /** Called once, when the link can no longer carry new requests. */
   ended(end: LinkEnd): void
 }
 
@@ -60,29 +62,30 @@ export type LinkFailure =
   | {
       readonly kind: 'not-sent' | 'rejected' | 'unknown'
       readonly error: OperatingError
-      /** Of HTTP, where that is the reason. */
+      /** The HTTP status, if it caused the failure. */
       readonly status?: number
     }
   | { readonly kind: 'session-lost' }
 
 export type LinkEnd = {
   /**
-   * `dead`: nothing will be answered any more. `session-lost`: the server has forgotten us and a new session may help
-   * at once. `unreachable`: what is under way may still end by itself.
+   * - `dead`: no pending request will get a response.
+   * - `session-lost`: the server no longer knows the session, and a new one may succeed immediately.
+   * - `unreachable`: requests in flight may still complete.
    */
   readonly kind: 'dead' | 'session-lost' | 'unreachable'
   /** One clause, without secrets. */
   readonly reason: string
 }
 
-/** Opens links to one server, one after the other. */
+/** Opens links to one server. */
 export type LinkSource = {
-  /** Nothing is told of it before this has returned. */
+  /** No event fires before this returns. */
   open(events: LinkEvents): Link
   /** Where modern requests travel differently, as over HTTP. */
   openModern?(events: LinkEvents): RequestTransport
   /** Requests an HTTP server's health path. Resolves with the cause of a failure, or null. */
   check?(path: string, timeoutMs: number, cancelled: Signal): Promise<string | null>
-  /** Ends what the links shared. They are closed before. */
+  /** Releases the resources that the links share. Close the links first. */
   close(): Promise<void>
 }

@@ -7,9 +7,8 @@ import type { TaskOwners } from './task-owners.ts'
 import { unknownOutcome } from './unanswered.ts'
 
 /**
- * What a session is told when the process that a server had for it is gone, with its node or by itself, and a new one has taken
- * its place. As of unknown outcome, which is the one answer that nothing on the way repeats by itself: whoever knows what the
- * server was to remember has to hear of it.
+ * The outcome that tells a session that its server process was lost and replaced. It is `unknown` because that is the
+ * only kind that is never retried automatically: the client must learn that the state is gone.
  */
 export function lostMemory(server: string): Outcome {
   const what = "lost this session's state when its process or node stopped"
@@ -21,18 +20,18 @@ export function lostTask(server: string): Outcome {
 }
 
 /**
- * Whether its answer may rest on what the server remembers. Lists and completions do not by their nature; levels and subscriptions
- * are said again; and of a task the server is asked, which may have kept it elsewhere.
+ * Whether the result may depend on session state in the server. Listings and completions do not. Log levels and
+ * subscriptions are restored. Task requests are forwarded, because the server may store its tasks elsewhere.
  */
 export function restsOnMemory({ method }: Call): boolean {
   return method === 'tools/call' || method === 'resources/read' || method === 'prompts/get'
 }
 
-/** The server does not know the task, and it was not begun on this connection. */
+/** Whether the server rejected the task id as unknown and the task was not created on this connection. */
 export function isUnknownTask(call: Call, outcome: ConnectionOutcome, tasks: TaskOwners | null): boolean {
   if (outcome.kind !== 'error' || !isOfTask(call)) return false
   return errorCodeOf(outcome.error) === noSuchTask && tasks?.isKnown(jsonScalarAt(call.params, 'taskId')) !== true
 }
 
-/** Invalid params: by the protocol also the answer to a task's id that is not known. */
+/** JSON-RPC "invalid params", which MCP also uses for an unknown task id. */
 const noSuchTask = -32_602

@@ -29,24 +29,24 @@ import { notSent } from './unanswered.ts'
 import { rootsResponse, type RootsSource } from './roots.ts'
 
 /**
- * One MCP client connection of the 2025-11-25 era and older, over any link. Makes the handshake and carries requests;
- * progress and answers find their caller by themselves. Whom all else that the server says is for, its `Audience` decides;
- * ids and tokens that are this hop's own are replaced, everything else passes untouched.
+ * An MCP client connection for revision 2025-11-25 and older, over any link. It performs the handshake and routes
+ * responses and progress to their callers. All other server messages go to its `Audience`. Request ids and progress
+ * tokens are rewritten for this hop, and everything else passes through unchanged.
  */
 export type ConnectionOptions = {
   readonly server: string
-  /** What we say in initialize. */
+  /** The client identity sent in `initialize`. */
   readonly identity: Identity
   readonly roots?: RootsSource | undefined
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
   readonly limits: UpstreamLimits
-  /** Hides secrets in what the server prints. */
+  /** Masks secrets in the server's output. */
   readonly mask: (text: string) => string
   readonly audience: Audience
   openLink(events: LinkEvents): Link
-  /** Once: it takes no call any more. What is under way may still end, see LinkEnd. */
+  /** Called once, when the connection stops accepting calls. Calls in flight may still complete (see `LinkEnd`). */
   ended(connection: McpConnection, end: LinkEnd): void
 }
 
@@ -56,31 +56,31 @@ export type Identity = {
   readonly clientInfo: JsonText
 }
 
-/** This product's own: it has nobody to ask. */
+/** The node's identity as an MCP client. It declares no capabilities, because no user could answer a request. */
 export function nodeIdentity(version: string): Identity {
   const clientInfo = toJsonText({ name: 'quorate', version })
   return { protocolVersion: latestSessionRevision, capabilities: asJsonText('{}'), clientInfo }
 }
 
-/** Takes what a server says of its own accord. `on`: the call on whose own stream it came; null: none that is known. */
+/** Receives server-initiated messages. `on` is the call whose stream carried the message, or null if unknown. */
 export type Audience = {
   notified(connection: McpConnection, notification: ServerNotification, on: UnderWay | null): void
   asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void
-  /** Progress of a task whose call has been answered. */
+  /** Progress of a task whose originating call has already returned. */
   taskProgress(session: SessionId, message: JsonText): void
   /** Messages that belong to no request may have been missed. */
   missed(): void
-  /** Its server hears no answer any more. May be said again. */
+  /** The server can no longer receive responses. May be called more than once. */
   deaf(connection: McpConnection): void
 }
 
 const methodNotFound = -32_601
 const rubbishShownMax = 200
-/** Masking costs time; a secret cut in two by this bound is past what is shown. */
+/** Bounds the cost of masking. A secret that this limit splits lies beyond the logged prefix. */
 const rubbishReadMax = 8192
 
 export class McpConnection {
-  /** What its server has asked and nobody has answered yet. */
+  /** Holds this connection's pending server-initiated requests. */
   readonly asker: Asker
   readonly tasks: TaskOwners
   readonly #options: ConnectionOptions
@@ -113,7 +113,9 @@ export class McpConnection {
     }
   }
 
-  /** The handshake; answers what the server said to initialize. Rejects with an OperatingError; it is then of no use. */
+  /**
+   * Performs the handshake and returns the `initialize` result. After an OperatingError, the connection is unusable.
+   */
   async start(): Promise<JsonText> {
     const initialize = await this.#shakeHands()
     await this.#link.notify(notificationText('notifications/initialized'))
@@ -122,7 +124,7 @@ export class McpConnection {
     return initialize
   }
 
-  /** After the handshake: hears what belongs to no call. Settles as that of the link. */
+  /** Starts receiving messages that belong to no call. Call it after the handshake. See `Link.listen`. */
   listen(): Promise<void> {
     return this.#link.listen()
   }
@@ -146,7 +148,10 @@ export class McpConnection {
     return this.#requests.start({ method: call.method, params: call.params, time, party, cancelled, call })
   }
 
-  /** A request of our own. Rejects with an OperatingError when it gets no answer, or another error than `unsupported`. */
+  /**
+   * Sends an internal request. "Method not found" yields `unsupported`. Any other failure rejects with an
+   * OperatingError.
+   */
   async ask(method: string, params: JsonText): Promise<ListReply> {
     const answer = await this.#ask(method, params)
     if (answer.kind === 'result') return { kind: 'result', text: detachJson(answer.result) }
@@ -170,7 +175,7 @@ export class McpConnection {
     void this.#link.notify(text)
   }
 
-  /** A question that no client is to be asked. */
+  /** Rejects a server-initiated request that no client should receive. */
   refuse({ id }: ServerRequest): void {
     this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
   }
@@ -183,20 +188,20 @@ export class McpConnection {
     return this.#requests.newest()
   }
 
-  /** The newest call under way, if no other is of another session. */
+  /** The newest call in flight, provided that all calls in flight belong to one session. */
   newestCallOfOnlySession(): UnderWay | null {
     return this.#requests.newestOfOnlySession()
   }
 
-  /** Settles when everything under way has ended by itself. */
+  /** Resolves when no request is in flight. */
   drained(): Promise<void> {
     return this.#requests.drained()
   }
 
-  /** Ends the link; what is still under way has an unknown outcome, but for what never left. */
+  /** Closes the link. Requests in flight end with an unknown outcome, unless they were never sent. */
   close(reason = 'was stopped'): Promise<void> {
     if (!this.#isClosing) {
-      // Before anything is told: whoever hears of the end closes this, too.
+      // Set before any event fires, because the `ended` listener calls `close` again.
       this.#isClosing = true
       void this.#link.close().then(() => this.#closed.resolve())
       this.#onEnded({ kind: 'dead', reason })
@@ -204,7 +209,7 @@ export class McpConnection {
     return this.closed
   }
 
-  /** Nothing of it is left. */
+  /** Resolves once the link has released everything. */
   get closed(): Promise<void> {
     return this.#closed.promise
   }
@@ -318,7 +323,7 @@ export class McpConnection {
       this.#unwatchRoots?.()
       this.#options.ended(this, end)
     }
-    // A server that is only out of reach may wait for answers in the calls that are under way.
+    // A server that is merely unreachable may still be waiting for responses within its calls in flight.
     if (end.kind !== 'unreachable') this.#options.audience.deaf(this)
     if (end.kind === 'dead') this.#requests.end(this.#end)
   }

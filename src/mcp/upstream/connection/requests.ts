@@ -13,43 +13,45 @@ import type { Link, LinkEnd, LinkFailure } from './link.ts'
 import { notSent, unknownOutcome } from './unanswered.ts'
 
 /**
- * The requests of one connection that wait for their answers. Ids and progress tokens are its own, so that many callers'
- * requests go side by side; progress, and a question to the client that is open, extend a request's time.
+ * A request on one connection. The connection assigns its own ids and progress tokens, so that many callers can share
+ * it. Progress and pending server-initiated requests extend the deadline.
  */
 export type Request = {
   readonly method: string
   readonly params: JsonText
   readonly time: CallTime
   readonly call?: Call
-  /** Null: our own. */
+  /** Null for an internal request. */
   readonly party: Party | null
-  /** Null: nobody can cancel it. */
+  /** Null if the request cannot be cancelled. */
   readonly cancelled: Signal | null
 }
 
 export type CallTime = {
   readonly leftMs: number
-  /** What the caller asked for, for the message. */
+  /** The full timeout. Progress renews it, and error messages quote it. */
   readonly timeoutMs: number
-  /** Progress extends the time up to so long from now. */
+  /** The latest deadline that progress can reach, measured from the start of the request. */
   readonly leftMaxMs: number
 }
 
-/** Who waits for a call. */
+/** The caller that waits for a call. */
 export type Party = { readonly origin: CallOrigin | null; readonly listener: CallListener }
 
-/** `session-lost`: the server refused it unseen, with the session that it has forgotten. */
+/** `session-lost`: the server rejected the request unprocessed because it no longer knows the session. */
 export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost' }
 
-/** A call under way, as those see it who find out what a message belongs to. */
+/** A call in flight, as seen by the code that attributes server messages to calls. */
 export type UnderWay = {
-  /** Upstream. */
+  /** The upstream request id. */
   readonly id: number
   readonly party: Party
   readonly isOver: boolean
-  /** Tells its caller. */
+  /** Delivers a message to the caller. */
   onEvent(message: JsonText): void
-  /** A question that may belong to it is open: its time is the longest possible. As often as `resume` follows. */
+  /**
+   * Keeps extending the deadline, up to its maximum, while a server-initiated request is pending. Pair with `resume`.
+   */
   pause(): void
   resume(): void
 }
@@ -58,7 +60,7 @@ export type RequestsOptions = {
   readonly server: string
   readonly clock: Clock
   readonly random: Random
-  /** A call that wants to be a task has its result: as it was, with its id upstream and the caller's own token. */
+  /** Called with the result of a call that requested a task, its upstream id and the caller's progress token. */
   answered(call: AnsweredCall): void
 }
 
@@ -72,10 +74,10 @@ export type AnsweredCall = {
 export class Requests {
   readonly #options: RequestsOptions
   readonly #link: Link
-  /** In the order of their coming. */
+  /** In start order. */
   readonly #pending = new ChurningMap<number, Pending>()
   readonly #events: PendingEvents
-  /** Null: nobody waits for it. */
+  /** Null unless someone is waiting for `drained`. */
   #drained: Deferred<void> | null = null
   #calls = 0
   #nextId: number
@@ -102,7 +104,7 @@ export class Requests {
     }
   }
 
-  /** Of callers, under way. */
+  /** The number of calls in flight, excluding internal requests. */
   get calls(): number {
     return this.#calls
   }
@@ -122,7 +124,7 @@ export class Requests {
 
   answer(id: number, outcome: ConnectionOutcome): void {
     const pending = this.#pending.get(id)
-    // Late, after a cancel or a time-out: nobody waits for it.
+    // A late response, after a cancellation or timeout.
     if (pending === undefined) return
     const { party, token } = pending
     if (pending.wantsTask && outcome.kind === 'result' && party !== null)
@@ -135,7 +137,7 @@ export class Requests {
     this.answer(id, this.#unknown('sent neither a result nor a valid error for', id))
   }
 
-  /** False: it belongs to no request that is under way. */
+  /** Delivers progress to its caller. Returns false if it matches no request in flight. */
   progress(notification: ServerNotification): boolean {
     const range = paramRange(notification, 'progressToken')
     const pending = range === undefined ? undefined : this.#pending.get(ownId(paramOf(notification, 'progressToken')))
@@ -154,38 +156,38 @@ export class Requests {
     return asCall(this.#pending.get(id))
   }
 
-  /** Of callers. */
+  /** Excludes internal requests. */
   allUnderWay(): readonly UnderWay[] {
     return [...this.#pending.values()].flatMap((pending) => asCall(pending) ?? [])
   }
 
-  /** The call that came last, of those that somebody waits for if there is any: what is said to another would reach nobody. */
+  /** The most recent call. Prefers calls with an attached caller, since a message to any other might never be read. */
   newest(): UnderWay | null {
     const calls = this.allUnderWay()
     return calls.findLast(({ party }) => party.listener.hasCaller) ?? calls.at(-1) ?? null
   }
 
-  /** The newest call under way, if no other is of another session. */
+  /** The newest call in flight, provided that all calls in flight belong to one session. */
   newestOfOnlySession(): UnderWay | null {
     const newest = this.newest()
     if (newest === null) return null
     return this.allUnderWay().every((call) => call === newest || isOfSameSession(newest, call)) ? newest : null
   }
 
-  /** Settles when everything under way has ended by itself. */
+  /** Resolves when no request is in flight. */
   drained(): Promise<void> {
     if (this.#pending.size === 0) return Promise.resolve()
     this.#drained ??= deferred()
     return this.#drained.promise
   }
 
-  /** All that the link has not failed before was sent, and will not be answered. */
+  /** Ends all pending requests as `unknown`. The link has already failed those that it never sent. */
   end(end: LinkEnd): void {
     for (const pending of this.#pending.values()) pending.settle(this.#unknown(`${end.reason} during`, pending.id))
   }
 
   #abandon(pending: Pending, params: JsonText, outcome: (way: 'withdrawn' | 'sent') => ConnectionOutcome): void {
-    // The protocol has no cancel for it; its connection is closed instead.
+    // MCP does not allow cancelling `initialize`. The connection is closed instead.
     if (pending.method === 'initialize') return pending.settle(outcome('sent'))
     const cancelText = notificationText('notifications/cancelled', params)
     pending.settle(outcome(this.#link.abandon(pending.id, cancelText)))
@@ -206,12 +208,12 @@ export class Requests {
 }
 
 /**
- * Ids begin anywhere below it: a server without sessions may find the stream of an answer, or what is cancelled, by the id
- * alone, among the requests of all connections of all nodes. Some read ids as 32 bits.
+ * Ids start at a random value below this. A server without sessions may match response streams and cancellations by id
+ * alone, across the connections of all nodes. Some servers parse ids as 32-bit integers.
  */
 const firstIdMax = 2 ** 30
 
-/** As the client said it, with the request's id upstream. */
+/** The client's cancellation params, with the request id replaced by the upstream id. */
 function cancelParams(id: number, said: JsonText | null): JsonText {
   const range = said === null ? undefined : jsonMember(said, 'requestId')
   return said === null || range === undefined
@@ -219,7 +221,7 @@ function cancelParams(id: number, said: JsonText | null): JsonText {
     : editJson(said, [{ ...range, text: String(id) }])
 }
 
-/** Of all of them alike, so that a call needs none of its own. `said`: the client's own params. */
+/** Shared by all pending requests, to avoid allocating callbacks per call. */
 type PendingEvents = {
   timedOut(pending: Pending): void
   cancelled(pending: Pending, said: JsonText | null): void
@@ -238,9 +240,9 @@ class Pending implements Flow {
   readonly id: number
   readonly method: string
   readonly params: JsonText
-  /** The caller's own token; null: it wants no progress. */
+  /** The caller's progress token, or null if it did not request progress. */
   readonly token: JsonText | null
-  /** It asks to be a task, whose id its result would say. */
+  /** Whether the request asks for a task. If so, its result may carry a task id. */
   readonly wantsTask: boolean
   readonly party: Party | null
   readonly #time: CallTime
@@ -280,7 +282,7 @@ class Pending implements Flow {
     this.party?.listener.onEvent(message, this)
   }
 
-  /** Its answer may be among what is not read: so long it has the longest time possible. */
+  /** The response may be among the unread data, so the deadline keeps extending while the stream is paused. */
   hold(): void {
     if (this.#isHeld || this.#isOver) return
     this.#isHeld = true
@@ -305,7 +307,7 @@ class Pending implements Flow {
     this.#options.resolve(outcome)
   }
 
-  /** It lives: from now on it has its whole time again, but never more than the most that it may have. */
+  /** Restarts the timeout from now, capped at the maximum deadline. */
   extend(): void {
     const { timeoutMs, leftMaxMs } = this.#time
     const now = this.#options.clock.monotonic()
@@ -324,7 +326,7 @@ class Pending implements Flow {
     this.extend()
   }
 
-  /** What was asked, for messages: only calls that fail need one. */
+  /** Describes the request for error messages. Computed on demand, because only failed calls need it. */
   label(): string {
     return describeRequest(this.method, this.params)
   }

@@ -20,11 +20,12 @@ import type { UnderWay } from './requests.ts'
 import type { ClientTasks } from './client-tasks.ts'
 
 /**
- * What servers on this node ask clients and have no answer to yet. The client sees an id of ours, which finds this node
- * again from everywhere; the server gets its own id back. Only the session that was asked can answer.
+ * Tracks the pending requests that servers on this node have sent to clients. The client sees a generated id that names
+ * this node, so its response can be routed back from any node. The server gets its original id back. Only the session
+ * that received a request can respond to it.
  */
 export class ServerRequests {
-  /** With which some have been answered. */
+  /** Tasks that clients created in response to these requests. */
   readonly tasks: ClientTasks
   readonly #nextId: () => ServerRequestId
   readonly #openMax: number
@@ -66,13 +67,13 @@ export class ServerRequests {
     )
   }
 
-  /** Answers on behalf of whichever session was asked. */
+  /** Responds on behalf of whichever session received the request. */
   respond(id: ServerRequestId, answer: Parameters<ServerRequests['answer']>[2]): void {
     const question = this.#open.get(id)
     if (question !== undefined) this.answer(question.session, id, answer)
   }
 
-  /** `result`, or else `error`: the client's own. */
+  /** Forwards the client's result or error to the server. */
   answer(
     session: SessionId,
     id: ServerRequestId,
@@ -88,7 +89,7 @@ export class ServerRequests {
     })
   }
 
-  /** The client tells how far it is with its answer, or with the task that was its answer. */
+  /** Forwards the client's progress on a pending request or on the task that it created. */
   progress(session: SessionId, id: ServerRequestId, params: JsonText): void {
     const question = this.#open.get(id) ?? this.tasks.get(id)
     const range = jsonMember(params, 'progressToken')
@@ -97,7 +98,7 @@ export class ServerRequests {
     question.asker.notify(notificationText('notifications/progress', restored))
   }
 
-  /** The server does not want an answer any more. */
+  /** Forwards the server's cancellation of its request to the client. */
   cancelled(asker: Asker, notification: ServerNotification, on: UnderWay | null): void {
     const range = paramRange(notification, 'requestId')
     if (range === undefined) return
@@ -110,13 +111,13 @@ export class ServerRequests {
     question.deliver(edited(notification, [{ ...range, text: JSON.stringify(id) }]))
   }
 
-  /** Nobody hears the answers to its questions any more. */
+  /** Cancels the pending requests of a connection that can no longer receive responses. */
   lost(asker: Asker): void {
     for (const id of asker.open.values()) this.#withdraw(id, 'the server disconnected')
     this.tasks.lost(asker)
   }
 
-  /** Nobody will answer what this session was asked. */
+  /** Fails the pending requests of sessions that have ended. */
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
     this.tasks.sessionsEnded(ended)
     const error = rpcError(unanswered, 'the client session ended')
@@ -124,7 +125,7 @@ export class ServerRequests {
       if (ended.has(session)) this.#close(id, ({ serverId }) => errorText(serverId, error))
   }
 
-  /** How many wait for an answer. */
+  /** The number of pending requests. */
   get count(): number {
     return this.#open.size
   }
@@ -148,53 +149,53 @@ export class ServerRequests {
 
 export type ServerRequestsOptions = {
   readonly nextId: () => ServerRequestId
-  /** Of one asker. Beyond, its oldest question is taken back. */
+  /** Maximum pending requests per connection. Beyond it, the oldest is cancelled. */
   readonly openMax: number
   readonly tasks: ClientTasks
 }
 
-/** One connection, as one that asks. */
+/** A connection in its role as the source of server-initiated requests. */
 export type Asker = {
-  /** By the server's own id, and the stream that it came on. */
+  /** Keyed by the server's request id and the stream that carried the request. */
   readonly open: Map<string, ServerRequestId>
   answer(text: string): void
-  /** A notification. */
   notify(text: string): void
 }
 
 export type Asked = {
   readonly asker: Asker
-  /** The call on whose own stream it came. */
+  /** The call whose stream carried the request. */
   readonly on: UnderWay | null
   readonly session: SessionId
-  /** Those that may wait for the answer: they have the longest time possible until it is there. */
+  /** Calls that may be blocked on the response. Their deadlines keep extending until it arrives. */
   readonly calls: readonly UnderWay[]
-  /** Takes it to the client, and what follows of it. */
+  /** Delivers the request, and any later cancellation, to the client. */
   deliver(message: JsonText): void
 }
 
 type Question = Asked & {
   readonly key: string
   readonly method: string
-  /** The server asks its client to answer with a task. */
+  /** Whether the server asked the client to create a task. */
   readonly wantsTask: boolean
-  /** As the server wrote them. */
+  /** The id and the progress token exactly as the server sent them. */
   readonly serverId: JsonText
   readonly serverToken: JsonText | null
 }
 
-/** JSON-RPC's internal error: the server asked rightly, and nobody answers. */
+/** JSON-RPC "internal error": the request was valid, but no client will respond. */
 const unanswered = -32_603
 
-/** A cancel may come on another stream than its question, where that leaves no doubt which is meant. */
+/** A cancellation may arrive on a different stream than its request. It counts if the id is unambiguous. */
 function onlyOf(asker: Asker, key: string): ServerRequestId | undefined {
   const [only, ...others] = [...asker.open].filter(([known]) => known.endsWith(key))
   return others.length === 0 ? only?.[1] : undefined
 }
 
 /**
- * Equal for equal ids, however they are written; a string is never equal to a number. Servers that give no session count
- * anew on each stream. One that is neither stays as it is: it may be too deep to be written again.
+ * Builds a key that is equal for equal ids however they are encoded. A string never equals a number. The key includes
+ * the stream, because servers without sessions restart their ids on each one. A non-scalar id is used verbatim, since
+ * it may be too deeply nested to serialize.
  */
 function keyOf(id: JsonText, on: UnderWay | null): string {
   return `${on?.id ?? ''} ${jsonKind(id) === 'scalar' ? JSON.stringify(JSON.parse(id)) : id}`

@@ -2,23 +2,23 @@ import type { SessionId } from '../../../model/ids.ts'
 import { logLevels, type LogLevel } from '../../../model/log-level.ts'
 
 /**
- * The log levels of sessions that share an upstream: it is set to the most talkative that anybody asked for, and each
- * session hears what its own lets through. One that asked for nothing hears what `info` lets through, once another has
- * asked; so the upstream never gets quieter than that.
+ * The log levels of the sessions that share a connection. The server is set to the most verbose level requested, and
+ * messages are filtered per session. Once any session sets a level, the others default to `info`, so the server is
+ * never set to a quieter level than that.
  */
 export class SharedLevels {
   readonly #levels = new Map<SessionId, { readonly level: LogLevel; readonly recorded: LogLevel | null }>()
-  /** How many sessions asked for each. */
+  /** The number of sessions at each level. */
   readonly #counts = logLevels.map(() => 0)
 
-  /** The session asks for a level; `recorded` is what its record says until it says the same. */
+  /** Sets the session's level. `recorded` is the level in its replicated record, which may lag behind. */
   set(session: SessionId, level: LogLevel, recorded: LogLevel | null): void {
     this.remove(session)
     this.#levels.set(session, { level, recorded })
     this.#count(level, 1)
   }
 
-  /** What the session's record says: it may have asked on another node, or in another life of this one. */
+  /** Adopts a change in the session's record. The level may have been set on another node or before a restart. */
   learn(session: SessionId, recorded: LogLevel | null): void {
     const known = this.#levels.get(session)
     if (recorded === (known?.recorded ?? null) || recorded === null) return
@@ -36,14 +36,14 @@ export class SharedLevels {
     this.#count(known.level, -1)
   }
 
-  /** What the upstream has to be set to; null: nobody asks for anything. */
+  /** The level that the server must be set to, or null if no session has set one. */
   get wanted(): LogLevel | null {
     if (this.#levels.size === 0) return null
     const asked = this.#counts.findIndex((count) => count > 0)
     return logLevels[Math.min(asked, logLevels.indexOf(unasked))] ?? null
   }
 
-  /** Whether the session hears a message of this level. `isSet`: the upstream was set to a level by anybody. */
+  /** Whether the session receives a message of this level. `isSet`: the server's level has been set. */
   passes(session: SessionId, level: LogLevel, isSet: boolean): boolean {
     const own = this.get(session) ?? (isSet ? unasked : null)
     return own === null || logLevels.indexOf(level) >= logLevels.indexOf(own)

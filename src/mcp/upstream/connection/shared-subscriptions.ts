@@ -1,8 +1,8 @@
 import type { SessionId } from '../../../model/ids.ts'
 
 /**
- * Who of the sessions that share an upstream is subscribed to which resource. The upstream has one subscription of each
- * URI, as long as any session has one.
+ * The resource subscriptions of the sessions that share a connection. The connection holds one subscription per URI for
+ * as long as any session needs it.
  */
 export class SharedSubscriptions {
   readonly #max: number
@@ -10,7 +10,7 @@ export class SharedSubscriptions {
   readonly #bySession = new Map<SessionId, Set<string>>()
   #count = 0
 
-  /** So many in all, each session's counted by itself. */
+  /** `max` limits the total number of (session, URI) pairs. */
   constructor(max: number) {
     this.#max = max
   }
@@ -19,7 +19,7 @@ export class SharedSubscriptions {
     return this.#byUri.get(uri)?.has(session) ?? false
   }
 
-  /** False: there is no room for more. */
+  /** Returns false if the limit is reached. */
   add(session: SessionId, uri: string): boolean {
     if (this.has(session, uri)) return true
     if (this.#count >= this.#max) return false
@@ -36,7 +36,7 @@ export class SharedSubscriptions {
     this.#count -= 1
   }
 
-  /** All of one session's. Answers the URIs that nobody is subscribed to any more. */
+  /** Removes all of a session's subscriptions. Returns the URIs that are left without subscribers. */
   removeSession(session: SessionId): readonly string[] {
     const uris = [...(this.#bySession.get(session) ?? [])]
     for (const uri of uris) this.remove(session, uri)
@@ -51,7 +51,7 @@ export class SharedSubscriptions {
     return [...this.#byUri.keys()]
   }
 
-  /** Who is to hear that the resource has changed: a part of what somebody is subscribed to may be named. */
+  /** The subscribers to notify of an update. The URI may name a sub-resource of the subscribed one. */
   hearersOf(uri: string): readonly Hearer[] {
     const hearers: Hearer[] = []
     const add = (subscribed: string): void => {
@@ -72,11 +72,11 @@ export class SharedSubscriptions {
 
 export type Hearer = { readonly session: SessionId; readonly uri: string }
 
-/** Of what a longer URI is a part, or so many levels above it, is not asked: each level costs the length of the URI. */
+/** Limits on the search for parent URIs, because each level costs time proportional to the URI's length. */
 const partLengthMax = 16 * 1024
 const depthMax = 64
 
-/** What may stand between a resource's URI and the name of its part. */
+/** Characters that can separate a parent URI from a sub-resource. */
 const separators = new Set(['/', '?', '#'])
 
 function drop<Key, Value>(map: Map<Key, Set<Value>>, key: Key, value: Value): void {

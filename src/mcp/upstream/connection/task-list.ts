@@ -1,6 +1,6 @@
 import { editJson, jsonElements, jsonMember, jsonScalar, sliceJson, type JsonText } from '../../../std/json-text.ts'
 
-/** A result of `tasks/list` with only those tasks in it whose id may be shown; everything else stays as it is. */
+/** Filters the tasks of a `tasks/list` result by id. The rest of the result is unchanged. */
 export function withTasks(result: JsonText, isShown: (taskId: unknown) => boolean): JsonText {
   const range = jsonMember(result, 'tasks')
   if (range === undefined) return result

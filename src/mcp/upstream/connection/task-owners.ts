@@ -6,13 +6,14 @@ import type { AnsweredCall } from './requests.ts'
 import { withTasks } from './task-list.ts'
 
 /**
- * Whose the tasks of one connection are: what a server tells of a task after the call that began it has been answered
- * goes to the session of that call, with its own progress token; no other learns of it that knows or guesses its id.
+ * Maps the server's tasks on one connection to their sessions. Updates that arrive after the originating call has
+ * returned go to that call's session, with its original progress token. Other sessions cannot see the task, even if
+ * they know or guess its id.
  */
 export class TaskOwners {
-  /** Beyond, the oldest is forgotten: its session has to ask for the status itself. */
+  /** Beyond this, the oldest task is evicted, and its session must poll for the status. */
   readonly #tasksMax: number
-  /** By the hash of its id: a server may make them as long as it likes, and none may be forgotten for that. */
+  /** Keyed by the hash of the task id, so that ids of any length can be tracked. */
   readonly #byTask = new Map<string, Owner>()
   readonly #byRequest = new Map<number, Owner>()
 
@@ -20,7 +21,7 @@ export class TaskOwners {
     this.#tasksMax = tasksMax
   }
 
-  /** Remembers the task that the call has begun, if it did. */
+  /** Records the task if the call created one. */
   answered({ id, party, token, result }: AnsweredCall): void {
     if (party.origin === null) return
     const taskId = jsonScalarAt(result, 'task', 'taskId')
@@ -39,7 +40,7 @@ export class TaskOwners {
     if (oldest !== undefined && this.#byTask.size > this.#tasksMax) this.#forget(oldest)
   }
 
-  /** Of `notifications/progress` that belongs to no request under way. */
+  /** Attributes a `notifications/progress` that matches no request in flight. */
   progress(notification: ServerNotification): { readonly session: SessionId; readonly message: JsonText } | null {
     const range = paramRange(notification, 'progressToken')
     const owner = range === undefined ? undefined : this.#byRequest.get(ownId(paramOf(notification, 'progressToken')))
@@ -47,23 +48,23 @@ export class TaskOwners {
     return { session: owner.session, message: edited(notification, [{ ...range, text: owner.token }]) }
   }
 
-  /** Of `notifications/tasks/status`. */
+  /** The owner of the task in a `notifications/tasks/status`. */
   sessionOf(notification: ServerNotification): SessionId | null {
     return this.#ownerOf(paramOf(notification, 'taskId'))?.session ?? null
   }
 
-  /** It was begun on this connection. */
+  /** Whether the task was created on this connection. */
   isKnown(taskId: unknown): boolean {
     return this.#ownerOf(taskId) !== undefined
   }
 
-  /** It is known to be another session's. */
+  /** Whether the task is known to belong to another session. */
   isForeign(taskId: unknown, session: SessionId): boolean {
     const owner = this.#ownerOf(taskId)
     return owner !== undefined && owner.session !== session
   }
 
-  /** A result of `tasks/list` without those. */
+  /** Removes other sessions' tasks from a `tasks/list` result. */
   withoutForeign(result: JsonText, session: SessionId): JsonText {
     return withTasks(result, (taskId) => !this.isForeign(taskId, session))
   }
@@ -84,9 +85,9 @@ export class TaskOwners {
 
 type Owner = {
   readonly session: SessionId
-  /** The hash of its id. */
+  /** The hash of the task id. */
   readonly task: string
-  /** The id of the call that began it, which is its progress token upstream. */
+  /** The upstream id of the originating call, which is also its upstream progress token. */
   readonly requestId: number
   readonly token: JsonText | null
 }

@@ -1,11 +1,11 @@
 /**
- * How much of a server is read before the event loop turns. One that sends without end, or short messages faster than they are
- * looked at, would else be read for as long as it does so, and everybody else would wait.
+ * Limits how much is read from a server in one turn of the event loop. Without it, a server that sends continuously or
+ * floods short messages would starve all other work.
  */
 export class TurnBudget {
   #takenBytes = 0
 
-  /** True: whoever reads has to rest until the next turn. */
+  /** Returns true if the reader must yield until the next turn. */
   take(piece: Uint8Array): boolean {
     this.#takenBytes += piece.length + pieceBytes
     if (this.#takenBytes < turnBytes) return false
@@ -15,5 +15,5 @@ export class TurnBudget {
 }
 
 const turnBytes = 64 * 1024
-/** What a piece costs besides, roughly, in bytes that are read meanwhile. */
+/** The approximate fixed cost of a chunk, expressed in bytes. */
 const pieceBytes = 100

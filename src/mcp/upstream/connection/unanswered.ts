@@ -1,15 +1,15 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 
-/** How a request ends that its server does not answer. `clause` says why; it goes on behind the server's name. */
+/** Outcomes of a request that got no usable response. `clause` gives the cause and follows the server's name. */
 type Unanswered<Kind> = { readonly kind: Kind; readonly error: OperatingError }
 
-/** It provably never reached the server, so another may be asked. */
+/** The request provably never reached the server, so another replica may be tried. */
 export function notSent(server: string, clause: string): Unanswered<'not-sent'> {
   const error = new OperatingError('server-unavailable', `server ${server} ${clause}`, { retry: 'elsewhere' })
   return { kind: 'not-sent', error }
 }
 
-/** It may have been done. */
+/** The server may have executed the request. */
 export function unknownOutcome(server: string, clause: string): Unanswered<'unknown'> {
   return { kind: 'unknown', error: new OperatingError('outcome-unknown', `server ${server} ${clause}`) }
 }

@@ -168,7 +168,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     this.#options.onEndpoint?.(endpoint.state(this.#options.clock.monotonic()))
   }
 
-  /** The endpoint whose status and listings stand for the server. */
+  /** The endpoint whose status and listings represent the server. */
   #best(): Endpoint {
     const rankOf = ({ status }: Endpoint): number => healthStates.indexOf(healthOf(status, 'closed'))
     return this.#endpoints.reduce((best, each) => (rankOf(each) < rankOf(best) ? each : best))

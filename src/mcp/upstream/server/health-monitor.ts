@@ -18,7 +18,9 @@ export class HealthMonitor {
   #failures = 0
   /** The connection's response count at the end of the previous check. */
   #responses = 0
-  /** Later calls do not count, or steady traffic would keep a frozen server alive. */
+  /**
+   * The calls in flight when the server stopped responding. Later calls would let traffic keep a frozen server alive.
+   */
   #excuses: readonly PendingCall[] | null = null
   #reason = ''
 
@@ -34,7 +36,7 @@ export class HealthMonitor {
     return this.#reason
   }
 
-  /** A call got no answer: check now instead of at the next interval. */
+  /** Checks immediately instead of at the next interval. Called when a call got no response. */
   suspect(): void {
     if (this.#timer === null || this.#failures > 0) return
     this.#timer.cancel()

@@ -6,9 +6,9 @@ import { parseObject } from '../../protocol/json-rpc.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
 /**
- * Who shares the upstreams of a server: as configured, or by what it shows. One that gives sessions, or keeps tasks,
- * keeps state by session. On a pipe nothing says which call a question belongs to, so that only a client of its own can
- * be asked.
+ * Returns a server's isolation mode: the configured one, or else one inferred from its handshake. A server that issues
+ * sessions or supports tasks keeps per-session state. Stdio cannot attribute a server-initiated request to a call, so
+ * clients that accept such requests need their own process.
  */
 export function isolationOf(server: ConfiguredServer, shown: Shown | null): Isolation {
   if (server.isolation !== 'auto') return server.isolation
@@ -17,10 +17,10 @@ export function isolationOf(server: ConfiguredServer, shown: Shown | null): Isol
   return server.link.kind === 'stdio' ? 'asking' : 'shared'
 }
 
-/** Null: it has not been seen yet. */
+/** What the handshake revealed about a server. */
 export type Shown = { readonly initialize: JsonText; readonly hasSession: boolean }
 
-/** Whether a server's answer to initialize has the capability. */
+/** Whether an `initialize` result declares the capability. */
 export function declares(initialize: JsonText | null, capability: string): boolean {
   const capabilities = initialize === null ? undefined : parseObject(initialize)?.['capabilities']
   return isObject(capabilities) && isObject(capabilities[capability])

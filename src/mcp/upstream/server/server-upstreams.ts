@@ -19,14 +19,17 @@ import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
 
 /**
- * One server on this node: the upstream that is shared, and those of sessions that have one to themselves. Which of them
- * a call takes follows from the server and the client alone, so that the calls of a session always meet the same one.
+ * One server on this node: its shared connection and its per-session connections. The choice between them depends only
+ * on the server and the client, so all calls of a session use the same connection.
  */
 export type ServerOptions = Omit<
   SharedOptions & SessionUpstreamsOptions,
   'keepsState' | 'listsChanged' | 'offered' | 'allowed' | 'ping'
 > & {
-  /** It is one of several endpoints, and their set decides which one holds a session's subscriptions. */
+  /**
+   * Whether this is one of several endpoints. If so, the `EndpointSet` decides which one holds a session's
+   * subscriptions.
+   */
   readonly isEndpoint?: boolean
   readonly pins?: ToolPins | undefined
   /** Sends a resource update to a stateless client's listen stream. */
@@ -44,7 +47,7 @@ export class ServerUpstreams {
   readonly #pinFilter: PinFilter | undefined
   /** The last listings, including withheld tools. */
   #listed: Offer | null = null
-  /** What it once offered stays known while it is not ready. */
+  /** The filtered listings. They are retained while the server is not ready. */
   #offer: Offer | null = null
   #wasReady = false
   /** Calls on per-session connections to an HTTP server, which can block its health checks. */
@@ -95,12 +98,12 @@ export class ServerUpstreams {
     return { ...status, status: 'starting', reason }
   }
 
-  /** Sessions that have an upstream to themselves now. */
+  /** The number of open per-session connections. */
   get perSessionCount(): number {
     return this.#own.count
   }
 
-  /** What clients may see of an offer of this server. */
+  /** Filters the server's listings down to what clients may see. */
   allowed(offer: Offer): Offer {
     return this.#allowance.offered(offer)
   }
@@ -146,7 +149,9 @@ export class ServerUpstreams {
     }
   }
 
-  /** This node keeps what the server keeps for the session. Which upstream does is not known before the server was ready. */
+  /**
+   * Takes over the session's subscriptions. Does nothing until the server has been ready, which fixes its isolation.
+   */
   adopt(session: SessionId): void {
     const client = this.#options.clients.find(session)
     if (client === undefined || !this.#wasReady) return
@@ -154,13 +159,15 @@ export class ServerUpstreams {
     else this.#shared.adopt(session)
   }
 
-  /** Another node keeps it. */
+  /** Releases the session's subscriptions, because another node now holds them. */
   release(session: SessionId): void {
     this.#own.release(session)
     this.#shared.release(session)
   }
 
-  /** A notification of the client. Servers may perform by its method alone what has no id, so it is judged as a call is. */
+  /**
+   * Forwards a client notification. It is filtered like a call, because a server may execute a method without an id.
+   */
   notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
     if (this.#allowance.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
     this.#own.notify(session, notificationText(method, params ?? undefined))
@@ -179,7 +186,7 @@ export class ServerUpstreams {
     this.#wasReady ||= isFirstReady
     this.#publish()
     if (!isFirstReady || this.#options.isEndpoint === true) return
-    // What an earlier life of this node kept, and what it was told to keep since.
+    // Restore the subscriptions pinned to this node, including those from before a restart.
     const { clients, server, node } = this.#options
     for (const session of clients.subscribers(server.name, node)) this.adopt(session)
   }
@@ -206,5 +213,5 @@ export class ServerUpstreams {
   }
 }
 
-/** Of what a session says by these something stays until it ends: one that has ended already would leave it for ever. */
+/** Methods that create state which lasts until the session ends. For an ended session, that state would leak. */
 const keptOfSession: ReadonlySet<string> = new Set(['logging/setLevel', 'resources/subscribe', 'resources/unsubscribe'])

@@ -14,19 +14,19 @@ import type { UnderWay } from '../connection/requests.ts'
 import type { ClientSession } from './upstream.ts'
 
 /**
- * One session's own upstream: one connection, made with the client's own words, from its opening to its end. All that the
- * server says is for the session; the level and the subscriptions of its record are said before its first call.
+ * A per-session connection, initialized with the client's own identity and capabilities. Every server message belongs
+ * to that session. The session's recorded log level and subscriptions are restored before the first call.
  */
 export class SessionUpstream implements Audience {
   readonly session: SessionId
   readonly connection: McpConnection
-  /** Never rejects; null: it takes calls. */
+  /** Resolves with null once the connection accepts calls, or with the error. Never rejects. */
   readonly opened: Promise<OperatingError | null>
-  /** Calls that use it, or wait for it. */
+  /** The number of calls that use the connection or wait for it to open. */
   callers = 0
-  /** The session has had another one, which is gone with all that the server kept there. */
+  /** Whether it replaces an earlier connection of the session, whose server state is lost. */
   readonly isSuccessor: boolean
-  /** And nobody has told the session. */
+  /** Whether the client still has to be told about that loss. */
   owesWord: boolean
   readonly #options: SessionUpstreamsOptions
   readonly #events: SessionUpstreamEvents
@@ -34,7 +34,7 @@ export class SessionUpstream implements Audience {
   #idleTimer: Timer
   readonly #startedAt: number
   #usedAt: number
-  /** The server's answer; null until it takes calls. */
+  /** The `initialize` result. Null until the connection accepts calls. */
   #initialize: JsonText | null = null
   #monitor: HealthMonitor | null = null
   #isClosing = false
@@ -73,17 +73,17 @@ export class SessionUpstream implements Audience {
     this.opened = this.#open(client)
   }
 
-  /** It has taken calls. */
+  /** Whether the connection has opened. Stays true after it closes. */
   get isOpen(): boolean {
     return this.#initialize !== null
   }
 
-  /** What the server said to the client's words; null until it takes calls. */
+  /** The server's result for this client's `initialize`. Null until the connection accepts calls. */
   get initialize(): JsonText | null {
     return this.#initialize
   }
 
-  /** A call begins to use it. */
+  /** Registers a call. Pair with `finish`. */
   begin(): void {
     this.callers += 1
   }
@@ -94,14 +94,14 @@ export class SessionUpstream implements Audience {
     if (this.#isLeaving && this.callers === 0) void this.close()
   }
 
-  /** Takes no call any more, and closes when those under way have ended. */
+  /** Stops accepting calls and closes once those in flight have ended. */
   leave(): void {
     this.#isLeaving = true
     this.#gone(false)
     if (this.callers === 0) void this.close()
   }
 
-  /** Ends it; what is under way has an unknown outcome. */
+  /** Closes immediately. Calls in flight end with an unknown outcome. */
   close(): Promise<void> {
     this.#isClosing = true
     return this.connection.close()
@@ -125,7 +125,7 @@ export class SessionUpstream implements Audience {
       asker: connection.asker,
       on,
       session: this.session,
-      // SDKs also ask on the GET stream in a call: as on a pipe, any of them may be meant.
+      // SDKs also send requests on the GET stream during a call. As with stdio, any call in flight may be the cause.
       calls: on === null ? connection.callsUnderWay() : [on],
       deliver: (message) => {
         if (call === null || call.isOver) this.#options.notifySession(this.session, message)
@@ -139,14 +139,14 @@ export class SessionUpstream implements Audience {
   }
 
   missed(): void {
-    // Lists are asked for on the shared upstream.
+    // The shared connection tracks the listings.
   }
 
   deaf({ asker }: McpConnection): void {
     this.#options.questions.lost(asker)
   }
 
-  /** Where no stream tells, what a server says belongs to the call that it took last. */
+  /** Without per-request streams, a server message is attributed to the most recent call. */
   #likelyCall(): UnderWay | null {
     return this.connection.hasStreams ? null : this.connection.newestCall()
   }
@@ -162,7 +162,7 @@ export class SessionUpstream implements Audience {
           log.warn('upstream-restore-failed', { method, error })
         }
       })
-      // A question on no call's stream would be lost if the first call came before the stream that brings it.
+      // Open the GET stream before the first call, or a server-initiated request sent on it would be lost.
       await Promise.all([this.connection.listen(), ...said])
       this.#initialize = initialize
       // A per-session process can freeze by itself. An HTTP server is checked once, on its shared connection.
@@ -174,13 +174,13 @@ export class SessionUpstream implements Audience {
       const message = `server ${server.name} failed to open a per-session connection (${describeError(error)})`
       this.#isBroken = true
       void this.close()
-      // It spoke to this client alone.
+      // The server's error was addressed to this client alone, so it can be passed on.
       const said = error instanceof OperatingError ? error.said : undefined
       return new OperatingError('server-unavailable', message, { retry: 'elsewhere', said })
     }
   }
 
-  /** What the session has told the upstream before this one. */
+  /** The requests that restore the session's log level and subscriptions. */
   #restorations(
     { level, subscriptions }: ClientSession,
     initialize: JsonText,
@@ -198,7 +198,7 @@ export class SessionUpstream implements Audience {
     const { clock, clients, server } = this.#options
     const client = clients.find(this.session)
     const keeps = client !== undefined && isSubscribed(client, server.name)
-    // A stream on which its client listens is use too, also where no call comes here: the session's record knows of it.
+    // An open client stream also counts as use, even without calls on this node. The session record reflects it.
     const leftMs = Math.max(this.#usedAt + this.#idleMs - clock.monotonic(), clients.leftMs(this.session))
     if (this.callers === 0 && leftMs <= 0 && !keeps) void this.close()
     else this.#idleTimer = clock.after(leftMs > 0 ? Math.min(leftMs, this.#idleMs) : this.#idleMs, () => this.#onIdle())
@@ -214,31 +214,31 @@ export class SessionUpstream implements Audience {
     this.#idleTimer.cancel()
     this.#monitor?.stop()
     this.#gone(this.#isBroken || !this.#isClosing, kind === 'session-lost')
-    // What is under way may end by itself where the server is only out of reach, or has forgotten the session.
+    // If the server is merely unreachable or lost the session, calls in flight may still complete.
     if (kind !== 'dead') void connection.drained().then(() => this.close())
     else void this.close()
   }
 }
 
-/** Whose it is. `isContinued`: it has used the server before, through another one. */
+/** The owner of a per-session connection. `isContinued`: the session has used the server on an earlier connection. */
 export type SessionUser = { readonly session: SessionId; readonly client: ClientSession; readonly isContinued: boolean }
 
 export type SessionUpstreamEvents = {
-  /** It takes calls. */
+  /** The connection accepts calls. */
   opened(own: SessionUpstream): void
-  /** Its server says that it offers something else. */
+  /** The server announced a change to its lists. */
   listsChanged(own: SessionUpstream, kinds: readonly ListKind[]): void
-  /** Once: it takes no call any more. */
+  /** Called once, when the connection stops accepting calls. */
   ended(own: SessionUpstream, end: SessionUpstreamEnd): void
 }
 
 export type SessionUpstreamEnd = {
-  /** Nobody here wanted that. */
+  /** Whether the connection ended unexpectedly. */
   readonly isLost: boolean
-  /** The server forgot its session, and may begin another at once. */
+  /** Whether the server lost the session. A new one can be opened immediately. */
   readonly isForgotten: boolean
   readonly livedMs: number
 }
 
-/** Characters of a session's id in the log. */
+/** How many characters of a session id are logged. */
 const sessionShown = 8

@@ -30,11 +30,10 @@ import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { RootsSource } from '../connection/roots.ts'
 
 /**
- * The upstreams of one server that sessions have to themselves: opened by a session's first call, closed when it ends or
- * has not used it for as long as it may be idle. So many at once and no more: beyond, the one longest unused makes room,
- * and where all are in use, or as many are still being closed, a call is refused. One that is lost at its opening is opened
- * again with back-off. Where a session's upstream had to be made anew, wherever the one before was, its client is told once that
- * the server remembers nothing (see `lost-memory.ts`).
+ * The per-session connections of one server. A connection opens on a session's first call and closes when the session
+ * ends or idles out. At `isolatedMax`, the least recently used connection is evicted. If all are busy, or that many are
+ * still closing, the call is rejected. A connection that fails to open is retried with backoff. When a connection is
+ * replaced, on any node, the client is told once that the server's state is lost (see `lost-session-state.ts`).
  */
 export type SessionUpstreamsOptions = {
   readonly server: ConfiguredServer
@@ -50,19 +49,19 @@ export type SessionUpstreamsOptions = {
   readonly random: Random
   readonly limits: UpstreamLimits
   notifySession(session: SessionId, message: JsonText): void
-  /** The server is a program that keeps state by session, so far as is known: what a new process of it can not know, matters. */
+  /** Whether this is a stdio server known to keep per-session state, which a new process would lack. */
   keepsState(): boolean
-  /** A session's upstream says that the server offers something else. */
+  /** A per-session connection announced a change to the server's lists. */
   listsChanged(kinds: readonly ListKind[]): void
 } & Pick<SessionListingsOptions, 'offered' | 'allowed'>
 
 export class SessionUpstreams {
   readonly #options: SessionUpstreamsOptions
-  /** Those that take calls; the one longest unused is first. */
+  /** Connections that accept calls, least recently used first. */
   readonly #open = new Map<SessionId, SessionUpstream>()
-  /** Those that take none any more, until they are closed. */
+  /** Connections that no longer accept calls and have not closed yet. */
   readonly #leaving = new Set<SessionUpstream>()
-  /** Of sessions that lost theirs. */
+  /** Reconnect state of the sessions that lost their connection. */
   readonly #reopenings = new Map<SessionId, Reopening>()
   readonly #lists: SessionListings
   readonly #events: SessionUpstreamEvents
@@ -89,7 +88,7 @@ export class SessionUpstreams {
   call(call: Call, caller: SessionCaller): Promise<Outcome> {
     const list = listAskedBy(call.method)
     if (list === undefined) return this.#perform(call, caller)
-    // Who has the cursor of a page has its beginning.
+    // A client with a cursor has already fetched the first page.
     if (jsonMember(call.params, 'cursor') !== undefined) return this.#list(call, caller)
     return this.#lists.during(caller, list, () => this.#list(call, caller))
   }
@@ -122,24 +121,24 @@ export class SessionUpstreams {
     return { kind: 'rejected', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
   }
 
-  /** Opens what the session's record says is this node's to keep: it may be subscribed to something. */
+  /** Opens a connection if the session has subscriptions that are pinned to this node. */
   adopt(session: SessionId): void {
     const isDue = this.#open.has(session) || (this.#reopenings.get(session)?.timer ?? null) !== null
     if (!isDue && !this.#isStopping) this.#openSubscriber(session)
   }
 
-  /** Another node serves the session: takes no call of it any more, and closes its upstream when those under way have ended. */
+  /** Closes the session's connection once its calls have ended, because another node now serves the session. */
   release(session: SessionId): void {
     this.#forgetReopening(session)
     this.#lists.forget(session)
     this.#open.get(session)?.leave()
   }
 
-  /** Passes on what a client says, where its session has an upstream. */
+  /** Forwards a client notification if the session has a connection. */
   notify(session: SessionId, text: string): void {
     const own = this.#open.get(session)
     if (own === undefined) return
-    // It must not be overtaken by the call that follows it.
+    // Send synchronously if possible, so that the next call cannot overtake the notification.
     if (own.isOpen) return own.connection.notify(text)
     void own.opened.then((failure) => {
       if (failure === null) own.connection.notify(text)
@@ -183,7 +182,7 @@ export class SessionUpstreams {
     return lostTask(server.name)
   }
 
-  /** The session's upstream, opened if need be, as the one used last. */
+  /** Returns the session's connection, opening one if necessary, and marks it as most recently used. */
   #use(user: SessionUser): SessionUpstream | OperatingError {
     const { session } = user
     const known = this.#open.get(session)
@@ -230,16 +229,16 @@ export class SessionUpstreams {
 
   #makeRoom(): boolean {
     const { isolatedMax } = this.#options.server
-    // Processes take their time to end: who opens and closes in a hurry has to wait for them.
+    // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (this.#leaving.size >= isolatedMax) return false
     if (this.#open.size < isolatedMax) return true
     const unused = [...this.#open.values()].filter((own) => own.callers === 0)
-    // What a session is subscribed to would be told no more.
+    // Prefer a session without subscriptions, since eviction would stop its updates.
     const closed = unused.find((own) => this.#subscriber(own.session) === undefined) ?? unused[0]
     if (closed === undefined) return false
     this.#options.log.debug('upstream-makes-room', { isolatedMax })
     void closed.close()
-    // It leaves the map when its connection has ended, which is at once.
+    // `close` removes the connection from the map synchronously.
     return this.#open.size < isolatedMax
   }
 
@@ -251,7 +250,7 @@ export class SessionUpstreams {
     if (end.isLost && !this.#isStopping && this.#options.clients.find(session) !== undefined) this.#lost(own, end)
   }
 
-  /** Calls open it again, but not in a hurry; where the session is subscribed to something that needs no call. */
+  /** Sets the backoff after a lost connection. The next call reopens it, or a timer does if it has subscriptions. */
   #lost({ session, isOpen, callers, owesWord }: SessionUpstream, { isForgotten, livedMs }: SessionUpstreamEnd): void {
     const { clock, limits, log, server } = this.#options
     const { restartsMax } = limits
@@ -264,11 +263,11 @@ export class SessionUpstreams {
     if (isOpen && livedMs >= healthyAfter(server, limits, { isForgotten })) backoff.reset()
     const { attempt } = backoff
     const delayMs = backoff.next()
-    // One that has worked may have died of its call: the next call need not wait.
+    // A working process may have been killed by one call, so the next call need not wait.
     const isAtOnce = isOpen && (attempt === 0 || isForgotten)
     reopening.notBefore = isAtOnce ? 0 : clock.monotonic() + delayMs
     if (this.#subscriber(session) === undefined) return
-    // To ask whether a server listens again costs nothing.
+    // Only stdio gives up. Reconnecting over HTTP is cheap.
     if (server.link.kind === 'stdio' && attempt >= restartsMax) {
       log.warn('upstream-given-up', { reason: `a per-session connection was lost ${restartsMax} times` })
       return
@@ -284,7 +283,7 @@ export class SessionUpstreams {
     })
   }
 
-  /** Where there is no room for it now, there may be later. */
+  /** Opens the connection of a subscribed session. Retries later if it cannot be opened now. */
   #openSubscriber(session: SessionId): void {
     const client = this.#subscriber(session)
     if (client === undefined) return
@@ -307,7 +306,7 @@ export class SessionUpstreams {
     this.#reopenings.delete(session)
   }
 
-  /** The session, if it is subscribed to something of the server, and this node keeps that. */
+  /** Returns the session if it has subscriptions on this server that are pinned to this node. */
   #subscriber(session: SessionId): ClientSession | undefined {
     const { server, node, clients } = this.#options
     const client = clients.find(session)
@@ -324,13 +323,13 @@ export type SessionCaller = {
 
 type Reopening = {
   readonly backoff: Backoff
-  /** Of the monotonic clock. */
+  /** Monotonic time. */
   notBefore: number
-  /** What the server said when it refused to be opened last; until it is asked again, that is what calls are told. */
+  /** The server's error from the last failed handshake. Calls receive it until the next attempt. */
   said: JsonText | undefined
-  /** Null: only a call opens it again. */
+  /** Null if only a call will reopen the connection. */
   timer: Timer | null
-  /** Its client knows that the one before is gone: by the outcome of a call that was there, or because it was told. */
+  /** Whether the client already knows of the loss, from a failed call or from an explicit error. */
   isTold: boolean
 }
 

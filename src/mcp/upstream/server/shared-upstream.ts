@@ -29,9 +29,9 @@ import type { TaskOwners } from '../connection/task-owners.ts'
 import type { UpstreamStatus } from './upstream.ts'
 
 /**
- * The upstream of a server that sessions share, and that tells what the server offers. Nothing reaches a session that
- * is not provably its own: a question has to come on the stream of a call of its, or be about a task of its, or is refused.
- * Levels and subscriptions are counted by session, and said again when the connection has to be made anew.
+ * The connection that sessions share. It also supplies the server's listings. A session receives only messages that
+ * provably belong to it: a server-initiated request must arrive on the stream of its call or concern its task, and is
+ * rejected otherwise. Log levels and subscriptions are tracked per session and restored after a reconnect.
  */
 export type SharedOptions = Omit<SupervisedOptions, 'audience' | 'ready' | 'lost' | 'refused'> & {
   readonly clients: Clients
@@ -45,16 +45,16 @@ export class SharedUpstream implements Audience {
   readonly #levels = new SharedLevels()
   readonly #subscriptions: SharedSubscriptions
   /**
-   * Sessions that said here what they subscribe to: they are right about it, and their records, which may be behind here,
-   * are not asked.
+   * Sessions that changed their subscriptions through this node. For them, local state is authoritative, because the
+   * replicated record may lag behind.
    */
   readonly #sayers = new Set<SessionId>()
   readonly #elicitations: ElicitationOwners
-  /** Which of the URIs the connection is subscribed to. */
+  /** The URIs that the connection is subscribed to. */
   readonly #subscribed = new Set<string>()
-  /** By URI, what was said of it last and is not answered yet. */
+  /** The last pending subscribe or unsubscribe request for each URI. */
   readonly #turns = new Map<string, Promise<unknown>>()
-  /** What the connection is set to; null: it was not set. */
+  /** The log level set on the connection, or null if none was set. */
   #level: LogLevel | null = null
 
   constructor(options: SharedOptions) {
@@ -115,7 +115,7 @@ export class SharedUpstream implements Audience {
     }
   }
 
-  /** Subscribes to what the session's record says, unless the session says it here itself. */
+  /** Subscribes according to the session's record, unless local state is authoritative for the session. */
   adopt(session: SessionId): void {
     if (this.#sayers.has(session)) return
     const { server, clients } = this.#options
@@ -123,7 +123,7 @@ export class SharedUpstream implements Audience {
       if (of === server.name && this.#subscriptions.add(session, uri)) this.#saySubscribed(uri)
   }
 
-  /** Another node keeps its subscriptions. */
+  /** Drops the session's subscriptions, because it has ended or another node holds them. */
   release(session: SessionId): void {
     this.#sayers.delete(session)
     for (const uri of this.#subscriptions.removeSession(session)) this.#sayUnsubscribed(uri)
@@ -133,7 +133,7 @@ export class SharedUpstream implements Audience {
     this.#supervised.markStale(kinds)
   }
 
-  /** Settles when its offer is what the server has said by now. */
+  /** Resolves once the listings reflect every change announced so far. */
   settled(): Promise<void> {
     return this.#supervised.settled()
   }
@@ -163,9 +163,9 @@ export class SharedUpstream implements Audience {
         break
       }
       case 'notifications/message': {
-        // On the GET stream it may be about any session's call, also one that has ended: whoever else read it would read
-        // what is not its own. On a pipe it precedes the answer of its call: it belongs to one of those under way, and where
-        // these are of several sessions it may tell one of them what another has asked.
+        // A log message must not leak to another session. On the GET stream it may concern any call, even a finished
+        // one. On stdio it precedes its call's response, so it belongs to a call in flight. It is delivered only if all
+        // of those belong to one session.
         const call = on ?? (connection.hasStreams ? null : connection.newestCallOfOnlySession())
         if (call === null) break
         if (this.#passesLevel(call.party, notification)) call.onEvent(text)
@@ -227,7 +227,7 @@ export class SharedUpstream implements Audience {
     }
   }
 
-  /** By its own word, or else by its record, of whose every change nobody tells. */
+  /** Checks local state if it is authoritative. Otherwise rechecks the record, whose changes are not all announced. */
   #isSubscribed({ session, uri }: Hearer): boolean {
     if (this.#sayers.has(session)) return true
     const { server, clients } = this.#options
@@ -255,7 +255,9 @@ export class SharedUpstream implements Audience {
     return this.#supervised.connection?.tasks ?? null
   }
 
-  /** Tasks die with a program: one that this process does not know may have been another's, if the session used the server before. */
+  /**
+   * Tasks die with a stdio process. If the session used the server before, an unknown task may have been lost that way.
+   */
   async #askOfTask(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
     const { name, link } = this.#options.server
     const mayBeLost = call.origin?.isContinued === true && link.kind === 'stdio'
@@ -286,12 +288,12 @@ export class SharedUpstream implements Audience {
     const outcome = await this.#supervised.call({ ...call, params }, listener, cancelled)
     if (outcome.kind === 'result') return outcome
     if (this.#level === wanted) this.#level = outcome.kind === 'error' ? said : null
-    // It may have ended meanwhile, or have asked for yet another.
+    // The session may have ended or set another level in the meantime.
     if (this.#levels.get(session) === level) {
       this.#levels.remove(session)
       if (before !== null) this.#levels.set(session, before, recorded)
     }
-    // Another session may have had its answer in the belief that the level was set.
+    // Another session may already have received a result that assumed this level was set.
     this.#sayLevel()
     return outcome
   }
@@ -309,7 +311,7 @@ export class SharedUpstream implements Audience {
       return said
     })
     if (outcome.kind !== 'result' && isNew) this.#subscriptions.remove(session, uri)
-    // Its session may have ended meanwhile.
+    // The session may have ended in the meantime.
     if (!this.#subscriptions.isWanted(uri)) this.#sayUnsubscribed(uri)
     return outcome
   }
@@ -328,7 +330,7 @@ export class SharedUpstream implements Audience {
     return this.#supervised.call(call, listener, cancelled)
   }
 
-  /** Requests over HTTP overtake each other: the end of one session's subscription must not end that of the next. */
+  /** Serializes requests per URI. HTTP requests can be reordered, so an unsubscribe could cancel a later subscribe. */
   async #inTurn(uri: string, sendControl: () => Promise<Outcome>): Promise<Outcome> {
     const before = this.#turns.get(uri)
     const turn = before === undefined ? sendControl() : before.then(sendControl, sendControl)
@@ -340,7 +342,7 @@ export class SharedUpstream implements Audience {
     }
   }
 
-  /** From now on the session says itself what it subscribes to; what it has said on another node stays. */
+  /** Makes local state authoritative for the session, starting from the subscriptions in its record. */
   #listenTo(session: SessionId): void {
     this.adopt(session)
     this.#sayers.add(session)
@@ -357,7 +359,7 @@ export class SharedUpstream implements Audience {
     this.#level = null
   }
 
-  /** A connection knows nothing yet of what was said on the one before. */
+  /** Restores the log level and the subscriptions on a new connection. */
   #restore(): void {
     this.#sayLevel()
     for (const uri of this.#subscriptions.uris()) this.#saySubscribed(uri)
@@ -380,7 +382,7 @@ export class SharedUpstream implements Audience {
     if (this.#subscribed.delete(uri)) this.#sendControl('resources/unsubscribe', toJsonText({ uri }))
   }
 
-  /** What nobody waits for: a server that refuses it had said so to who asked first. */
+  /** Sends a request without waiting. A failure is only logged, since the original requester got its own response. */
   #sendControl(method: string, params: JsonText): void {
     const { connection } = this.#supervised
     connection?.ask(method, params).catch((error: unknown) => {
@@ -391,7 +393,7 @@ export class SharedUpstream implements Audience {
 
 type Caller = { readonly listener: CallListener; readonly cancelled: Signal }
 
-/** As a server says it of an id that it does not know. */
+/** Matches a server's response to an unknown task id. */
 const noSuchTask: Outcome = { kind: 'error', error: rpcError(-32_602, 'Task not found') }
 
 const done: Outcome = { kind: 'result', result: asJsonText('{}') }

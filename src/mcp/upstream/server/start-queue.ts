@@ -1,13 +1,12 @@
 /**
- * Starting a process blocks the thread until the child runs its program: on a busy machine for a good part of a second. So each
- * start has a turn of the event loop to itself, and what other nodes and clients say is heard in between, however many sessions
- * want a process at once.
+ * Spawning blocks the thread until the child calls exec, which can take most of a second on a busy machine. Each spawn
+ * therefore gets its own turn of the event loop, so that peers and clients are served in between.
  */
 export class StartQueue {
   readonly #waiting = new Set<() => void>()
   #next: NodeJS.Immediate | null = null
 
-  /** Answers how to take it back. */
+  /** Queues a start. Returns a function that cancels it. */
   take(start: () => void): () => void {
     this.#waiting.add(start)
     this.#arm()

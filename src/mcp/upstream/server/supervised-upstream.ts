@@ -26,8 +26,8 @@ import { ListingFilter } from '../listings/listing-filter.ts'
 import type { RootsSource } from '../connection/roots.ts'
 
 /**
- * One server kept running and connected: connects, waits with back-off after each end, and longer for a child process that
- * ends too often. A session that the server forgot is renewed at once, and the calls that met it are made once more.
+ * Keeps one server running and connected. Reconnects with backoff, and pauses restarts of a process that exits too
+ * often. If the server loses the session, it is renewed immediately and the affected calls are retried once.
  */
 export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
   readonly server: ConfiguredServer
@@ -43,9 +43,9 @@ export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
   onStatus(status: UpstreamStatus): void
   /** A connection ended before it became ready. */
   readonly onStartFailed?: () => void
-  /** A connection takes calls from now on. */
+  /** A connection has started accepting calls. */
   ready(connection: McpConnection): void
-  /** It takes none any more. */
+  /** The connection has stopped accepting calls. */
   lost(): void
   /** The server answered the call with an error. */
   refused(call: Call, error: JsonText): void
@@ -55,17 +55,17 @@ export class SupervisedUpstream {
   readonly #options: SupervisedOptions
   readonly #backoff: Backoff
   readonly #stopping = new LightSignal()
-  /** Connections that take no new call and whose last calls have not ended. */
+  /** Connections that accept no new calls but still have calls in flight. */
   readonly #retired = new Set<McpConnection>()
-  /** When children were started again, monotonic ms; only those within the window count. */
+  /** Monotonic times of process restarts. Only those within the window count. */
   #restarts: number[] = []
   #connection: McpConnection | null = null
-  /** Of the connection. */
+  /** Tracks the listings of the current connection. */
   #tracker: ListingTracker | null = null
   #monitor: HealthMonitor | null = null
   #isolation: Isolation
   #isReady = false
-  /** Set while a forgotten session is being renewed: calls wait for it. */
+  /** Set while a lost session is being renewed. Calls wait for it. */
   #renewal: Deferred<void> | null = null
   #status: UpstreamStatus
   #running: Promise<void> | null = null
@@ -91,12 +91,12 @@ export class SupervisedUpstream {
     return this.#status
   }
 
-  /** As far as is known by now. */
+  /** May change after the first handshake. */
   get isolation(): Isolation {
     return this.#isolation
   }
 
-  /** The connection that takes calls; null: none does. */
+  /** The connection that accepts calls, or null if there is none. */
   get connection(): McpConnection | null {
     return this.#isReady ? this.#connection : null
   }
@@ -105,7 +105,7 @@ export class SupervisedUpstream {
     this.#tracker?.markStale(kinds)
   }
 
-  /** Settles when the offer is what the server has said by now. */
+  /** Resolves once the listings reflect every change announced so far. */
   settled(): Promise<void> {
     return this.#tracker?.settled() ?? Promise.resolve()
   }
@@ -160,12 +160,12 @@ export class SupervisedUpstream {
       const isRenewal = this.#renewal !== null
       const isFirst = this.#backoff.attempt === 0
       const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#restMs())
-      // A forgotten session is renewed without a wait, but not again and again.
+      // The first renewal of a lost session is immediate. Repeated ones back off.
       if (!(isRenewal && isFirst)) await pause(delayMs, { signal: this.#stopping, clock: this.#options.clock })
     }
   }
 
-  /** One connection from its opening to its end. */
+  /** Runs one connection until it ends. */
   async #live(): Promise<void> {
     const ended = deferred<LinkEnd>()
     const connection = this.#connect((end) => ended.resolve(end))
@@ -179,7 +179,7 @@ export class SupervisedUpstream {
       if (this.#connection === connection) this.#becomeReady(connection, offer)
       readyAt = this.#options.clock.monotonic()
     } catch (error) {
-      // When the link has ended, that has been told already and says more than the handshake that it broke.
+      // If the link ended, its more specific reason was reported first, and this one is ignored.
       this.#lose('dead', describeError(error))
       ended.resolve({ kind: 'dead', reason: '' })
     }
@@ -241,7 +241,7 @@ export class SupervisedUpstream {
     this.#publish({ status: 'ready', reason: '', offer })
   }
 
-  /** The current connection takes no call any more. Later reasons for the same end are not heard. */
+  /** Takes the current connection out of service. Only the first reason is reported. */
   #lose(kind: LinkEnd['kind'], sentence: string): void {
     const connection = this.#connection
     if (connection === null) return
@@ -249,7 +249,7 @@ export class SupervisedUpstream {
     this.#monitor?.stop()
     this.#monitor = null
     this.#connection = null
-    // What the handshake still asks for would be waited for.
+    // Abort the handshake's pending requests instead of waiting for them.
     if (!wasReady) void connection.close()
     this.#tracker?.end()
     this.#tracker = null
@@ -274,8 +274,8 @@ export class SupervisedUpstream {
   }
 
   /**
-   * How long it rests before the back-off begins. Of child processes there is a limit within the window; to ask
-   * whether a server listens again costs nothing.
+   * The extra delay before a restart once a stdio server exceeds `restartsMax` within the window. HTTP servers have no
+   * such limit, because reconnecting is cheap.
    */
   #restMs(): number {
     const { server, clock, limits, log } = this.#options
@@ -320,7 +320,10 @@ export class SupervisedUpstream {
   }
 }
 
-/** So long one has to have worked until its back-off begins anew, ms; who forgets sessions at once would be asked for new ones without end. */
+/**
+ * How long a connection must last before its backoff is reset. A lost session uses the longer period, or a server that
+ * keeps losing sessions would be reinitialized in a loop.
+ */
 export function healthyAfter(
   { link }: Pick<ConfiguredServer, 'link'>,
   { healthyAfterMs, httpHealthyAfterMs }: UpstreamLimits,
@@ -329,7 +332,7 @@ export function healthyAfter(
   return link.kind === 'http' && !isForgotten ? httpHealthyAfterMs : healthyAfterMs
 }
 
-/** So long a call may take, ms: what waits for the end of a task is not late because that takes long. */
+/** The timeout of a call in ms. `tasks/result` gets the maximum, because it blocks until the task ends. */
 export function timeOf(call: TimedCall, server: ServerTimes): number {
   return (
     call.timeoutMs ??
@@ -347,7 +350,7 @@ type TimedCall = Pick<Call, 'method' | 'params' | 'timeoutMs'>
 
 type ServerTimes = Pick<ConfiguredServer, 'timeoutMs' | 'timeoutMaxMs' | 'tools'>
 
-/** The time that a call has left. One with a time of its own has that and no more. */
+/** The remaining time of a call. Progress cannot extend a call that has an explicit timeout. */
 export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): CallTime {
   const timeoutMs = timeOf(call, server)
   const extensionMs = call.timeoutMs === null ? Math.max(0, server.timeoutMaxMs - timeoutMs) : 0

@@ -4,41 +4,41 @@ import type { Isolation } from '../../../model/isolation.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 
-/** What an upstream tells its node whenever it changes; the node publishes it. */
+/** The status that an upstream reports on every change. The node publishes it. */
 export type UpstreamStatus = {
   readonly status: 'starting' | 'ready' | 'failed'
   /** One sentence. A ready server has one only while it fails its health checks. */
   readonly reason: string
   readonly offer: Offer | null
-  /** Who shares its upstreams. */
+  /** Which sessions share a connection. */
   readonly isolation: Isolation
 }
 
-/** What an upstream needs to know of a client's session; the replicated record has it. */
+/** The part of the replicated session record that upstreams need. */
 export type ClientSession = {
-  /** Where it began: the URL's path. */
+  /** The URL path at which the session was opened. */
   readonly path: string
   readonly protocolVersion: string
-  /** The client's own words in initialize. */
+  /** As the client sent it in `initialize`. */
   readonly clientInfo: JsonText
   readonly capabilities: JsonText
   readonly idleMs: number
-  /** When a request, call or open stream of it was last known, on any node; log time, ms. */
+  /** Log time, in ms, of the last known request, call or open stream on any node. */
   readonly usedAt: number
-  /** What the client asked for; null: nothing. */
+  /** The log level that the client set, or null. */
   readonly level: LogLevel | null
   readonly subscriptions: readonly { readonly server: ServerName; readonly uri: string }[]
-  /** Where what a server keeps for the session is. */
+  /** For each server, the node that holds the session's state. */
   readonly pins: ReadonlyMap<ServerName, NodeId>
 }
 
 export type ClientSessions = {
-  /** All that this node knows. */
+  /** All sessions in this node's copy of the state. */
   all(): readonly (ClientSession & { readonly id: SessionId })[]
-  /** As this node knows it. */
+  /** Reads this node's copy of the state. */
   find(id: SessionId): ClientSession | undefined
-  /** As `find`, but what is not here is looked for again after this node has caught up with the leader once. */
+  /** Like `find`, but on a miss it catches up with the leader once and looks again. */
   seek(id: SessionId): Promise<ClientSession | undefined>
-  /** Log time by now, ms: records are of the leader's clock, which may be another than this node's. */
+  /** The current log time in ms. Records use the leader's clock, which may differ from this node's. */
   logTime(): number
 }

@@ -15,8 +15,8 @@ import { describeSpawnFailure } from './spawn-failure.ts'
 import { spawnIsolated } from './spawn-isolated.ts'
 
 /**
- * One child process in a group of its own, started without a shell and with a minimal environment. Its record stands
- * until nothing of the group lives; its stderr goes to the log within bounds. What its stdout means is left to others.
+ * A child process in its own process group, with a minimal environment. No shell interprets its command. Its record
+ * exists until the whole group has exited. Its stderr is logged within limits. The owner interprets its stdout.
  */
 export type ChildOptions = {
   readonly server: ConfiguredServer
@@ -32,9 +32,9 @@ export type ChildOptions = {
 
 export type ChildEvents = {
   output(chunk: Buffer): void
-  /** Its stdin takes more again. */
+  /** Stdin accepts writes again. */
   drained(): void
-  /** Once: no output follows. One clause says why. */
+  /** Called once, after the last output. `reason` is one clause. */
   ended(reason: string): void
 }
 
@@ -60,13 +60,14 @@ export class Child {
     this.#watch()
   }
 
-  /** False: wait for `drained` before the next one. */
+  /** Returns false if the caller must wait for `drained` before writing again. */
   write(text: string): boolean {
     return this.#process.stdin?.write(text) ?? true
   }
 
   /**
-   * Ends the whole group: end of stdin, a grace, SIGTERM, SIGKILL. `graceMs` 0: the child is past asking. It is called once.
+   * Terminates the whole group: closes stdin, waits `graceMs`, then sends SIGTERM and SIGKILL. Pass 0 for a child that
+   * no longer responds. Must be called only once.
    */
   async end(graceMs: number): Promise<void> {
     const { clock, limits, log, records } = this.#options
@@ -88,7 +89,7 @@ export class Child {
       records.add({ group, server: server.name, command: link.command })
       log.info('upstream-process-started', { group })
     } catch (error) {
-      // Unrecorded it could outlive us: it must not run.
+      // Without a record, the child could outlive this node unnoticed.
       log.error('upstream-record-failed', { group, error })
       signalGroup(group, 'SIGKILL')
     }
@@ -104,7 +105,7 @@ export class Child {
     child.on('exit', (code, signal) => {
       log.info('upstream-process-exited', { group: child.pid, code, signal })
       const reason = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
-      // Its last words may still be in the pipe, or a grandchild may hold the pipe open.
+      // The last output may still be in the pipe, or a grandchild may hold the pipe open.
       this.#releaseSoon(reason)
       child.on('close', () => {
         this.#release(reason)
@@ -115,7 +116,7 @@ export class Child {
   }
 
   #watchStreams({ stdin, stdout, stderr }: ChildProcess): void {
-    // A broken pipe mostly announces an exit, which says more; without one the child has stopped listening to us.
+    // A broken pipe usually precedes an exit, which gives a better reason. Wait briefly for it.
     stdin?.on('error', () => this.#releaseSoon('closed its stdin'))
     stdin?.on('drain', () => this.#events.drained())
     stdout?.on('error', () => undefined)
@@ -164,7 +165,7 @@ export class Child {
     this.#events.ended(reason)
   }
 
-  /** The kernel has said that it is gone: its exit and the end of its pipes are heard within a moment. */
+  /** Waits briefly for the `close` event of a process that has already exited. */
   async #closed(): Promise<void> {
     const { clock, limits } = this.#options
     const timer = clock.after(limits.drainMs, () => this.#isClosed.resolve())

@@ -7,16 +7,16 @@ import type { UpstreamLimits } from '../limits.ts'
 import { endGroup, isGroupAlive, startTimeOf } from './process-group.ts'
 
 /**
- * The children that this node has running, one small file each in `<dataDir>/children/`, so that what a killed node
- * left behind is ended at its next start. Written before a child gets its first byte, removed when its whole group is gone.
- * Holds no arguments and no environment: they may be secret.
+ * Each running child has a small file in `<dataDir>/children/`, so that the next start can terminate the orphans of a
+ * killed node. The file is written before the child receives any input and removed once its whole group has exited. It
+ * omits the arguments and the environment, which may hold secrets.
  */
 export type ChildRecord = {
-  /** The pid of the leader, and so the id of the group. */
+  /** The pid of the group leader, which is also the process group id. */
   readonly group: number
-  /** Of the leader; null when it was gone before it could be read. */
+  /** The leader's start time, or null if it exited before that could be read. */
   readonly startTime: string | null
-  /** Of the machine, where it has one: start times and pids mean nothing after a boot. */
+  /** The machine's boot id, if it has one. Pids and start times are meaningless after a reboot. */
   readonly bootId: string | null
   readonly server: string
   readonly command: string
@@ -31,7 +31,7 @@ export class ChildRecords {
     this.#folder = path.join(dataDir, 'children')
   }
 
-  /** Synchronous: nothing may happen between a child's birth and its record. */
+  /** Synchronous, so that nothing runs between the spawn and its record. */
   add(child: { readonly group: number; readonly server: string; readonly command: string }): void {
     const { group, server, command } = child
     const record: ChildRecord = { group, startTime: startTimeOf(group), bootId: bootId(), server, command }
@@ -55,7 +55,7 @@ export class ChildRecords {
     rmSync(this.#file(group), { force: true })
   }
 
-  /** Ends what an earlier process of this node left running. A group that can not be ended keeps its record. */
+  /** Terminates the orphans of an earlier run of this node. A group that survives keeps its record. */
   async reap(options: { readonly log: Log; readonly clock: Clock; readonly limits: UpstreamLimits }): Promise<void> {
     const { log, clock, limits } = options
     await Promise.all(
@@ -91,8 +91,8 @@ export class ChildRecords {
 }
 
 /**
- * Ours are the group whose leader is the very process that was recorded, and the group that has outlived its leader: the
- * kernel gives no pid to a new process while a group of that id has members. A leader with another start time is a stranger.
+ * A group is ours if its leader is the recorded process, or if it has outlived its leader: the kernel does not reuse a
+ * pid while a group with that id has members. A leader with a different start time is an unrelated process.
  */
 function isLeftover(record: ChildRecord): boolean {
   if (record.bootId !== bootId()) return false
@@ -111,7 +111,7 @@ function readRecord(file: string): ChildRecord | undefined {
   const value = parseObject(text)
   if (value === undefined) return undefined
   const { group, startTime, bootId, server, command } = value
-  // Group 1 or less would signal every process there is.
+  // Signalling a group of 1 or less would reach unrelated processes.
   if (typeof group !== 'number' || !Number.isSafeInteger(group) || group <= 1) return undefined
   if (typeof server !== 'string' || typeof command !== 'string') return undefined
   return { group, startTime: textOrNull(startTime), bootId: textOrNull(bootId), server, command }

@@ -1,8 +1,8 @@
 import { Pieces } from '../../../std/pieces.ts'
 
 /**
- * Cuts a stream of bytes into lines. Holds at most `bytesMax`: of a longer line the beginning is reported once through
- * `tooLong`, the rest is dropped up to its end.
+ * Splits a byte stream into lines and buffers at most `bytesMax`. For a longer line, `tooLong` receives the beginning
+ * once, and the rest is dropped.
  */
 export type LineEvents = {
   line(text: string): void
@@ -35,7 +35,7 @@ export class LineSplitter {
     }
   }
 
-  /** Ends the line at hand; for the end of the stream. */
+  /** Ends the current line. Call it at the end of the stream. */
   finish(): void {
     const text = this.#take()
     if (this.#skipping) this.#events.dropped?.(null)

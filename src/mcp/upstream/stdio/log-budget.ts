@@ -1,6 +1,6 @@
 import type { Clock } from '../../../std/clock.ts'
 
-/** How much of what a server can make us log reaches the log: so many lines a second, the rest is only counted. */
+/** Limits the log lines per second that a server can cause, and counts the suppressed ones. */
 export class LogBudget {
   readonly #clock: Clock
   readonly #perSecond: number
@@ -13,7 +13,9 @@ export class LogBudget {
     this.#perSecond = perSecond
   }
 
-  /** Null when the line must not be logged; otherwise how many were not logged since the last one that was. */
+  /**
+   * Returns null if the line must be suppressed. Otherwise returns the number suppressed since the last logged line.
+   */
   take(): number | null {
     const now = this.#clock.monotonic()
     if (now - this.#windowStart >= 1000) {

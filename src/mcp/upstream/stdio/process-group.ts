@@ -5,25 +5,28 @@ import { pause } from '../../../std/pause.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
 /**
- * Process groups as the kernel shows them: who is in one, when its leader started, and how to end it whole. Zombies
- * count as gone: they hold nothing, and whether somebody reaps them is not ours to decide.
+ * Inspects and terminates process groups. Zombies count as exited: they hold no resources, and reaping them is their
+ * parent's job.
  */
 
-/** Identifies one life of a pid: field 22 of /proc/PID/stat on Linux, `ps -o lstart=` elsewhere. Null: no such process. */
+/**
+ * Distinguishes reuses of a pid: field 22 of /proc/PID/stat on Linux, `ps -o lstart=` elsewhere. Null if no such
+ * process.
+ */
 export function startTimeOf(pid: number): string | null {
   if (onLinux) return readStat(pid)?.startTime ?? null
   const text = ps(['-o', 'lstart=', '-p', String(pid)]).trim()
   return text === '' ? null : text
 }
 
-/** True while any process of the group lives, be its leader gone or not. */
+/** Whether any process of the group is alive, even if its leader has exited. */
 export function isGroupAlive(group: number): boolean {
   return livingMember(group, group) !== null
 }
 
 /**
- * A process of the group that lives: `known`, if that does, since to look through all processes takes long; null: none does.
- * Where nobody can look, as where this process has all files open that it may, the known one counts as alive.
+ * Returns a live process of the group, or null. Checks `known` first, because scanning all processes is slow. If the
+ * scan fails, for example at the open-file limit, `known` is assumed to be alive.
  */
 function livingMember(group: number, known: number): number | null {
   try {
@@ -60,11 +63,11 @@ export type EndGroupOptions = {
   readonly group: number
   readonly clock: Clock
   readonly limits: UpstreamLimits
-  /** How long it may take to end by itself before the first signal. */
+  /** How long the group may take to exit before the first signal. */
   readonly graceMs: number
 }
 
-/** Ends every process of the group: a grace, SIGTERM, SIGKILL. False when the kernel does not let one of them die. */
+/** Waits `graceMs`, then sends SIGTERM and SIGKILL to the group. Returns false if a process survives. */
 export async function endGroup(options: EndGroupOptions): Promise<boolean> {
   const { group, clock, limits } = options
   if (await isGoneWithin(options, options.graceMs)) return true
@@ -78,7 +81,7 @@ export function signalGroup(group: number, signal: NodeJS.Signals): void {
   try {
     process.kill(-group, signal)
   } catch {
-    // Gone already, or not ours any more: the wait for its end tells.
+    // The group has exited or is no longer ours. Polling for its exit shows which.
   }
 }
 
@@ -107,7 +110,7 @@ function readStat(pid: number): Stat | undefined {
   } catch {
     return undefined
   }
-  // The second field is the command in parentheses and may hold anything; the third follows its last parenthesis.
+  // The second field is the command in parentheses and may contain anything, so split after the last parenthesis.
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
   const [state, , group] = fields
   const startTime = fields[19]

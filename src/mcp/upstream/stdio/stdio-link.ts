@@ -11,8 +11,8 @@ import { notSent, oversized } from '../connection/unanswered.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
 
 /**
- * JSON-RPC over a child's pipes, one message a line. Messages wait here, not in the stream, while the child does not
- * read: so those that wait have provably not been sent. Nothing tells which request a notification belongs to.
+ * Newline-delimited JSON-RPC over a child's pipes. While the child is not reading, messages queue here instead of in
+ * the stream, so queued messages are provably unsent. Stdio cannot attribute a notification to a request.
  */
 export function stdioLinks(options: StdioOptions): LinkSource {
   return {
@@ -21,10 +21,10 @@ export function stdioLinks(options: StdioOptions): LinkSource {
   }
 }
 
-/** `turns`: of all servers of this node. */
+/** The start queue is shared by all servers on this node. */
 type StdioOptions = ChildOptions & { readonly turns: StartQueue }
 
-/** `id` null: a notification or an answer. */
+/** `id` is null for a notification or a response. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
 
 class StdioLink implements Link {
@@ -32,12 +32,12 @@ class StdioLink implements Link {
   readonly hasStreams = false
   readonly #options: StdioOptions
   readonly #events: LinkEvents
-  /** Null until its turn to start. */
+  /** Null until the start queue spawns the process. */
   #child: Child | null = null
   readonly #takeBack: () => void
   #queue: Message[] = []
   #queueBytes = 0
-  /** The child does not read, or not yet: nothing is written until it does. */
+  /** True while the child has not started or is not reading. Nothing is written meanwhile. */
   #isBlocked = true
   #flushing: NodeJS.Immediate | null = null
   #hasEnded = false
@@ -124,7 +124,7 @@ class StdioLink implements Link {
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
     const waiting = this.#queue.findIndex((message) => message.id === id)
     if (waiting === -1) {
-      // Never refused for want of room: it is small, and one at most follows each request that has left.
+      // Cancellations bypass the queue limit: they are small, and each sent request has at most one.
       if (!this.#hasEnded) this.#push(null, cancelText)
       return 'sent'
     }
@@ -134,19 +134,19 @@ class StdioLink implements Link {
   }
 
   setHeld(): void {
-    // Others may wait for what is on the same pipe.
+    // The pipe cannot be paused, because other calls share it.
   }
 
   release(): void {
-    // An answered request leaves nothing behind on a pipe.
+    // Stdio holds no per-request resources.
   }
 
   negotiated(): void {
-    // The version is said in initialize only.
+    // Stdio sends the version only in `initialize`.
   }
 
   listen(): Promise<void> {
-    // The pipe carries everything.
+    // The pipe already carries all messages.
     return Promise.resolve()
   }
 
@@ -177,7 +177,7 @@ class StdioLink implements Link {
     else if (!this.#isBlocked) this.#flushing ??= setImmediate(() => this.#flush())
   }
 
-  /** What is said in one turn of the event loop, mostly by several callers, goes in one write. */
+  /** Batches the messages of one event loop turn, usually from several callers, into one write. */
   #flush(): void {
     if (this.#flushing !== null) clearImmediate(this.#flushing)
     this.#flushing = null
@@ -185,7 +185,7 @@ class StdioLink implements Link {
       this.#isBlocked = this.#child?.write(this.#takeLines()) === false
   }
 
-  /** Not more than `writeBytesMax`, but for one that is longer alone: what is in a write counts as sent. */
+  /** Takes up to `writeBytesMax`, or one larger message. The limit matters because written messages count as sent. */
   #takeLines(): string {
     let lines = ''
     let bytes = 0
@@ -214,7 +214,7 @@ class StdioLink implements Link {
   }
 }
 
-/** As much as a pipe's stream takes at once. */
+/** The high-water mark of a pipe's stream. */
 const writeBytesMax = 16 * 1024
 
 function overloaded(server: string): LinkFailure {
