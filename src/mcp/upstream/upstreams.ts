@@ -19,7 +19,8 @@ import { makeMask } from './mask.ts'
 import { signalGroup } from './stdio/process-group.ts'
 import { ServerRequests } from './connection/server-requests.ts'
 import type { LinkSource } from './connection/link.ts'
-import { ServerInstance } from './server/server-instance.ts'
+import { ServerInstance, type InstanceRole } from './server/server-instance.ts'
+import { ServerSlot, type DrainTimes } from './server/server-slot.ts'
 import { StderrTail, type StderrLine } from './stdio/stderr-tail.ts'
 import { StartQueue } from './server/start-queue.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
@@ -62,6 +63,15 @@ export type RunningUpstreams = Upstreams &
     stop(): Promise<void>
     /** Adds a server, or replaces the one of that name. Does not wait for it to become ready. */
     set(server: ConfiguredServer, options?: SetOptions): void
+    /** Starts a definition on trial: beside the current one, or with `stopsFirst` in its place. */
+    trial(server: ConfiguredServer, options: SetOptions): Trial
+    /** Returns to a replaced definition that still serves sessions. Null if none matches. */
+    reinstate(name: ServerName, matches: (server: ConfiguredServer) => boolean, times: DrainTimes): Promise<void> | null
+    /** Whether a replaced definition still serves sessions. */
+    isDraining(server: ServerName): boolean
+    /** Whether sessions would lose state if the server stopped. Null if no live session has used it. */
+    hasSessions(server: ServerName): boolean | null
+    status(server: ServerName): UpstreamStatus | undefined
     /** Stops the server, ending its calls in flight, and starts it again. */
     restart(server: ServerName): void
     /** Refuses new calls at once and gives those in flight `graceMs`. Resolves when the server has stopped. */
@@ -113,8 +123,22 @@ export type SetOptions = {
    * such calls, the new server starts after the old one has stopped.
    */
   readonly graceMs?: number
+  /** The two never run together: new calls are queued while those in flight get `graceMs`. */
+  readonly stopsFirst?: boolean
 }
 
+export type Trial = {
+  /** Resolves with null once the server has been healthy for `healthyMs`, or else with the cause. */
+  verify(healthyMs: number): Promise<string | null>
+  /** Its own last lines, masked. */
+  stderr(): readonly string[]
+  /** Makes it the replica. Resolves when the previous definition serves no more sessions. */
+  accept(times: DrainTimes): Promise<void>
+  /** Stops it, unless it has taken the place of the previous definition. */
+  discard(): void
+}
+
+type InstanceOptions = SetOptions & { readonly role: InstanceRole; readonly tail?: StderrTail }
 type TokensLookup = (server: ConfiguredServer) => TokenSource | undefined
 type RootsLookup = (server: ServerName) => RootsSource | undefined
 type StreamListener = (stream: StreamAddress, message: JsonText) => void
@@ -137,10 +161,8 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     openMax: limits.questionsOpenMax,
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),
   })
-  const instances = new Map<ServerName, ServerInstance>()
+  const slots = new Map<ServerName, ServerSlot>()
   const setOptions = new Map<ServerName, SetOptions>()
-  /** Replaced and removed instances, until they have stopped. */
-  const retiring = new Set<ServerInstance>()
   /** Kept after a removal: the lines may explain why the replica was moved. */
   const tails = new Map<ServerName, StderrTail>()
   const endpointListeners: EndpointListener[] = []
@@ -154,12 +176,22 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   const tailOf = (name: ServerName): StderrTail => {
     const tail = tails.get(name) ?? new StderrTail()
     for (const other of tails.keys())
-      if (tails.size > instances.size + removedTailsMax && !instances.has(other)) tails.delete(other)
+      if (tails.size > slots.size + removedTailsMax && !slots.has(other)) tails.delete(other)
     tails.set(name, tail)
     return tail
   }
 
-  const instantiate = (server: ConfiguredServer, given: SetOptions): ServerInstance => {
+  const currentOf = (name: ServerName): ServerInstance | undefined => slots.get(name)?.current
+  const currents = (): ServerInstance[] => [...slots.values()].flatMap(({ current }) => current ?? [])
+
+  const slotOf = (name: ServerName): ServerSlot => {
+    const isPinnedHere = (session: SessionId): boolean => clients.find(session)?.pins.get(name) === node
+    const slot = slots.get(name) ?? new ServerSlot({ clock, isPinnedHere, onEmpty: () => slots.delete(name) })
+    slots.set(name, slot)
+    return slot
+  }
+
+  const instantiate = (server: ConfiguredServer, given: InstanceOptions): ServerInstance => {
     const { link, name } = server
     const { lookup } = given
     const tokens = tokensOf?.(server)
@@ -186,12 +218,16 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       ...(lookup && { lookup }),
     }
     const tail = tailOf(name)
-    const onStderr = (text: string): void => tail.add(text, clock.now(), mask)
+    const onStderr = (text: string): void => {
+      tail.add(text, clock.now(), mask)
+      given.tail?.add(text, clock.now(), mask)
+    }
     let { links } = given
     if (link.kind === 'stdio') links = stdioLinks({ ...common, link, records, turns, onStderr })
     if (link.kind === 'http') links = httpLinks({ ...common, link })
     assert(links !== undefined, 'an in-process server comes with its links')
-    return new ServerInstance(
+    const slot = slotOf(name)
+    const instance: ServerInstance = new ServerInstance(
       {
         ...common,
         links,
@@ -199,36 +235,53 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
         node,
         clients,
         questions,
-        notifySession: (session, message) => options.notifySession(session, { server: name, message }),
+        notifySession(session, message) {
+          if (slot.isAudible(instance, session)) options.notifySession(session, { server: name, message })
+        },
         onStatus: (status) => options.onStatus(name, status),
         notifyStream: (stream, message) => streamListener?.(stream, message),
-        onEndpoint: (state) => endpointListeners.forEach((listener) => listener(name, state)),
+        onEndpoint(state) {
+          if (instance === slot.current) for (const listener of endpointListeners) listener(name, state)
+        },
         onStartFailed: () => options.onStartFailed?.(name),
       },
-      instances.get(name),
+      given.role,
     )
+    return instance
   }
 
-  const retire = async (name: ServerName, graceMs: number): Promise<void> => {
-    const current = instances.get(name)
-    if (current !== undefined) retiring.add(current)
-    instances.delete(name)
-    const stopping = [...retiring].filter(({ server }) => server.name === name)
-    await Promise.all(stopping.map((instance) => instance.stop(graceMs).finally(() => retiring.delete(instance))))
+  const replace = (instance: ServerInstance, given: SetOptions): void => {
+    const { graceMs = 0, stopsFirst = false } = given
+    const { name } = instance.server
+    setOptions.set(name, given)
+    const replaced = slotOf(name).replace(instance, { graceMs, mayOverlap: !stopsFirst })
+    if (phase === 'started') void replaced.then(() => instance.start())
   }
 
   const set = (server: ConfiguredServer, given: SetOptions = {}): void => {
-    if (phase === 'stopped') return
-    const { name } = server
-    const { graceMs = 0 } = given
-    setOptions.set(name, given)
-    const instance = instantiate(server, given)
-    const retired = retire(name, graceMs)
-    instances.set(name, instance)
-    if (phase === 'created') return
-    const overlaps = graceMs > 0 && [...retiring].some((old) => old.server.name === name && old.isBusy)
-    if (overlaps) instance.start()
-    else void retired.then(() => instance.start())
+    if (phase !== 'stopped') replace(instantiate(server, { ...given, role: 'serving' }), given)
+  }
+
+  const trial = (server: ConfiguredServer, given: SetOptions): Trial => {
+    assert(phase === 'started', 'a trial needs started upstreams')
+    const slot = slotOf(server.name)
+    const tail = new StderrTail()
+    const inPlace = slot.current === undefined ? 'serving' : 'provisional'
+    const instance = instantiate(server, { ...given, tail, role: given.stopsFirst ? inPlace : 'standby' })
+    if (given.stopsFirst) replace(instance, given)
+    else {
+      slot.stage(instance)
+      instance.start()
+    }
+    return {
+      verify: (healthyMs) => instance.verify(healthyMs),
+      stderr: () => tail.after(0).map(({ text }) => text),
+      async accept(times) {
+        setOptions.set(server.name, given)
+        await (given.stopsFirst ? instance.setRole('serving') : slot.promote(instance, times))
+      },
+      discard: () => (instance === slot.current ? instance.setRole('serving') : slot.discard(instance)),
+    }
   }
   for (const server of options.servers) set(server)
 
@@ -247,8 +300,9 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       case 'notification': {
         if (message.method === 'notifications/tasks/status')
           return questions.tasks.tellStatus(session, message.params ?? asJsonText('{}'))
-        for (const [name, { upstream }] of instances)
-          if (message.server === null || message.server === name) upstream.notify(session, message)
+        for (const [name, slot] of slots)
+          if (message.server === null || message.server === name)
+            slot.holderOf(session)?.upstream.notify(session, message)
         return
       }
       default:
@@ -261,30 +315,42 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       await records.reap({ log, clock, limits })
       if (phase === 'stopped') return
       phase = 'started'
-      for (const instance of instances.values()) instance.start()
+      for (const instance of currents()) instance.start()
     },
     async stop() {
       phase = 'stopped'
-      await Promise.all([...instances.values(), ...retiring].map((instance) => instance.stop(0)))
+      await Promise.all([...slots.values()].map((slot) => slot.clear(0)))
     },
     set,
+    trial,
+    reinstate(name, matches, times) {
+      const old = slots.get(name)?.findDraining(matches)
+      return old === undefined ? null : slotOf(name).promote(old, times)
+    },
+    isDraining: (name) => slots.get(name)?.isDraining === true,
+    hasSessions(name) {
+      const slot = slots.get(name)
+      if (slot?.isDraining === true) return true
+      return slot?.current === undefined || slot.current.sessions.size === 0 ? null : slot.hasSessions(slot.current)
+    },
+    status: (name) => currentOf(name)?.upstream.status,
     restart(name) {
-      const instance = instances.get(name)
+      const instance = currentOf(name)
       if (instance !== undefined) set(instance.server, { ...setOptions.get(name), graceMs: 0 })
     },
     remove(name, graceMs = 0) {
       setOptions.delete(name)
-      return retire(name, graceMs)
+      return slots.get(name)?.clear(graceMs) ?? Promise.resolve()
     },
     processes: () => records.running,
     kill: (name) => records.groupsOf(name).forEach((group) => signalGroup(group, 'SIGKILL')),
-    has: (server) => instances.has(server),
-    definition: (server) => instances.get(server)?.server,
-    listProblems: (server) => instances.get(server)?.upstream.listProblems ?? [],
+    has: (server) => currentOf(server) !== undefined,
+    definition: (server) => currentOf(server)?.server,
+    listProblems: (server) => currentOf(server)?.upstream.listProblems ?? [],
     stderr: (server, after = 0) => tails.get(server)?.after(after) ?? [],
-    allowed: (server, offer) => instances.get(server)?.upstream.allowed(offer) ?? offer,
+    allowed: (server, offer) => currentOf(server)?.upstream.allowed(offer) ?? offer,
     endpoints(server) {
-      const upstream = instances.get(server)?.upstream
+      const upstream = currentOf(server)?.upstream
       return upstream instanceof EndpointSet ? upstream.states() : []
     },
     onEndpoint: (listener) => void endpointListeners.push(listener),
@@ -294,9 +360,9 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     onClientMessage: (listener) => void messageListeners.push(listener),
     onStreamMessage: (listener) => (streamListener = listener),
     respond: (id, answer) => questions.respond(id, answer),
-    statuses: () => new Map([...instances].map(([name, { upstream }]) => [name, upstream.status])),
+    statuses: () => new Map(currents().map(({ server, upstream }) => [server.name, upstream.status])),
     call(call, listener, cancelled) {
-      const instance = instances.get(call.server)
+      const instance = slots.get(call.server)?.instanceFor(call)
       if (instance !== undefined) return instance.call(call, listener, cancelled)
       const error = new OperatingError('not-here', `server ${call.server} does not run on this node`, {
         retry: 'elsewhere',
@@ -307,15 +373,15 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     sessionsEnded(ids) {
       const ended = new Set(ids)
       questions.sessionsEnded(ended)
-      for (const { upstream } of [...instances.values(), ...retiring]) upstream.sessionsEnded(ended)
+      for (const slot of slots.values()) for (const instance of slot.all()) instance.sessionsEnded(ended)
     },
-    pinned(pin) {
-      const upstream = instances.get(pin.server)?.upstream
-      if (pin.node === node) upstream?.adopt(pin.session)
-      else upstream?.release(pin.session)
+    pinned({ session, server, node: pin }) {
+      const slot = slots.get(server)
+      if (pin === node) slot?.holderOf(session)?.adopt(session)
+      else for (const instance of slot?.all() ?? []) instance.release(session)
     },
     figures: () => ({
-      own: new Map([...instances].map(([name, { upstream }]) => [name, upstream.perSessionCount])),
+      own: new Map(currents().map(({ server, upstream }) => [server.name, upstream.perSessionCount])),
       questions: questions.count,
     }),
   }

@@ -68,6 +68,10 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     return this.#best().upstream.allowed(offer)
   }
 
+  checkHealth(): Promise<string | null> {
+    return this.#best().upstream.checkHealth()
+  }
+
   start(): void {
     for (const { upstream } of this.#endpoints) upstream.start()
   }

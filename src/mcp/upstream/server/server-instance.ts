@@ -1,3 +1,4 @@
+import type { SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
 import { pause } from '../../../std/pause.ts'
@@ -15,24 +16,29 @@ import type { UpstreamStatus } from './upstream.ts'
  */
 export class ServerInstance {
   readonly upstream: ServerUpstreams | EndpointSet
+  /** The live sessions that have used this instance. */
+  readonly sessions = new Set<SessionId>()
   readonly #options: ServerOptions
   /** Cuts short the wait for calls in flight. */
   readonly #stopNow = new LightSignal()
+  #role: InstanceRole
   #handover: Deferred<void> | null = null
+  /** Takes the calls that were still queued here. */
+  #successor: ServerInstance | null = null
+  /** Wakes `verify` when the status changes. */
+  #statusChanged: Deferred<void> | null = null
   #inFlight = 0
   #stopped: Promise<void> | null = null
 
-  constructor(options: ServerOptions, previous: ServerInstance | undefined) {
+  constructor(options: ServerOptions, role: InstanceRole) {
     this.#options = options
+    this.#role = role
     const Upstream = options.server.endpoints.length > 1 ? EndpointSet : ServerUpstreams
-    this.upstream = new Upstream({ ...options, onStatus: (status) => this.#report(status) })
-    if (previous?.upstream.status.status !== 'ready') return
-    this.#handover = deferred()
-    const timer = options.clock.after(handoverMs, () => {
-      this.#endHandover()
-      this.#report(this.upstream.status)
+    this.upstream = new Upstream({
+      ...options,
+      onStatus: (status) => this.#report(status),
+      onStartFailed: () => this.#role === 'serving' && options.onStartFailed?.(),
     })
-    void this.#handover.promise.then(() => timer.cancel())
   }
 
   get server(): ServerOptions['server'] {
@@ -43,8 +49,41 @@ export class ServerInstance {
     return this.#inFlight > 0
   }
 
+  get isReady(): boolean {
+    return this.upstream.status.status === 'ready'
+  }
+
+  /** Takes over from the instance that served until now, including its queued calls. */
+  succeed(previous: ServerInstance): void {
+    previous.#successor = this
+    const wasAvailable = previous.isReady || previous.#handover !== null || previous.#role === 'provisional'
+    if (this.isReady || !wasAvailable) return
+    this.#handover = deferred()
+    const timer = this.#options.clock.after(handoverMs, () => {
+      this.#endHandover()
+      this.#report(this.upstream.status)
+    })
+    void this.#handover.promise.then(() => timer.cancel())
+  }
+
+  setRole(role: InstanceRole): void {
+    this.#role = role
+    if (role === 'serving') this.#report(this.upstream.status)
+  }
+
   start(): void {
     if (this.#stopped === null) this.upstream.start()
+  }
+
+  /** Resolves with null if the server starts, stays healthy for `healthyMs` and passes a check; otherwise with the cause. */
+  async verify(healthyMs: number): Promise<string | null> {
+    const { clock } = this.#options
+    while (this.#stopped === null && this.upstream.status.status === 'starting') await this.#nextStatus()
+    const endsAt = clock.monotonic() + healthyMs
+    while (this.#problem() === null && clock.monotonic() < endsAt)
+      await within(this.#nextStatus(), { clock, ms: endsAt - clock.monotonic(), cancelled: this.#stopNow })
+    const problem = this.#problem() ?? (await this.upstream.checkHealth())
+    return this.#problem() ?? problem
   }
 
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -53,14 +92,33 @@ export class ServerInstance {
       return within(this.#handover.promise, { clock, ms: timeOf(call, server), cancelled }).then(() => {
         if (cancelled.aborted) return { kind: 'cancelled' }
         if (this.#handover === null && this.#stopped === null) return this.call(call, listener, cancelled)
+        if (this.#successor !== null) return this.#successor.call(call, listener, cancelled)
         const message = `server ${server.name} is restarting`
         return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
       })
     }
+    if (call.origin !== null) this.sessions.add(call.origin.session)
     this.#inFlight += 1
     const outcome = this.upstream.call(call, listener, cancelled)
     outcome.then(this.#callEnded, this.#callEnded)
     return outcome
+  }
+
+  /** The session is pinned to this node. */
+  adopt(session: SessionId): void {
+    this.sessions.add(session)
+    this.upstream.adopt(session)
+  }
+
+  /** The session is pinned to another node. */
+  release(session: SessionId): void {
+    this.sessions.delete(session)
+    this.upstream.release(session)
+  }
+
+  sessionsEnded(ended: ReadonlySet<SessionId>): void {
+    for (const session of this.sessions.size === 0 ? [] : ended) this.sessions.delete(session)
+    this.upstream.sessionsEnded(ended)
   }
 
   /** Gives calls in flight `graceMs` to finish, then stops the server. A later call with 0 ends the wait. */
@@ -68,6 +126,7 @@ export class ServerInstance {
     this.#endHandover()
     if (graceMs === 0 || this.#inFlight === 0) this.#stopNow.abort()
     this.#stopped ??= this.#stopAfter(graceMs)
+    this.#statusChanged?.resolve()
     return this.#stopped
   }
 
@@ -81,7 +140,19 @@ export class ServerInstance {
     if (this.#inFlight === 0 && this.#stopped !== null) this.#stopNow.abort()
   }
 
+  #problem(): string | null {
+    if (this.#stopped !== null) return `server ${this.server.name} was stopped`
+    return this.upstream.status.reason || null
+  }
+
+  #nextStatus(): Promise<void> {
+    return (this.#statusChanged ??= deferred()).promise
+  }
+
   #report(status: UpstreamStatus): void {
+    this.#statusChanged?.resolve()
+    this.#statusChanged = null
+    if (this.#role === 'standby' || (this.#role === 'provisional' && status.status === 'failed')) return
     if (status.status !== 'starting') this.#endHandover()
     if (this.#handover === null && this.#stopped === null) this.#options.onStatus(status)
   }
@@ -91,6 +162,12 @@ export class ServerInstance {
     this.#handover = null
   }
 }
+
+/**
+ * Only a `serving` instance speaks for the replica. A `standby` runs beside it, before or after its turn. A `provisional` one
+ * serves, but keeps its queued calls and reports nothing if it fails, because the previous definition is then started again.
+ */
+export type InstanceRole = 'serving' | 'standby' | 'provisional'
 
 /** A replacement that needs longer than this is published as `starting`, and calls go to other replicas. */
 const handoverMs = 10_000

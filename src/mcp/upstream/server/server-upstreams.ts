@@ -108,6 +108,10 @@ export class ServerUpstreams {
     return this.#allowance.offered(offer)
   }
 
+  checkHealth(): Promise<string | null> {
+    return this.#shared.checkHealth()
+  }
+
   start(): void {
     if (this.#pinFilter) this.#options.pins?.attach(this.#pinFilter)
     this.#shared.start()

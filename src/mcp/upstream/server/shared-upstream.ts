@@ -85,6 +85,10 @@ export class SharedUpstream implements Audience {
     return this.#supervised.isolation
   }
 
+  checkHealth(): Promise<string | null> {
+    return this.#supervised.checkHealth()
+  }
+
   start(): void {
     this.#supervised.start()
   }

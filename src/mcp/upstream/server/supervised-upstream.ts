@@ -13,6 +13,7 @@ import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { toolNameOf } from '../../routing/demand.ts'
 import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
+import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
@@ -99,6 +100,16 @@ export class SupervisedUpstream {
   /** The connection that accepts calls, or null if there is none. */
   get connection(): McpConnection | null {
     return this.#isReady ? this.#connection : null
+  }
+
+  /** Checks the server now. Resolves with null if it passed. It avoids `ping`, on which some servers exit. */
+  async checkHealth(): Promise<string | null> {
+    const { connection } = this
+    const { healthCheck } = this.#options.server
+    if (connection === null || !healthCheck.enabled) return null
+    const policy = { ...healthCheck, method: healthCheck.method === 'http' ? 'http' : 'list' } as const
+    const failure = await new HealthProbe({ ...this.#options, connection, policy, stopped: this.#stopping }).check()
+    return failure && `health check failed: ${failure.reason}`
   }
 
   markStale(kinds: readonly ListKind[]): void {

@@ -53,3 +53,45 @@ it('serves a server over an in-process link', async () => {
   await t.ready('own')
   expect(resultOf(await t.call('own', 'any', { a: 1 })).structuredContent).toEqual({ a: 1 })
 })
+
+const broken = (server) => ({
+  ...server,
+  link: { ...server.link, args: ['-e', 'console.error("bad flag"); process.exit(2)'] },
+})
+
+it('serves from the old process until a trial is accepted, and keeps it if the trial fails', async () => {
+  const echo = stdioServer('echo')
+  t.upstreams.set(echo)
+  await t.ready('echo')
+  const first = await pid('echo')
+  const bad = t.upstreams.trial(broken(echo), {})
+  expect(await bad.verify(0)).toContain('server echo')
+  await waitFor('its stderr', () => bad.stderr().includes('bad flag'))
+  bad.discard()
+  const good = t.upstreams.trial(echo, {})
+  expect(await good.verify(50)).toBeNull()
+  expect(await pid('echo')).toBe(first)
+  await good.accept({ drainMs: 0, graceMs: 0 })
+  expect(await pid('echo')).not.toBe(first)
+  await waitFor('the old process to end', () => !isAlive(first))
+})
+
+it('fails a trial that exits soon after its start', async () => {
+  const echo = stdioServer('echo')
+  const trial = t.upstreams.trial(echo, { stopsFirst: true })
+  await t.ready('echo')
+  const verdict = trial.verify(60_000)
+  process.kill(await pid('echo'), 'SIGKILL')
+  expect(await verdict).toContain('SIGKILL')
+})
+
+it('passes the calls that waited for a failed stop-first trial to the restored definition', async () => {
+  const echo = stdioServer('echo')
+  t.upstreams.set(echo)
+  await t.ready('echo')
+  const trial = t.upstreams.trial(broken(echo), { stopsFirst: true })
+  const queued = pid('echo')
+  expect(await trial.verify(0)).not.toBeNull()
+  t.upstreams.set(echo, { stopsFirst: true })
+  expect(isAlive(await queued)).toBe(true)
+})
