@@ -12,7 +12,7 @@ const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'con
   (name) => `cluster/${name}`,
 )
 const mcp = ['protocol', 'routing', 'calls', 'forwarding', 'upstream', 'gateway'].map((name) => `mcp/${name}`)
-const belowFeatures = [...base, 'config', ...net, ...cluster, 'state', ...mcp]
+const belowFeatures = [...base, 'config', ...net, ...cluster, 'state', 'blobs', ...mcp]
 const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },
@@ -29,6 +29,7 @@ const table: Record<string, Folder> = {
   'cluster/storage': { imports: [...base, 'cluster/raft'], packages: ['level'] },
   'cluster/consensus': { imports: [...base, ...net, 'cluster/raft', 'cluster/storage'], packages: ['zod'] },
   state: { imports: [...base, 'cluster/raft', 'cluster/storage'], packages: ['msgpackr', 'zod'] },
+  blobs: { imports: [...base, 'net/peers', 'cluster/storage', 'state'], packages: ['p-limit'] },
   'mcp/protocol': { imports: base },
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
   'mcp/calls': { imports: [...base, 'mcp/protocol', 'mcp/routing'] },

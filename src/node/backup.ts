@@ -1,18 +1,18 @@
-/** Wires backups, which hold the replicated state and the blobs of workflow runs. */
+/** Wires backups, which hold the replicated state and the blobs that it refers to. */
+import { backedUpBlobs, type TableReader } from '../features/cluster/backup/backed-up-blobs.ts'
 import { handleBackup } from '../features/cluster/backup/handlers.ts'
-import { BlobFiles } from '../features/workflows/blobs/files.ts'
-import { BlobStore } from '../features/workflows/blobs/store.ts'
-import { workflowState } from '../features/workflows/state/module.ts'
+import { stateModules } from '../features/state-modules.ts'
 import type { NodeParts } from './parts.ts'
 
-export function wireBackup({ node, config, cluster, consensus, peers, operations }: NodeParts): void {
-  const store = new BlobStore({
-    node,
-    files: new BlobFiles(config.node.dataDir),
-    rpc: peers.rpc,
-    voters: () => consensus.status().raft?.configuration.voters ?? [],
-    nodes: () => cluster.state.members().map((member) => member.node),
+export function wireBackup({ cluster, consensus, blobs, operations }: NodeParts): void {
+  const read: TableReader = (name) => {
+    const [moduleName, table = ''] = name.split('.')
+    const module = stateModules.find((each) => each.name === moduleName)
+    return (module && cluster.module(module).tables[table]?.entries()) ?? []
+  }
+  handleBackup(operations, {
+    cluster,
+    snapshots: consensus.snapshots,
+    blobs: { store: blobs, list: () => backedUpBlobs(read) },
   })
-  const blobs = { store, table: cluster.module(workflowState).tables.blobs }
-  handleBackup(operations, { cluster, snapshots: consensus.snapshots, blobs })
 }

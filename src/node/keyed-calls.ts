@@ -1,5 +1,3 @@
-import path from 'node:path'
-import { AnswerFiles } from '../features/clients/idempotency/answer-files.ts'
 import { AnswerStore } from '../features/clients/idempotency/answer-store.ts'
 import { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { callKeysState } from '../features/clients/idempotency/state.ts'
@@ -12,8 +10,7 @@ export function wireKeyedCalls(parts: NodeNetwork, router: Router): KeyedCalls {
   const { config, node, cluster, peers, servers, traffic, nextCallId, stops, clock, log } = parts
   const { rpc } = peers
   const ttlMs = config.orchestration.idempotencyTtlMs
-  const files = new AnswerFiles({ directory: path.join(config.node.dataDir, 'answers'), ttlMs, clock, log })
-  stops.add('answer-files', () => files.stop())
+  const state = cluster.module(callKeysState)
   const reachable = (): NodeId[] =>
     cluster.state
       .members()
@@ -21,8 +18,8 @@ export function wireKeyedCalls(parts: NodeNetwork, router: Router): KeyedCalls {
       .filter((other) => other !== node && peers.reachable(other))
   const keyed = new KeyedCalls({
     node,
-    state: cluster.module(callKeysState),
-    answers: new AnswerStore({ node, peers: reachable, rpc, files, log }),
+    state,
+    answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, log }),
     rpc,
     resumableCalls: servers.resumableCalls,
     policyOf: (server) => router.of(server).policy,

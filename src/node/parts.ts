@@ -1,3 +1,4 @@
+import type { BlobStore } from '../blobs/store.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Random } from '../std/random.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -68,6 +69,7 @@ export type NodeNetwork = NodeBase & {
   readonly draining: Draining
   readonly servers: LocalServers
   readonly peers: PeerNetwork
+  readonly blobs: BlobStore
 }
 
 export type MembershipParts = {

@@ -12,6 +12,7 @@ import { openPeerNetwork } from './peer-network.ts'
 import { Reloader } from '../features/cluster/reload/reloader.ts'
 import { Traffic } from '../features/cluster/drain/traffic.ts'
 import type { NodeBase, NodeNetwork, NodeParts } from './parts.ts'
+import { startBlobs } from './blobs.ts'
 import { wireDraining } from './draining.ts'
 import { wireRouting } from './routing.ts'
 import { wireMembership } from './membership.ts'
@@ -156,7 +157,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   })
   stops.add('peers', () => peers.close())
 
-  const network: NodeNetwork = { ...base, draining, servers, peers }
+  const network: NodeNetwork = { ...base, draining, servers, peers, blobs: startBlobs(base, peers.rpc) }
   const { calls, toolCalls } = wireRouting(network)
   const audit = startAudit(network, calls)
   const membership = wireMembership(network, calls)

@@ -1,6 +1,5 @@
 /** Starts the workflow runtime on a node's parts. */
 import { uuidv7 } from 'uuidv7'
-import { BlobFiles } from '../features/workflows/blobs/files.ts'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
@@ -39,7 +38,7 @@ export function startWorkflowEngine(
     ...membership,
     tools,
     rpc: peers.rpc,
-    files: new BlobFiles(config.node.dataDir),
+    blobs: parts.blobs,
     retention: config.workflows,
     contextOf: (spec, task) => spans.contextOf(spec, task),
     committed(spec, update) {

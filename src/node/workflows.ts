@@ -1,4 +1,5 @@
 /** Wires workflows into a node. The engine loads on first use, so a cluster without workflows does not pay for it. */
+import { registerRunBlobs } from '../features/workflows/blobs/run-blobs.ts'
 import { serveWorkflowRpc } from '../features/workflows/driver/messages.ts'
 import { handleWorkflows } from '../features/workflows/handlers.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
@@ -27,6 +28,7 @@ export function wireWorkflows(parts: NodeParts): void {
 
   handleWorkflows(operations, state, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)
+  stops.add('run-blobs', registerRunBlobs(parts.blobs, state))
   stops.add('workflow-events', publishWorkflowEvents(state, events, parts))
   stops.add('workflows', () => stopEngine?.())
   state.watch(loadIfUsed)

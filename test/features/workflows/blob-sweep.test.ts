@@ -1,8 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { expect, it, onTestFinished } from 'vitest'
-import { BlobFiles, hashOf } from '../../../src/features/workflows/blobs/files.ts'
+import { expect, it } from 'vitest'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
 const twoSweepsMs = 1_300_000
@@ -34,7 +30,7 @@ it('keeps a poll result that waits to be committed, however long that takes', as
   const cluster = polledCluster()
   const stalled = []
   for (const { process } of cluster.nodes) {
-    const { blobs } = process.services.runtime
+    const blobs = process.services.runtime.blobs.store
     const replicate = blobs.replicate.bind(blobs)
     blobs.replicate = (...blob) => replicate(...blob).then(() => new Promise((resolve) => stalled.push(resolve)))
   }
@@ -43,14 +39,4 @@ it('keeps a poll result that waits to be committed, however long that takes', as
   expect([cluster.tables.blobs.size, ...cluster.nodes.map(({ disk }) => disk.size)]).toEqual([0, 1, 1, 1])
   for (const resume of stalled) resume()
   expect((await cluster.reach(id)).steps.a.output.log).toBe(log(1))
-})
-
-it('lists poll results, but neither other blobs nor writes in progress', async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'quorate-blobs-'))
-  onTestFinished(() => rmSync(dir, { recursive: true }))
-  const files = new BlobFiles(dir)
-  const polled = `run/0123456789abcdef-${hashOf('1')}`
-  for (const key of [polled, `run/${hashOf('1')}`]) await files.write(key, '1')
-  writeFileSync(join(dir, 'blobs/run/a-b.tmp'), '')
-  expect([await files.pollResults('run'), await files.pollResults('gone')]).toEqual([[polled], []])
 })

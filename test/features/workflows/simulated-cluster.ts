@@ -5,6 +5,9 @@
  */
 import { setImmediate as settlePromises } from 'node:timers/promises'
 import { OperationRegistry, operationContext } from '../../../src/operations/registry.ts'
+import { BlobStore } from '../../../src/blobs/store.ts'
+import { registerRunBlobs } from '../../../src/features/workflows/blobs/run-blobs.ts'
+import { memoryBlobFiles } from '../../doubles/memory-blob-files.ts'
 import { serveWorkflowRpc } from '../../../src/features/workflows/driver/messages.ts'
 import { notSent } from '../../../src/features/workflows/driver/outcomes.ts'
 import { handleWorkflows } from '../../../src/features/workflows/handlers.ts'
@@ -141,6 +144,16 @@ export class SimulatedCluster {
     if (fromSnapshot) this.#catchUp(process)
     process.after = (ms, fire) => this.after(ms, () => node.process === process && fire())
     const options = this.#optionsOf(process)
+    options.blobs = new BlobStore({
+      ...options,
+      node: id,
+      files: memoryBlobFiles(node.disk),
+      rpc: { ...options.rpc, handle: ({ name }, handler) => process.handlers.set(name, handler) },
+      nodes: options.voters,
+      barrier: options.state.barrier,
+      random: new Random(node.generation),
+    })
+    registerRunBlobs(options.blobs, options.state)
     const services = startServices(options, ({ roles }) => roles.includes('admin'))
     const load = () => Promise.resolve(services)
     Object.assign(process, { services, operations: new OperationRegistry() })
@@ -225,7 +238,6 @@ export class SimulatedCluster {
         barrier: () => this.#propose(process, null, null),
       }),
       rpc: { request: (id, { name }, input) => this.#request(process, this.node(id), name, input) },
-      files: memoryFiles(node.disk),
       tools: this.#toolsOf(process, isReachable),
       members: () => this.nodes.map(({ id, generation }) => ({ node: id, generation })),
       voters: () => this.nodes.map(({ id }) => id),
@@ -270,19 +282,5 @@ export class SimulatedCluster {
           })
         }),
     }
-  }
-}
-
-function memoryFiles(disk) {
-  return {
-    write: async (key, data) => void disk.set(key, Buffer.from(data)),
-    read: async (key) => disk.get(key) ?? null,
-    readSync: (key) => disk.get(key) ?? null,
-    readRange: async (key, offset, length) => disk.get(key)?.subarray(offset, offset + length) ?? new Uint8Array(),
-    has: async (key) => disk.has(key),
-    runs: async () => [...new Set([...disk.keys()].map((key) => key.split('/')[0]))],
-    pollResults: async (run) => [...disk.keys()].filter((key) => key.startsWith(`${run}/`) && key.includes('-')),
-    remove: async (key) => void disk.delete(key),
-    removeRun: async (run) => disk.forEach((_, key) => key.startsWith(`${run}/`) && disk.delete(key)),
   }
 }

@@ -1,32 +1,60 @@
+/** Keeps large answers out of the Raft log: they are blobs, and the log holds only their hash. */
+import { answersGroup, hashOf } from '../../../blobs/keys.ts'
+import type { BlobStore } from '../../../blobs/store.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
-import { sha256Hex } from '../../../std/hash.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Log } from '../../../std/log/log.ts'
-import type { AnswerFiles } from './answer-files.ts'
-import type { AnswerKind, StoredAnswer } from './state.ts'
+import { answerKey, registerAnswerBlobs } from './answer-blobs.ts'
+import type { AnswerKind, callKeysState, StoredAnswer } from './state.ts'
 
-/** Keeps large answers out of the Raft log: they go to the disks of up to three nodes, and the log holds only their hash. */
 export class AnswerStore {
   readonly #options: AnswerStoreOptions
 
   constructor(options: AnswerStoreOptions) {
     this.#options = options
-    const { rpc, files } = options
-    rpc.handle(writeAnswer, (bytes) => files.write(Buffer.from(bytes).toString()).then(() => null))
-    rpc.handle(readAnswer, (digest) => files.read(digest).then((text) => (text === null ? null : Buffer.from(text))))
+    const { rpc, blobs, state } = options
+    registerAnswerBlobs(blobs, state)
+    rpc.handle(writeAnswer, (bytes) => blobs.write(`${answersGroup}/`, bytes).then(() => null))
+    rpc.handle(readAnswer, (digest) => blobs.files.read(answerKey(digest)))
   }
 
+  /** Never rejects: the call has run, so its key must be settled even if the answer cannot be stored. */
   async save(kind: AnswerKind, text: string): Promise<StoredAnswer> {
+    const { node, blobs, state, log } = this.#options
+    const data = Buffer.from(text)
+    if (data.length <= inlineBytesMax) return { kind, text }
+    const digest = hashOf(data)
+    if (state.featureLevel < 3) return { kind, digest, holders: await this.#sendToHolders(digest, data) }
+    await blobs
+      .write(`${answersGroup}/`, data)
+      .then((blob) => blobs.replicate(blob, replicateTimeoutMs))
+      .catch((error: unknown) => log.warn('answer-not-stored', { error }))
+    return { kind, digest, holders: [node], bytes: data.length }
+  }
+
+  /** Null if no reachable node has the answer. */
+  async load(answer: StoredAnswer): Promise<string | null> {
+    if ('text' in answer) return answer.text
+    const { node, rpc, blobs } = this.#options
+    const { digest, holders, bytes } = answer
+    if (bytes !== undefined) return blobs.read({ key: answerKey(digest), bytes }, holders[0]).then(String, () => null)
+    for (const holder of new Set([node, ...holders])) {
+      const data = await rpc.request(holder, readAnswer, digest).catch(() => null)
+      if (data !== null) return Buffer.from(data).toString()
+    }
+    return null
+  }
+
+  /** Nodes of feature level 2 look for an answer only on the holders that its record names. */
+  async #sendToHolders(digest: string, data: Uint8Array): Promise<NodeId[]> {
     const { node, peers, rpc, log } = this.#options
-    const bytes = Buffer.from(text)
-    if (bytes.length <= inlineBytesMax) return { kind, text }
-    const digest = sha256Hex(text)
     const others = peers()
     const first = Number.parseInt(digest.slice(0, 6), 16) % Math.max(1, others.length)
-    const chosen = [node, ...others.slice(first), ...others.slice(0, first)].slice(0, copies)
+    const chosen = [node, ...others.slice(first), ...others.slice(0, first)].slice(0, holdersMax)
     const written = await Promise.all(
       chosen.map((holder) =>
-        rpc.request(holder, writeAnswer, bytes).then(
+        rpc.request(holder, writeAnswer, data).then(
           () => [holder],
           (error: unknown) => {
             log.warn('answer-not-stored', { holder, error })
@@ -35,18 +63,7 @@ export class AnswerStore {
         ),
       ),
     )
-    return { kind, digest, holders: written.flat() }
-  }
-
-  /** Null if no reachable node has the answer. */
-  async load(answer: StoredAnswer): Promise<string | null> {
-    if ('text' in answer) return answer.text
-    const { node, rpc } = this.#options
-    for (const holder of new Set([node, ...answer.holders])) {
-      const bytes = await rpc.request(holder, readAnswer, answer.digest).catch(() => null)
-      if (bytes !== null) return Buffer.from(bytes).toString()
-    }
-    return null
+    return written.flat()
   }
 }
 
@@ -55,11 +72,13 @@ export type AnswerStoreOptions = {
   /** The other nodes that are reachable now. */
   readonly peers: () => readonly NodeId[]
   readonly rpc: Rpc
-  readonly files: AnswerFiles
+  readonly blobs: BlobStore
+  readonly state: ModuleHandle<typeof callKeysState>
   readonly log: Log
 }
 
 const writeAnswer: RpcMethod<Uint8Array, null> = { name: 'answers.write' }
 const readAnswer: RpcMethod<string, Uint8Array | null> = { name: 'answers.read' }
 const inlineBytesMax = 512
-const copies = 3
+const holdersMax = 3
+const replicateTimeoutMs = 5000

@@ -16,10 +16,10 @@ export type KeyRecord = {
 
 export type AnswerKind = 'result' | 'error' | 'unknown'
 
-/** A small answer is replicated. A large one is a file on each of `holders`. */
+/** A small answer is replicated. A large one is a blob. From feature level 3 it has `bytes` and is on a majority. */
 export type StoredAnswer = { readonly kind: AnswerKind } & (
   | { readonly text: string }
-  | { readonly digest: string; readonly holders: readonly NodeId[] }
+  | { readonly digest: string; readonly holders: readonly NodeId[]; readonly bytes?: number }
 )
 
 type Claim = Pick<KeyRecord, 'fingerprint' | 'owner' | 'token'> & {

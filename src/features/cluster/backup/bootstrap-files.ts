@@ -15,7 +15,7 @@ import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.
 import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
 import { readMembership, writeMembership } from '../membership/membership-file.ts'
-import { BlobFiles } from '../../workflows/blobs/files.ts'
+import { BlobFiles } from '../../../blobs/files.ts'
 import { restoredImage } from './core/restored-image.ts'
 import { secretsFileName } from '../../security/tls/held-secrets.ts'
 
@@ -40,7 +40,7 @@ export async function foundCluster(options: Founding): Promise<Founded> {
     try {
       await mkdir(built, { recursive: true, mode: 0o700 })
       await writeNode(built, { nodeId, snapshot, image })
-      for await (const [key, data] of options.blobs ?? []) await new BlobFiles(built).write(key, data)
+      await options.copyBlobs?.(new BlobFiles(built))
       // Whole before it stands where it says that the rest is.
       await writeSynced(path.join(built, 'built'), JSON.stringify(founded))
       await rename(path.join(built, 'built'), path.join(staging, 'built'))
@@ -64,8 +64,8 @@ export type Founding = {
   /** What the cluster knew; of it the new one knows what is bound to no process of the old. */
   readonly image: StateImage
   readonly term: Term
-  /** The blobs of a backup file. */
-  readonly blobs?: AsyncIterable<[key: string, data: Uint8Array]>
+  /** Copies the blobs of a backup file into the new directory. */
+  readonly copyBlobs?: (target: BlobFiles) => Promise<unknown>
   /** Name of the folder, within the data directory, that takes what is there now; null: nothing is. */
   readonly aside: string | null
 }
@@ -96,9 +96,9 @@ export async function finishFounding(dataDir: string): Promise<Founded | null> {
 
 /**
  * Not moved aside: what ends the processes that the node has left behind, what is at work here, and what a node without a
- * secret of its own starts from. The recovered runs still need their blobs.
+ * secret of its own starts from. The recovered state still needs its blobs.
  */
-const keptNames = ['children', 'blobs', stagingName, secretsFileName, membershipFileName]
+const keptNames = ['children', 'blobs', 'answers', stagingName, secretsFileName, membershipFileName]
 export const asidePrefix = 'before-'
 
 /** Unless it holds something; an empty one keeps no node from its start. */

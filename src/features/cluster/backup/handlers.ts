@@ -1,31 +1,57 @@
-import type { OperatingError } from '../../../model/operating-error.ts'
-import type { ReadonlyTable } from '../../../state/machine/module.ts'
+import { encodeBlobs, encodedSize } from '../../../blobs/backup.ts'
+import type { Parts } from '../../../blobs/keys.ts'
+import type { BlobStore } from '../../../blobs/store.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { ByteStream } from '../../../operations/streams.ts'
 import type { ByteSource } from '../../../operations/streams.ts'
-import { appendBlobs } from '../../workflows/blobs/backup.ts'
-import type { BlobStore } from '../../workflows/blobs/store.ts'
+import type { BackedUpBlob } from './backed-up-blobs.ts'
 import { snapshotSave } from './operations.ts'
 
 /** Handles backups. The request timeout covers the read barrier; the download takes as long as the client needs. */
 export function handleBackup(operations: OperationRegistry, { cluster, snapshots, blobs }: BackupParts): void {
   operations.register(snapshotSave, async ({ consistency }, { timeoutMs, signal }) => {
     if (consistency === 'linearizable') await cluster.barrier(timeoutMs)
+    if (blobs === undefined) return new ByteStream(await snapshots.export(signal))
+    const { store, list } = blobs
     // `export` captures the state synchronously, so this list matches the snapshot.
-    const listed = blobs?.table.entries() ?? []
-    const snapshot = await snapshots.export(signal)
-    if (blobs === undefined) return new ByteStream(snapshot)
-    const fetch = (key: string, bytes: number): Promise<Uint8Array | null> =>
-      blobs.store.fetch(key, bytes).catch((error: OperatingError) => {
-        if (consistency === 'stale' || error.code === 'not-found' || !blobs.table.has(key)) return null
+    const listed = list()
+    const unpin = store.pin(listed.map(({ key }) => key))
+    const snapshot = await snapshots.export(signal).catch((error: unknown) => {
+      unpin()
+      throw error
+    })
+
+    async function contentOf(blob: BackedUpBlob): Promise<Parts | null> {
+      try {
+        await store.fetch(blob)
+        return store.stream(blob)
+      } catch (error) {
+        if (!(error instanceof OperatingError)) throw error
+        if (consistency === 'stale' || (error.code === 'not-found' && !blob.isEssential)) return null
+        const isReferenced = list().some(({ key }) => key === blob.key)
+        // Trying again does not bring back a lost blob, but it does find the replacement of a superseded one.
+        if (blob.isEssential ? isReferenced && error.code === 'not-found' : !isReferenced) return null
         throw error
-      })
-    return new ByteStream(appendBlobs(snapshot, listed, fetch))
+      }
+    }
+    async function* parts(): AsyncGenerator<Uint8Array> {
+      yield* snapshot.parts
+      yield* encodeBlobs(listed, contentOf)
+    }
+    return new ByteStream({
+      bytes: snapshot.bytes + encodedSize(listed),
+      parts: parts(),
+      close() {
+        unpin()
+        snapshot.close()
+      },
+    })
   })
 }
 
 export type BackupParts = {
   readonly cluster: { barrier(timeoutMs: number): Promise<unknown> }
   readonly snapshots: { export(signal: AbortSignal): Promise<ByteSource> }
-  readonly blobs?: { readonly store: BlobStore; readonly table: ReadonlyTable<number> }
+  readonly blobs?: { readonly store: BlobStore; readonly list: () => readonly BackedUpBlob[] }
 }

@@ -5,7 +5,9 @@ import { compareIds } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import { namesIn } from '../membership/data-dir.ts'
-import { blobsIn, readBlobs } from '../../workflows/blobs/backup.ts'
+import { readBlobs } from '../../../blobs/backup.ts'
+import type { BlobFiles } from '../../../blobs/files.ts'
+import { blobsIn } from './backed-up-blobs.ts'
 import { foundCluster } from './bootstrap-files.ts'
 import type { Founded } from './bootstrap-files.ts'
 import { readSnapshotFile } from './snapshot-file.ts'
@@ -54,8 +56,8 @@ export async function restoreSnapshot(options: {
       'bad-request',
       `cluster ${clusterId} was restored from a different snapshot or with different options; use the same file, --voters and --discard-secrets on every voter`,
     )
-  const blobs = readBlobs(file, blobsIn(image.rows))
-  const founding = { dataDir, nodeId, voters, image, blobs, term: snapshot.term, aside: null }
+  const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(file, blobsIn(image.rows), target)
+  const founding = { dataDir, nodeId, voters, image, copyBlobs, term: snapshot.term, aside: null }
   const founded = await foundCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
   return { founded, facts }
 }

@@ -15,7 +15,8 @@ import type { Damage } from '../../../cluster/storage/log-record.ts'
 import { decodeHead, decodeSnapshot, headBytes, statedLength } from '../../../cluster/storage/snapshot-record.ts'
 import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { snapshotBytesMax } from '../../../net/wire/limits.ts'
-import { blobsIn, encodedSize, readBlobs } from '../../workflows/blobs/backup.ts'
+import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
+import { blobsIn } from './backed-up-blobs.ts'
 
 /**
  * A snapshot as a file that people keep: written whole or not at all, and never believed before every byte of it was read
@@ -47,7 +48,7 @@ export type SnapshotFacts = {
   readonly featureLevel: number
   /** Whether it holds values that only the original cluster secret can decrypt. */
   readonly sealedSecrets: boolean
-  /** The large values of workflow runs that it holds, and those that could not be saved. Absent if there are neither. */
+  /** The blobs that it holds, and those that could not be saved. Absent if there are neither. */
   readonly blobs?: number
   readonly blobsMissing?: number
 }
@@ -72,8 +73,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
   const expectedSize = bytes.length + encodedSize(listed)
   if (size !== expectedSize)
     throw refused(file, { damage: `it has ${size} bytes, and should have ${expectedSize}`, isForeign: false })
-  let blobs = 0
-  for await (const _ of readBlobs(file, listed)) blobs++
+  const blobsMissing = (await readBlobs(file, listed)).length
   const { clusterId, voters, learners } = snapshot.configuration
   const { index, term, time } = snapshot
   const facts = {
@@ -90,7 +90,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
     checksum: head.checksum.toString(16).padStart(8, '0'),
     featureLevel: image.featureLevel,
     sealedSecrets: image.rows.some(isKeyringRow),
-    ...(listed.length > 0 && { blobs, blobsMissing: listed.length - blobs }),
+    ...(listed.length > 0 && { blobs: listed.length - blobsMissing, blobsMissing }),
   }
   return { facts, snapshot, image }
 }

@@ -4,10 +4,10 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
-import type { BlobStore } from '../blobs/store.ts'
+import { blobOf, type RunBlobs } from '../blobs/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, Effect } from '../core/ports.ts'
-import { blobKey, type RunSpec } from '../state/records.ts'
+import type { RunSpec } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
 import { executeAttempt } from './messages.ts'
 import type { RuntimeOptions } from './options.ts'
@@ -29,12 +29,12 @@ const undeliveredCodes = new Set(['server-unavailable', 'overloaded', 'too-large
 
 export class Attempts {
   readonly #options: RuntimeOptions
-  readonly #blobs: BlobStore
+  readonly #blobs: RunBlobs
   readonly #liveness: Liveness
   readonly #unreported = new ChurningMap<number, FollowedAttempt>()
   #lastHandle = 0
 
-  constructor(options: RuntimeOptions, blobs: BlobStore, liveness: Liveness) {
+  constructor(options: RuntimeOptions, blobs: RunBlobs, liveness: Liveness) {
     this.#options = options
     this.#blobs = blobs
     this.#liveness = liveness
@@ -87,7 +87,7 @@ export class Attempts {
   /** Fetches a large result. Null: try again. */
   #withResult(run: string, node: NodeId, outcome: AttemptOutcome): AttemptOutcome | Promise<AttemptOutcome | null> {
     if (!('result' in outcome) || typeof outcome.result !== 'object') return outcome
-    return this.#blobs.fetch(blobKey(run, outcome.result), outcome.result.bytes, node).then(
+    return this.#blobs.store.fetch(blobOf(run, outcome.result), node).then(
       () => outcome,
       (error: OperatingError) => (error.code === 'not-found' ? lost(error.message) : null),
     )

@@ -6,8 +6,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { describeError, type OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import { pollTag } from '../blobs/files.ts'
-import type { BlobStore } from '../blobs/store.ts'
+import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome } from '../core/ports.ts'
 import type { AttemptRequest } from './messages.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
@@ -27,12 +26,12 @@ const collectMs = 5000
 
 export class Executor {
   readonly #options: RuntimeOptions
-  readonly #blobs: BlobStore
+  readonly #blobs: RunBlobs
   /** By `RUN/TASK`. A node whose state lags may hold several attempts of a task. */
   readonly #executions = new ChurningMap<string, Execution[]>()
   readonly #reservations = new Map<string, Reservation>()
 
-  constructor(options: RuntimeOptions, blobs: BlobStore) {
+  constructor(options: RuntimeOptions, blobs: RunBlobs) {
     this.#options = options
     this.#blobs = blobs
   }

@@ -1,11 +1,11 @@
 /** What the workflow runtime needs from its node. The simulation supplies its own. */
+import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
-import type { BlobStoreOptions } from '../blobs/store.ts'
 import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
 import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate } from '../state/records.ts'
@@ -15,7 +15,7 @@ export type RuntimeOptions = {
   readonly self: Incarnation
   readonly state: WorkflowState
   readonly rpc: Pick<Rpc, 'request'>
-  readonly files: BlobStoreOptions['files']
+  readonly blobs: BlobStore
   readonly tools: Tools
   readonly members: () => readonly Incarnation[]
   readonly voters: () => readonly NodeId[]

@@ -2,7 +2,7 @@
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
-import { toPayload, type BlobStore } from '../blobs/store.ts'
+import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome, NotSent } from '../core/ports.ts'
 import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
@@ -28,7 +28,7 @@ export async function toAttemptOutcome(
   outcome: Outcome,
   ms: number,
   { run, tag }: { run: string; tag?: string | undefined },
-  { files }: BlobStore,
+  blobs: RunBlobs,
 ): Promise<AttemptOutcome> {
   switch (outcome.kind) {
     case 'result': {
@@ -38,7 +38,7 @@ export async function toAttemptOutcome(
         const message = `the call ${isError ? 'failed' : 'finished'}, and its result exceeds ${limits.valueBytes} bytes; return a resource link instead`
         return { kind: 'error', error: failure(isError ? 'tool-error' : 'too-large', message), ms }
       }
-      if (typeof result !== 'string') await files.write(blobKey(run, result), outcome.result)
+      if (typeof result !== 'string') await blobs.write(blobKey(run, result), outcome.result)
       if (!isError) return { kind: 'result', result, ms }
       const error = failure('tool-error', textOf(JSON.parse(outcome.result)) || 'the tool returned isError')
       return { kind: 'error', error, result, ms }

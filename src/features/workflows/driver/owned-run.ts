@@ -2,7 +2,7 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import type { BlobStore } from '../blobs/store.ts'
+import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine } from '../core/engine.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
@@ -23,7 +23,7 @@ import type { ValueCache } from './value-cache.ts'
 export type RunServices = {
   readonly options: RuntimeOptions
   readonly tables: WorkflowTables
-  readonly blobs: BlobStore
+  readonly blobs: RunBlobs
   readonly values: ValueCache<unknown>
   readonly definitions: Definitions
   readonly committer: Committer

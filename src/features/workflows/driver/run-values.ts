@@ -1,13 +1,13 @@
 /** Gives the synchronous engine access to the values of one run, and makes new large values durable before a commit. */
 import type { OperatingError } from '../../../model/operating-error.ts'
-import type { BlobKey } from '../blobs/files.ts'
-import { toPayload, type BlobStore } from '../blobs/store.ts'
+import type { BlobKey } from '../../../blobs/keys.ts'
+import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
 import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
 import { blobKey, blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
 import type { ValueCache } from './value-cache.ts'
 
-type Shared = { readonly blobs: BlobStore; readonly values: ValueCache<unknown>; readonly tables: WorkflowTables }
+type Shared = { readonly blobs: RunBlobs; readonly values: ValueCache<unknown>; readonly tables: WorkflowTables }
 
 export class RunValues {
   /** A blob that is missing or damaged here, but may be sound elsewhere. The turn that read it must be discarded. */
@@ -27,7 +27,7 @@ export class RunValues {
   async fetchAll(): Promise<void> {
     const { blobs, tables } = this.#shared
     for (const [key, bytes] of tables.blobs.entries({ prefix: `${this.#run}/` }))
-      await blobs.fetch(key, bytes).catch((error: OperatingError) => {
+      await blobs.store.fetch({ key, bytes }).catch((error: OperatingError) => {
         if (error.code !== 'not-found') throw error
         this.#lost.add(key)
       })
@@ -68,8 +68,8 @@ export class RunValues {
     const saving = Array.from(sizes, async ([key, bytes]) => {
       if (tables.blobs.has(key)) return
       const text = this.#unwritten.get(key)
-      if (text !== undefined) await blobs.files.write(key, text)
-      await blobs.replicate(key, bytes)
+      if (text !== undefined) await blobs.write(key, text)
+      await blobs.store.replicate({ key, bytes })
     })
     await Promise.all(saving)
     this.#unwritten.clear()
@@ -83,7 +83,7 @@ export class RunValues {
   #text(payload: Payload): string {
     if (typeof payload === 'string') return payload
     const key = blobKey(this.#run, payload)
-    const text = this.#unwritten.get(key) ?? this.#shared.blobs.files.readSync(key)?.toString()
+    const text = this.#unwritten.get(key) ?? this.#shared.blobs.store.files.readSync(key)?.toString()
     if (text !== undefined) return text
     if (!this.#lost.has(key)) this.unreadable = key
     throw new ValueError(`no node has the stored value ${key}`)

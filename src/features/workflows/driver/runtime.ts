@@ -3,8 +3,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal } from '../../../std/signal.ts'
-import { BlobStore } from '../blobs/store.ts'
-import { BlobUpkeep } from '../blobs/upkeep.ts'
+import { RunBlobs } from '../blobs/run-blobs.ts'
 import { limits } from '../limits.ts'
 import { isFinished, isSameIncarnation, type RunSpec, type WorkflowTables } from '../state/records.ts'
 import { Assignments } from './assignments.ts'
@@ -27,7 +26,7 @@ const reloadMs = 1000
 export class WorkflowRuntime implements RunServices {
   readonly options: RuntimeOptions
   readonly tables: WorkflowTables
-  readonly blobs: BlobStore
+  readonly blobs: RunBlobs
   readonly values = new ValueCache<unknown>(limits.valueBytes)
   readonly definitions: Definitions
   readonly committer: Committer
@@ -37,17 +36,16 @@ export class WorkflowRuntime implements RunServices {
   readonly executor: Executor
   readonly schedules = new Schedules(this)
   readonly #assignments: Assignments
-  readonly #upkeep: BlobUpkeep
   readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention', Job>
   readonly #owned = new ChurningMap<string, OwnedRun>()
   readonly #stopped = new LightSignal()
   readonly #unwatch: () => void
 
   constructor(options: RuntimeOptions) {
-    const { state, self, members } = options
+    const { state } = options
     this.options = options
     this.tables = state.tables
-    this.blobs = new BlobStore({ ...options, node: self.node, nodes: () => members().map(({ node }) => node) })
+    this.blobs = new RunBlobs(options.blobs)
     this.definitions = new Definitions(options)
     this.committer = new Committer(options, this.#stopped)
     this.liveness = new Liveness(options)
@@ -55,7 +53,6 @@ export class WorkflowRuntime implements RunServices {
     this.watchers = new RunWatchers(state.tables)
     this.executor = new Executor(options, this.blobs)
     this.#assignments = new Assignments(options, this.liveness)
-    this.#upkeep = new BlobUpkeep(options, this.blobs)
     this.#jobs = {
       tick: new Job('tick', options, () => this.#tick()),
       assignments: new Job('assignments', options, () => this.#assignments.reassign()),
@@ -65,13 +62,11 @@ export class WorkflowRuntime implements RunServices {
     this.#unwatch = state.watch(({ keys, restored }) => {
       if (restored) this.executor.stateReplaced()
       this.executor.tasksChanged(keys.tasks)
-      this.#upkeep.changed(keys.blobs)
       for (const id of keys.runs) this.#runChanged(id)
       if (keys.unfinished.size > 0) this.#jobs.tick.runWithin(tickMs)
       if (keys.schedules.size > 0) this.#jobs.schedules.runWithin(0)
       if (keys.finished.size > 0) this.#jobs.retention.runWithin(tickMs)
     })
-    this.#upkeep.changed(this.tables.blobs.keys())
     for (const id of this.tables.unfinished.keys()) this.#runChanged(id)
     this.leadershipChanged()
   }
@@ -85,7 +80,7 @@ export class WorkflowRuntime implements RunServices {
     for (const owned of this.#owned.values()) owned.stop()
     this.#owned.clear()
     this.#stopped.abort()
-    for (const part of [...Object.values(this.#jobs), this.#upkeep, this.executor, this.watchers]) part.stop()
+    for (const part of [...Object.values(this.#jobs), this.executor, this.watchers]) part.stop()
   }
 
   #tick(): number | null {

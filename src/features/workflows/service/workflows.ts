@@ -1,7 +1,7 @@
 /** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
-import { hashOf } from '../blobs/files.ts'
+import { hashOf } from '../../../blobs/keys.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { parseWorkflow } from '../definition/parse.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'

@@ -1,5 +1,5 @@
 /** A run as the API shows it. */
-import type { BlobStore } from '../blobs/store.ts'
+import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { outputOf, publicStatus } from '../core/values.ts'
 import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
@@ -44,7 +44,7 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
 
 /** Loads blobs in order until the size limit of a response is reached. A blob that no node has is left out. */
 export async function loadValues(
-  blobs: BlobStore,
+  blobs: RunBlobs,
   run: string,
   payloads: readonly (Payload | undefined)[],
 ): Promise<ReadValue> {

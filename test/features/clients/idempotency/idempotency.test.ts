@@ -1,8 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import path from 'node:path'
-import { describe, expect, it, onTestFinished } from 'vitest'
-import { AnswerFiles } from '../../../../src/features/clients/idempotency/answer-files.ts'
+import { describe, expect, it } from 'vitest'
 import { callKeyOf } from '../../../../src/features/clients/idempotency/key.ts'
 import { KeyedCalls } from '../../../../src/features/clients/idempotency/keyed-calls.ts'
 import { callKeysState } from '../../../../src/features/clients/idempotency/state.ts'
@@ -10,7 +6,6 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { defaultRoutingPolicy } from '../../../../src/model/routing-policy.ts'
 import { PeerRpc } from '../../../../src/net/peers/rpc.ts'
 import { realClock } from '../../../../src/std/clock.ts'
-import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
@@ -87,23 +82,4 @@ describe('an idempotency key', () => {
     expect(fingerprint('{"id":9007199254740993}')).not.toBe(fingerprint('{"id":9007199254740992}'))
     expect(fingerprint('{"a":[1,2]}')).not.toBe(fingerprint('{"a":[2,1]}'))
   })
-})
-
-it('deletes the oldest answer files, also those of an earlier process, and returns no damaged one', async () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'quorate-answers-'))
-  onTestFinished(() => rmSync(directory, { recursive: true }))
-  let now = Date.now()
-  const open = () =>
-    new AnswerFiles({ directory, ttlMs: 1000, bytesMax: 8, clock: { now: () => now, after: () => null }, log })
-  await open().write('aaaa')
-  const files = open()
-  const read = () => Promise.all(['aaaa', 'bbbb', 'cccc'].map((text) => files.read(sha256Hex(text))))
-  await files.write('bbbb')
-  await files.write('cccc')
-  expect(await read()).toEqual([null, 'bbbb', 'cccc'])
-  writeFileSync(path.join(directory, sha256Hex('bbbb')), 'bb')
-  expect(await read()).toEqual([null, null, 'cccc'])
-  now += 3_600_000
-  await files.sweep()
-  expect(await read()).toEqual([null, null, null])
 })

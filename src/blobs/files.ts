@@ -1,0 +1,146 @@
+/** This node's blobs on disk, as `blobs/KEY` in the data directory. */
+import { createHash, randomUUID } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { mkdir, open, readdir, readFile, rename, rm, stat, type FileHandle } from 'node:fs/promises'
+import path from 'node:path'
+import { syncFolder } from '../cluster/storage/sync-folder.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import { readRange } from '../std/read-range.ts'
+import { answersGroup, groupOf, hashOf, isBlobKey, prefixOf } from './keys.ts'
+import type { BlobKey, Parts, StoredBlob } from './keys.ts'
+
+/** The most that one step of a stream or a transfer holds in memory. */
+export const partBytes = 256 * 1024
+
+export class BlobFiles {
+  readonly #dataDir: string
+  readonly #root: string
+  /** Temporary files of writes in progress. */
+  readonly #writing = new Set<string>()
+
+  constructor(dataDir: string) {
+    this.#dataDir = dataDir
+    this.#root = path.join(dataDir, 'blobs')
+  }
+
+  /**
+   * Writes the parts to a file, which is durable once this resolves. Its key is `prefix` and the hash. With `expected`, other
+   * content is discarded and the result is null. An error of `parts` is passed on as it is.
+   */
+  async add(prefix: string, parts: Parts, expected?: BlobKey): Promise<StoredBlob | null> {
+    const folder = path.dirname(this.#pathOf(prefix + '0'.repeat(64)))
+    const temporary = path.join(folder, `${randomUUID()}.tmp`)
+    const failed = (cause: unknown): never => {
+      throw new OperatingError('storage-failed', `cannot write to ${folder}; check the disk's free space`, { cause })
+    }
+    const create = (): Promise<FileHandle> =>
+      mkdir(folder, { recursive: true, mode: 0o700 })
+        .then(() => open(temporary, 'wx', 0o600))
+        .catch(failed)
+    const hash = createHash('sha256')
+    let handle: FileHandle | undefined
+    let bytes = 0
+    this.#writing.add(temporary)
+    try {
+      for await (const part of parts) {
+        handle ??= await create()
+        hash.update(part)
+        bytes += part.length
+        await handle.writeFile(part).catch(failed)
+      }
+      const key = prefix + hash.digest('hex')
+      if (expected !== undefined && key !== expected) return null
+      handle ??= await create()
+      await handle.sync().catch(failed)
+      await rename(temporary, this.#pathOf(key)).catch(failed)
+      this.#writing.delete(temporary)
+      await Promise.all([...new Set([folder, path.dirname(folder), this.#dataDir])].map(syncFolder)).catch(failed)
+      return { key, bytes }
+    } finally {
+      await handle?.close().catch(() => undefined)
+      if (this.#writing.delete(temporary)) await rm(temporary, { force: true }).catch(() => undefined)
+    }
+  }
+
+  /** Null: missing or damaged. */
+  async read(key: BlobKey): Promise<Buffer | null> {
+    const data = await readFile(this.#pathOf(key)).catch(() => null)
+    return data !== null && key.endsWith(hashOf(data)) ? data : null
+  }
+
+  /** For synchronous cores. Parsing the content blocks for longer than reading it does. */
+  readSync(key: BlobKey): Buffer | null {
+    try {
+      const data = readFileSync(this.#pathOf(key))
+      return key.endsWith(hashOf(data)) ? data : null
+    } catch {
+      return null
+    }
+  }
+
+  /** Not verified. Empty if the blob is missing. */
+  readRange(key: BlobKey, offset: number, length: number): Promise<Uint8Array> {
+    return readRange(this.#pathOf(key), offset, length).catch(() => new Uint8Array())
+  }
+
+  /** Whether the file exists and matches its hash. */
+  async isIntact(key: BlobKey): Promise<boolean> {
+    const handle = await open(this.#pathOf(key)).catch(() => null)
+    if (handle === null) return false
+    const [hash, buffer] = [createHash('sha256'), Buffer.allocUnsafe(partBytes)]
+    try {
+      for (let read = await handle.read(buffer); read.bytesRead > 0; read = await handle.read(buffer))
+        hash.update(buffer.subarray(0, read.bytesRead))
+      return prefixOf(key) + hash.digest('hex') === key
+    } catch {
+      return false
+    } finally {
+      await handle.close()
+    }
+  }
+
+  /** Null if the blob is missing. */
+  sizeOf(key: BlobKey): Promise<number | null> {
+    return stat(this.#pathOf(key)).then(
+      ({ size }) => size,
+      () => null,
+    )
+  }
+
+  async groups(): Promise<string[]> {
+    return [answersGroup, ...(await readdir(this.#root).catch(() => []))]
+  }
+
+  /** Lists a group, and deletes the temporary files that an earlier process left in it. */
+  async scan(group: string): Promise<BlobKey[]> {
+    const folder = this.#folderOf(group)
+    const keys: BlobKey[] = []
+    for (const name of await readdir(folder).catch(() => [])) {
+      const file = path.join(folder, name)
+      if (isBlobKey(`${group}/${name}`)) keys.push(`${group}/${name}`)
+      else if (/^[0-9a-f-]{36}(?:\.tmp)?$/.test(name) && !this.#writing.has(file)) await rm(file, { force: true })
+    }
+    return keys
+  }
+
+  remove(key: BlobKey): Promise<void> {
+    return rm(this.#pathOf(key), { force: true })
+  }
+
+  /** Does nothing while a blob of the group is being written. */
+  async removeGroup(group: string): Promise<void> {
+    const folder = this.#folderOf(group)
+    if ([...this.#writing].some((file) => path.dirname(file) === folder)) return
+    await rm(folder, { recursive: true, force: true })
+  }
+
+  #folderOf(group: string): string {
+    return path.join(group === answersGroup ? this.#dataDir : this.#root, path.basename(group))
+  }
+
+  /** Keys also come from backup files. */
+  #pathOf(key: BlobKey): string {
+    if (!isBlobKey(key)) throw new OperatingError('storage-failed', `invalid blob key ${JSON.stringify(key)}`)
+    return path.join(this.#folderOf(groupOf(key)), path.basename(key))
+  }
+}

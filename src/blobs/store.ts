@@ -1,0 +1,173 @@
+/**
+ * Content-addressed data across the cluster, for what is too large for the Raft log. A feature writes a blob, replicates it to
+ * a majority, and only then commits a command that refers to it. Nodes pull blobs from each other in parts and verify them.
+ */
+import { createHash } from 'node:crypto'
+import pLimit from 'p-limit'
+import type { NodeId } from '../model/ids.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import type { Rpc, RpcMethod } from '../net/peers/rpc.ts'
+import type { LoopPorts } from '../state/reconcile-loop.ts'
+import { partBytes, type BlobFiles } from './files.ts'
+import { prefixOf, type BlobKey, type Parts, type StoredBlob } from './keys.ts'
+import { BlobUpkeep, type BlobSource } from './upkeep.ts'
+
+export type BlobStoreOptions = LoopPorts & {
+  readonly node: NodeId
+  readonly files: Pick<BlobFiles, keyof BlobFiles>
+  readonly rpc: Rpc
+  readonly voters: () => readonly NodeId[]
+  readonly nodes: () => readonly NodeId[]
+  /** Resolves once this node's state includes every committed command. */
+  readonly barrier: () => Promise<unknown>
+}
+
+// These wire labels were released when only workflows had blobs.
+const readBlob: RpcMethod<{ key: string; offset: number; length: number }, Uint8Array> = { name: 'workflows.read-blob' }
+/** Asks a node to fetch a blob from the requester. */
+const copyBlob: RpcMethod<StoredBlob, null> = { name: 'workflows.copy-blob' }
+
+const largeBytes = 32 * 1024 * 1024
+/** Two minutes, and a second for each megabyte. */
+const copyTimeoutMs = (bytes: number): number => 120_000 + Math.ceil(bytes / 1000)
+
+export class BlobStore {
+  readonly files: BlobStoreOptions['files']
+  readonly #options: BlobStoreOptions
+  readonly #upkeep: BlobUpkeep
+  /** Large transfers queue separately, so that they never delay small ones. */
+  readonly #limits = { small: pLimit(8), large: pLimit(4) }
+  readonly #fetching = new Map<BlobKey, Promise<void>>()
+
+  constructor(options: BlobStoreOptions) {
+    const { rpc, files } = options
+    this.#options = options
+    this.files = files
+    this.#upkeep = new BlobUpkeep({ ...options, fetch: (blob) => this.fetch(blob) })
+    rpc.handle(readBlob, ({ key, offset, length }) => files.readRange(key, offset, length))
+    rpc.handle(copyBlob, (blob, { from }) => this.fetch(blob, from).then(() => null))
+  }
+
+  /**
+   * Makes the store repair the blobs that a feature refers to, and keep them from collection. Call it while the node starts.
+   * Returns the function that reports keys which were added to or deleted from `source.referenced`.
+   */
+  register(source: BlobSource): (changed: Iterable<BlobKey>) => void {
+    return this.#upkeep.register(source)
+  }
+
+  /** Suspends the collection of some blobs on this node, for a long read. Returns the function that resumes it. */
+  pin(keys: readonly BlobKey[]): () => void {
+    return this.#upkeep.pin(keys)
+  }
+
+  /** Stores a blob on this node alone. `prefix` is `GROUP/` or `GROUP/TAG-`. */
+  async write(prefix: string, content: string | Uint8Array | Parts): Promise<StoredBlob> {
+    const data = typeof content === 'string' ? Buffer.from(content) : content
+    const blob = (await this.files.add(prefix, data instanceof Uint8Array ? [data] : data)) as StoredBlob
+    this.#upkeep.stored(blob.key)
+    return blob
+  }
+
+  /** Resolves once a majority of the voters has a blob of this node on disk. Rejects with `no-quorum`. */
+  replicate({ key, bytes }: StoredBlob, timeoutMs = copyTimeoutMs(bytes)): Promise<void> {
+    const { rpc, node } = this.#options
+    const voters = this.#options.voters()
+    return new Promise((resolve, reject) => {
+      let stored = 0
+      const copies = voters.map(async (voter) => {
+        if (voter !== node) await rpc.request(voter, copyBlob, { key, bytes }, { timeoutMs })
+        if (++stored > voters.length / 2) resolve()
+      })
+      void Promise.allSettled(copies).then(() => {
+        const message = `only ${stored} of ${voters.length} voters stored a value of ${bytes} bytes; check the nodes and their disks`
+        reject(new OperatingError('no-quorum', message, { retry: 'after' }))
+      })
+    })
+  }
+
+  /**
+   * Leaves a verified copy on this node, asking `source` first. Rejects with `not-found` only if every node answered that it
+   * has none.
+   */
+  fetch(blob: StoredBlob, source?: NodeId): Promise<void> {
+    const { key, bytes } = blob
+    const limit = bytes > largeBytes ? this.#limits.large : this.#limits.small
+    this.#upkeep.stored(key)
+    const fetching =
+      this.#fetching.get(key) ??
+      limit(async () => {
+        if (!(await this.files.isIntact(key))) await this.#download(blob, source)
+      }).finally(() => this.#fetching.delete(key))
+    this.#fetching.set(key, fetching)
+    return fetching
+  }
+
+  /** The whole content in memory. Use `stream` for a large blob. */
+  async read(blob: StoredBlob, source?: NodeId): Promise<Buffer> {
+    const data =
+      (await this.files.read(blob.key)) ?? (await this.fetch(blob, source).then(() => this.files.read(blob.key)))
+    if (data === null) throw unreadable(blob.key)
+    return data
+  }
+
+  /** Fetches the blob and yields it in parts. If it is damaged meanwhile, the stream fails before its last part. */
+  async *stream(blob: StoredBlob, source?: NodeId): AsyncGenerator<Uint8Array> {
+    const { key, bytes } = blob
+    const unpin = this.pin([key])
+    try {
+      await this.fetch(blob, source)
+      const hash = createHash('sha256')
+      for (let offset = 0; offset < bytes;) {
+        const part = await this.files.readRange(key, offset, Math.min(partBytes, bytes - offset))
+        hash.update(part)
+        offset += part.length
+        if (part.length === 0 || (offset === bytes && !key.endsWith(hash.digest('hex')))) throw unreadable(key)
+        yield part
+      }
+    } finally {
+      unpin()
+    }
+  }
+
+  stop(): void {
+    this.#upkeep.stop()
+  }
+
+  async #download(blob: StoredBlob, source: NodeId | undefined): Promise<void> {
+    const { node, voters, nodes } = this.#options
+    const { key } = blob
+    const silent: NodeId[] = []
+    for (const peer of new Set([source ?? node, ...voters(), ...nodes()])) {
+      if (peer === node) continue
+      const parts = this.#partsFrom(peer, blob, () => silent.push(peer))
+      if ((await this.files.add(prefixOf(key), parts, key)) !== null) return
+    }
+    if (silent.length === 0) throw new OperatingError('not-found', `no node has the stored value ${key}`)
+    throw new OperatingError('no-quorum', `cannot fetch the stored value ${key}: no answer from ${silent.join(', ')}`, {
+      retry: 'after',
+    })
+  }
+
+  /** Ends early if the peer lacks the blob or fails. The next part travels while one is being written. */
+  async *#partsFrom(peer: NodeId, { key, bytes }: StoredBlob, failed: () => void): AsyncGenerator<Uint8Array> {
+    const request = (offset: number): Promise<Uint8Array | null> => {
+      const range = { key, offset, length: Math.min(partBytes, bytes - offset) }
+      return this.#options.rpc.request(peer, readBlob, range, { timeoutMs: 15_000 }).catch(() => null)
+    }
+    const window: Promise<Uint8Array | null>[] = []
+    for (let requested = 0; requested < bytes || window.length > 0;) {
+      for (; requested < bytes && window.length < partsInFlight; requested += partBytes) window.push(request(requested))
+      const part = await window.shift()
+      if (!part) return failed()
+      if (part.length === 0) return
+      yield part
+    }
+  }
+}
+
+const partsInFlight = 4
+
+function unreadable(key: BlobKey): OperatingError {
+  return new OperatingError('storage-failed', `cannot read the stored value ${key}; check this node's disk`)
+}

@@ -1,0 +1,188 @@
+/** Keeps this node's blob files in line with the state: a voter fetches what it lacks, and unreferenced files are deleted. */
+import { OperatingError } from '../model/operating-error.ts'
+import { ReconcileLoop } from '../state/reconcile-loop.ts'
+import { groupOf, type BlobKey, type StoredBlob } from './keys.ts'
+import type { BlobStoreOptions } from './store.ts'
+
+/** What one feature refers to. Several sources may share a group. */
+export type BlobSource = {
+  /** Sizes by key, usually a replicated table. */
+  readonly referenced: { get(key: BlobKey): number | undefined; keys(): Iterable<BlobKey> }
+  /** Whether the group's owner exists. A group that no source owns is deleted whole. */
+  ownsGroup(group: string): boolean
+  /**
+   * Whether a later command may still refer to an unreferenced blob of an owned group. Otherwise the blob is kept for at least
+   * ten minutes after it was written.
+   */
+  mayBeCommitted(key: BlobKey): boolean
+  /** How long a blob stays after its reference is deleted, for reads in progress. */
+  readonly graceMs: number
+}
+
+type UpkeepOptions = BlobStoreOptions & { readonly fetch: (blob: StoredBlob) => Promise<void> }
+
+const repairDelayMs = 500
+const repairIntervalMs = 5000
+/** A blob is stored before its reference is committed, so an unreferenced one is deleted only when two sweeps find it. */
+const sweepIntervalMs = 600_000
+/** How much one sweep verifies. The next one continues from there. */
+const scrubBytes = 256 * 1024 * 1024
+
+export class BlobUpkeep {
+  readonly #options: UpkeepOptions
+  readonly #sources: BlobSource[] = []
+  readonly #loops: Record<'repair' | 'removal' | 'sweep', ReconcileLoop>
+  /** Referenced blobs that may be missing here. */
+  readonly #unchecked = new Set<BlobKey>()
+  /** When each blob that lost its reference may be deleted. */
+  readonly #released = new Map<BlobKey, { readonly dueAt: number; readonly withGroup: boolean }>()
+  readonly #pins = new Set<{ readonly keys: ReadonlySet<BlobKey>; readonly groups: ReadonlySet<string> }>()
+  /** The keys and groups that the last sweep found unused. */
+  #suspects = new Set<string>()
+  #lastScrubbed: BlobKey = ''
+
+  constructor(options: UpkeepOptions) {
+    this.#options = options
+    this.#loops = {
+      repair: new ReconcileLoop(() => this.#repair(), options),
+      removal: new ReconcileLoop(() => this.#removeReleased(), options),
+      sweep: new ReconcileLoop(() => this.#sweep(), options),
+    }
+    this.#loops.sweep.trigger(repairIntervalMs)
+  }
+
+  register(source: BlobSource): (changed: Iterable<BlobKey>) => void {
+    this.#sources.push(source)
+    const changed = (keys: Iterable<BlobKey>): void => {
+      for (const key of keys) {
+        if (source.referenced.get(key) === undefined) this.#release(key, source)
+        else this.#check(key)
+      }
+    }
+    changed(source.referenced.keys())
+    return changed
+  }
+
+  /** A blob that was written or requested just now may be about to get a reference again. */
+  stored(key: BlobKey): void {
+    this.#released.delete(key)
+    this.#suspects.delete(key)
+    this.#suspects.delete(groupOf(key))
+  }
+
+  pin(keys: readonly BlobKey[]): () => void {
+    const pin = { keys: new Set(keys), groups: new Set(keys.map(groupOf)) }
+    this.#pins.add(pin)
+    return () => {
+      if (this.#pins.delete(pin) && this.#released.size > 0) this.#loops.removal.trigger(repairDelayMs)
+    }
+  }
+
+  stop(): void {
+    for (const loop of Object.values(this.#loops)) loop.stop()
+  }
+
+  #check(key: BlobKey): void {
+    this.#unchecked.add(key)
+    this.#loops.repair.trigger(repairDelayMs)
+  }
+
+  #release(key: BlobKey, source: BlobSource): void {
+    const withGroup = !source.ownsGroup(groupOf(key))
+    const delayMs = withGroup ? repairDelayMs : source.graceMs
+    this.#released.set(key, { dueAt: this.#options.clock.monotonic() + delayMs, withGroup })
+    this.#loops.removal.trigger(delayMs)
+  }
+
+  async #repair(): Promise<void> {
+    const { node, voters, files, fetch } = this.#options
+    // A learner keeps its list, since it may become a voter.
+    const isVoter = voters().includes(node)
+    for (const key of Array.from(this.#unchecked)) {
+      const bytes = this.#sizeOf(key)
+      if (bytes !== undefined && !isVoter) continue
+      this.#unchecked.delete(key)
+      if (bytes === undefined || (await files.sizeOf(key)) === bytes) continue
+      // The next sweep asks again for a blob that no node has.
+      await fetch({ key, bytes }).catch(
+        (error: OperatingError) => error.code === 'not-found' || this.#unchecked.add(key),
+      )
+    }
+    if (this.#unchecked.size > 0) this.#loops.repair.trigger(repairIntervalMs)
+  }
+
+  async #removeReleased(): Promise<void> {
+    const { files, clock } = this.#options
+    for (const [key, { dueAt, withGroup }] of this.#released) {
+      const leftMs = dueAt - clock.monotonic()
+      if (leftMs > 0) this.#loops.removal.trigger(Math.max(leftMs, repairDelayMs))
+      if (leftMs > 0 || this.#isPinned(key)) continue
+      this.#released.delete(key)
+      if (withGroup && this.#isGroupUnused(groupOf(key))) await files.removeGroup(groupOf(key))
+      else if (this.#sizeOf(key) === undefined) await files.remove(key)
+    }
+  }
+
+  /** Finds what changes do not report: blobs that were never committed, were released before a restart, or are damaged. */
+  async #sweep(): Promise<void> {
+    const { files, barrier } = this.#options
+    const stored = new Map<string, BlobKey[]>()
+    for (const group of await files.groups()) stored.set(group, await files.scan(group))
+    const keys = new Set([...stored.values()].flat())
+    // The files are listed before the barrier, so the state includes the commands that preceded their writes.
+    if (keys.size > 0 && !(await barrier().then(() => true, ignoreRefusal)))
+      return this.#loops.sweep.trigger(sweepIntervalMs / 10)
+    const suspects = new Set<string>()
+    for (const [group, members] of stored) {
+      for (const unused of this.#isGroupUnused(group) ? [group] : members.filter((key) => this.#isUnused(key))) {
+        if (!this.#suspects.has(unused)) suspects.add(unused)
+        else if (unused === group) await files.removeGroup(group)
+        else if (this.#isUnused(unused)) await files.remove(unused)
+      }
+    }
+    this.#suspects = suspects
+    for (const { referenced } of this.#sources)
+      for (const key of referenced.keys()) if (!keys.has(key)) this.#check(key)
+    await this.#scrub([...keys].sort())
+    this.#loops.sweep.trigger(sweepIntervalMs)
+  }
+
+  /** Fetching a blob verifies the local copy, and replaces a damaged one. */
+  async #scrub(keys: readonly BlobKey[]): Promise<void> {
+    const rest = keys.filter((key) => key > this.#lastScrubbed)
+    let budget = scrubBytes
+    for (const key of rest) {
+      if (budget <= 0) return
+      const bytes = this.#sizeOf(key)
+      this.#lastScrubbed = key
+      if (bytes === undefined) continue
+      // Opening a small file costs as much as reading a larger one.
+      budget -= Math.max(bytes, 256 * 1024)
+      await this.#options.fetch({ key, bytes }).catch(ignoreRefusal)
+    }
+    this.#lastScrubbed = ''
+  }
+
+  #sizeOf(key: BlobKey): number | undefined {
+    return this.#sources.map(({ referenced }) => referenced.get(key)).find((bytes) => bytes !== undefined)
+  }
+
+  #isPinned(key: BlobKey): boolean {
+    return [...this.#pins].some(({ keys }) => keys.has(key))
+  }
+
+  #isUnused(key: BlobKey): boolean {
+    if (this.#sizeOf(key) !== undefined || this.#isPinned(key)) return false
+    return !this.#sources.some((source) => source.ownsGroup(groupOf(key)) && source.mayBeCommitted(key))
+  }
+
+  #isGroupUnused(group: string): boolean {
+    const isPinned = [...this.#pins].some(({ groups }) => groups.has(group))
+    return !isPinned && !this.#sources.some((source) => source.ownsGroup(group))
+  }
+}
+
+function ignoreRefusal(error: unknown): false {
+  if (error instanceof OperatingError) return false
+  throw error
+}

@@ -1,0 +1,141 @@
+import { randomBytes, randomUUID } from 'node:crypto'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { describe, expect, it } from 'vitest'
+import { encodeBlobs, readBlobs } from '../../src/blobs/backup.ts'
+import { partBytes } from '../../src/blobs/files.ts'
+import { hashOf } from '../../src/blobs/keys.ts'
+import { blobCluster } from './blob-cluster.ts'
+
+/** Registers one source on every node. Only the group `g` has an owner. */
+function withSource(cluster, source = {}) {
+  const referenced = new Map()
+  const groups = new Set(['g'])
+  const listeners = cluster.nodes.map(({ store }) =>
+    store.register({
+      referenced,
+      ownsGroup: (group) => groups.has(group),
+      mayBeCommitted: () => false,
+      graceMs: 5000,
+      ...source,
+    }),
+  )
+  const changed = (key) => listeners.forEach((listener) => listener([key]))
+  return {
+    groups,
+    refer: ({ key, bytes }) => (referenced.set(key, bytes), changed(key)),
+    release: ({ key }) => (referenced.delete(key), changed(key)),
+  }
+}
+
+describe('the blob store', () => {
+  it.each([0, 1, partBytes, 9 * partBytes + 1])('streams %i bytes to another node in bounded parts', async (bytes) => {
+    const { nodes, replies } = blobCluster()
+    const data = randomBytes(bytes)
+    const blob = await nodes[0].store.write('g/', [data.subarray(0, 5), data.subarray(5)])
+    expect(blob).toEqual({ key: `g/${hashOf(data)}`, bytes })
+    expect((await buffer(nodes[1].store.stream(blob))).equals(data)).toBe(true)
+    expect(Math.max(0, ...replies)).toBeLessThanOrEqual(partBytes)
+  })
+
+  it('replicates to a majority, and fails without one', async () => {
+    const { nodes, down } = blobCluster()
+    const [first, second] = [await nodes[0].store.write('g/', 'a'), await nodes[0].store.write('g/', 'b')]
+    down.add('n3')
+    await nodes[0].store.replicate(first)
+    expect(readFileSync(nodes[1].fileOf(first), 'utf8')).toBe('a')
+    down.add('n2')
+    await expect(nodes[0].store.replicate(second)).rejects.toMatchObject({ code: 'no-quorum' })
+  })
+
+  it('skips damaged copies, and tells a lost blob from an unreachable one', async () => {
+    const { nodes, down } = blobCluster()
+    const blob = await nodes[2].store.write('g/', 'good')
+    for (const node of nodes.slice(0, 2)) {
+      await node.store.fetch(blob)
+      writeFileSync(node.fileOf(blob), 'evil')
+    }
+    expect(String(await nodes[0].store.read(blob))).toBe('good')
+    for (const node of [nodes[0], nodes[2]]) rmSync(node.fileOf(blob))
+    await expect(nodes[0].store.read(blob)).rejects.toMatchObject({ code: 'not-found' })
+    down.add('n3')
+    await expect(nodes[0].store.read(blob)).rejects.toMatchObject({ code: 'no-quorum' })
+    expect(readdirSync(path.dirname(nodes[0].fileOf(blob)))).toEqual([])
+  })
+
+  it('passes on the error of a stream, and keeps nothing of it', async () => {
+    const [{ store, dataDir }] = blobCluster().nodes
+    async function* broken() {
+      yield Buffer.from('a')
+      throw new Error('upload aborted')
+    }
+    await expect(store.write('g/', broken())).rejects.toThrow('upload aborted')
+    expect(readdirSync(path.join(dataDir, 'blobs/g'))).toEqual([])
+    await expect(store.write('../', 'a')).rejects.toThrow('invalid blob key')
+  })
+
+  it('repairs missing and damaged copies without being asked', async () => {
+    const cluster = blobCluster()
+    const [one, two, three] = cluster.nodes
+    const blob = await one.store.write('g/', 'good')
+    withSource(cluster).refer(blob)
+    const isSound = () =>
+      expect([two, three].map((node) => readFileSync(node.fileOf(blob), 'utf8'))).toEqual(['good', 'good'])
+    await cluster.until(isSound)
+    rmSync(two.fileOf(blob))
+    writeFileSync(three.fileOf(blob), 'evil')
+    await cluster.until(isSound, 60_000)
+  })
+
+  it('collects only what is neither referenced, pinned nor pending', async () => {
+    const cluster = blobCluster(['n1'])
+    const [{ store, fileOf, dataDir }] = cluster.nodes
+    const [kept, pinned, pending, released, abandoned] = await Promise.all(
+      ['a', 'b', 'c', 'd', 'e'].map((text) => store.write('g/', text)),
+    )
+    await store.write('orphan/', 'f')
+    writeFileSync(path.join(dataDir, 'blobs/g', `${randomUUID()}.tmp`), 'left by a crash')
+    const source = withSource(cluster, { mayBeCommitted: (key) => key === pending.key })
+    for (const blob of [kept, pinned, released]) source.refer(blob)
+    const unpin = store.pin([pinned.key])
+    for (const blob of [pinned, released]) source.release(blob)
+    await cluster.until(() => expect(existsSync(fileOf(released))).toBe(false))
+    expect(existsSync(fileOf(abandoned))).toBe(true)
+    const stored = () => new Set(readdirSync(path.join(dataDir, 'blobs'), { recursive: true }))
+    await cluster.until(() => expect(stored()).toEqual(new Set(['g', kept.key, pinned.key, pending.key])), 60_000)
+    unpin()
+    await cluster.until(() => expect(existsSync(fileOf(pinned))).toBe(false))
+    source.groups.clear()
+    source.release(kept)
+    await cluster.until(() => expect(stored().size).toBe(0))
+  })
+
+  it('reads the folders of version 0.2.0', async () => {
+    const [{ store, dataDir }] = blobCluster(['n1']).nodes
+    for (const [folder, group, tag] of [
+      ['answers', 'answers', ''],
+      ['blobs/run', 'run', '0123456789abcdef-'],
+    ]) {
+      mkdirSync(path.join(dataDir, folder), { recursive: true })
+      writeFileSync(path.join(dataDir, folder, tag + hashOf('old')), 'old')
+      expect(String(await store.read({ key: `${group}/${tag}${hashOf('old')}`, bytes: 3 }))).toBe('old')
+    }
+  })
+})
+
+it('copies blobs through a backup file, and detects a damaged one', async () => {
+  const { nodes, root } = blobCluster()
+  const [{ store }, target] = nodes
+  const data = randomBytes(2 * partBytes + 3)
+  const blobs = [await store.write('g/', data), { key: `g/${hashOf('gone')}`, bytes: 4 }]
+  const encoded = await buffer(encodeBlobs(blobs, async (blob) => (blob === blobs[0] ? store.stream(blob) : null)))
+  const file = path.join(root, 'backup')
+  writeFileSync(file, Buffer.concat([Buffer.from('snapshot'), encoded]))
+  expect(await readBlobs(file, blobs, target.store.files)).toEqual([blobs[1]])
+  expect(readFileSync(target.fileOf(blobs[0])).equals(data)).toBe(true)
+  for (const at of [0, 100, encoded.length - 1]) {
+    writeFileSync(file, encoded.with(at, encoded[at] ^ 1))
+    await expect(readBlobs(file, blobs)).rejects.toThrow('is corrupted')
+  }
+})
