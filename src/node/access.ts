@@ -2,18 +2,18 @@
 import type { AuthenticationOptions } from '../api/http/authentication.ts'
 import { Authenticator } from '../features/security/access/authenticator.ts'
 import { Authorizer } from '../features/security/access/authorizer.ts'
-import { authorizeCalls, authorizeOperations, chargedDenial } from '../features/security/access/enforcement.ts'
+import { chargedDenial } from '../features/security/access/enforcement.ts'
 import { handleAccess } from '../features/security/access/handlers.ts'
 import type { Authenticate } from '../features/security/access/hook.ts'
 import { OpenResponses } from '../features/security/access/open-responses.ts'
 import { PolicyStore } from '../features/security/access/policy-store.ts'
 import { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { StalenessGate } from '../features/security/access/staleness-gate.ts'
-import { recheckAfterCatchUp, StartGate } from '../features/security/access/start-gate.ts'
+import { StartGate } from '../features/security/access/start-gate.ts'
 import { accessState } from '../features/security/access/state.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
-import type { NodeBase, NodeParts } from './parts.ts'
+import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
 export function makeAuthorizer(
@@ -25,20 +25,28 @@ export function makeAuthorizer(
   return new Authorizer(policies, () => catalog.current(), operations)
 }
 
-/** Runs before any feature starts, so that nothing can act unchecked. */
 export function startAccess(
-  parts: NodeParts,
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catchUp'
+    | 'reloader'
+    | 'events'
+    | 'tracer'
+    | 'operations'
+    | 'access'
+    | 'peers'
+    | 'gateway'
+  >,
   audit: AuditRecorder,
   hook: Authenticate | undefined,
-): AuthenticationOptions {
-  const { node, access, cluster, operations, calls, peers, servers, gateway, stops, clock, log } = parts
+): { limiter: RateLimiter; authentication: AuthenticationOptions } {
+  const { node, access, cluster, operations, peers, gateway, stops, clock, log } = parts
   const { policies } = access
   const { rpc } = peers
   const members = (): NodeId[] => cluster.state.members().map((member) => member.node)
   const limiter = new RateLimiter({ node, members, isReachable: (other) => peers.reachable(other), rpc, clock })
   const startGate = wireStartGate(parts)
-  operations.intercept(authorizeOperations(access, limiter))
-  calls.before(authorizeCalls(access, limiter, (server) => servers.policyOf(server)))
   access.onDenied((context, action, target) => {
     void chargedDenial(access, limiter, context, action).then(({ code }) => audit.denied(context, action, target, code))
   })
@@ -49,7 +57,7 @@ export function startAccess(
   const responses = new OpenResponses(policies, staleness, clock)
   stops.add('open-responses', () => responses.stop())
   const authenticator = new Authenticator({ policies, hook, clock, log })
-  return {
+  const authentication: AuthenticationOptions = {
     access,
     tracer: parts.tracer,
     authenticator,
@@ -59,11 +67,11 @@ export function startAccess(
     onRefused: (context, ...denial) => audit.denied(context, 'authenticate', ...denial),
     log,
   }
+  return { limiter, authentication }
 }
 
-function wireStartGate(parts: NodeParts): StartGate {
-  const { config, access, consensus, catchUp, operations, peers, clock } = parts
-  operations.intercept(recheckAfterCatchUp(access, () => catchUp.isDone))
+function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'>): StartGate {
+  const { config, access, consensus, catchUp, peers, clock } = parts
   return new StartGate({
     start: consensus.hadState ? 'restart' : config.cluster.bootstrapExpect === null ? 'join' : 'bootstrap',
     isCaughtUp: () => catchUp.isDone,
@@ -76,7 +84,7 @@ function wireStartGate(parts: NodeParts): StartGate {
   })
 }
 
-function replicateSettings(parts: NodeParts): void {
+function replicateSettings(parts: Parts<'consensus' | 'catchUp' | 'reloader' | 'events' | 'access'>): void {
   const { access, consensus, catchUp, reloader, events, stops } = parts
   const { policies } = access
   const loop = new ReconcileLoop(async () => {

@@ -18,11 +18,28 @@ import type { Usage } from '../features/observability/history/process-usage.ts'
 import { serverViews } from '../features/servers/registry/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeId } from '../model/ids.ts'
-import { memberIds, type Measurements } from './history.ts'
-import type { NodeParts } from './parts.ts'
+import { memberIds } from './history.ts'
+import type { Parts } from './parts.ts'
 import { serverViewParts } from './servers.ts'
 
-export function startAlerts(parts: NodeParts, { recorder, processes }: Measurements): Alerts {
+export function startAlerts(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'drainingMembers'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+    | 'history'
+  >,
+): Alerts {
+  const { recorder, processes } = parts.history
   const { node, config, cluster, peers, reloader, events, metrics, stops, clock } = parts
   let settings = config.alerts
   const canSend = (): boolean => settings.enabled && settings.webhook.url !== null
@@ -70,7 +87,7 @@ export function startAlerts(parts: NodeParts, { recorder, processes }: Measureme
 
 const senderKey = 'alerts.webhook'
 
-function membershipConditions(parts: NodeParts): Condition[] {
+function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers'>): Condition[] {
   const { node, config, consensus, cluster, peers } = parts
   const { raft } = consensus.status()
   const voters = raft?.configuration.voters ?? []
@@ -95,7 +112,11 @@ function machineLimits(): Usage {
   return { cores: availableParallelism(), bytes: Math.min(totalmem(), process.constrainedMemory() || Infinity) }
 }
 
-function observeResources({ config, consensus, servers }: NodeParts, used: Usage, machine: Usage): ResourceObservation {
+function observeResources(
+  { config, consensus, servers }: Parts<'consensus' | 'servers'>,
+  used: Usage,
+  machine: Usage,
+): ResourceObservation {
   const { counters, isDiskFull } = consensus.status()
   const { cpu, memory } = config.node.capacity
   const heap = getHeapStatistics()

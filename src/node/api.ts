@@ -2,16 +2,20 @@ import type { InvariantError } from '../std/assert.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { makeAdmin } from '../api/http/admin.ts'
 import { makeHttpFront } from '../api/http/http-front.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 import type { RequestListener } from 'node:http'
 import { contextOf, type AuthenticationOptions } from '../api/http/authentication.ts'
 
 /** Builds the listener for all HTTP requests. */
-export function wireApi(parts: NodeParts, authentication: AuthenticationOptions): RequestListener {
+export function wireApi(
+  parts: Parts<'failed' | 'traffic' | 'operations' | 'draining' | 'gateway'>,
+  authentication: AuthenticationOptions,
+): RequestListener {
   const { config, operations, draining, traffic, gateway, failed, clock, log } = parts
   const admin = makeAdmin({
     operations,
     contextOf,
+    holdDrain: (outgoing) => traffic.beginUntilClosed(outgoing),
     clock,
     log,
     health: config.http.health,
@@ -21,5 +25,5 @@ export function wireApi(parts: NodeParts, authentication: AuthenticationOptions)
 }
 
 function broken(cause: InvariantError): OperatingError {
-  return new OperatingError('internal', 'an invariant of this node broke; it stops before it does harm', { cause })
+  return new OperatingError('internal', 'internal invariant violated; the node is stopping', { cause })
 }

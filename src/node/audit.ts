@@ -7,10 +7,12 @@ import { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { auditState } from '../features/security/audit/state.ts'
 import type { NodeId } from '../model/ids.ts'
 import { systemContext } from '../model/principal.ts'
-import type { NodeNetwork, NodeParts } from './parts.ts'
+import type { NodeParts, Parts } from './parts.ts'
 
-/** Wires the audit log. It starts before authorization, to see denials, and before the gateway, to outlive the last call. */
-export function startAudit(parts: NodeNetwork, calls: NodeParts['calls']): AuditRecorder {
+/** Wires the audit log. It starts before the gateway, to outlive the last call. */
+export function startAudit(
+  parts: Parts<'consensus' | 'cluster' | 'reloader' | 'metrics' | 'operations' | 'access' | 'peers'>,
+): AuditRecorder {
   const { node, access, consensus, cluster, operations, peers, reloader, metrics, stops, clock, random, log } = parts
   let settings = parts.config.audit
   const config = (): typeof settings => settings
@@ -19,11 +21,8 @@ export function startAudit(parts: NodeNetwork, calls: NodeParts['calls']): Audit
   const auditLog = new AuditLog({ node, files, state: cluster.module(auditState), config, clock, random, log })
   const onDenial = registerMetrics(metrics.registry, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
-  const recorder = new AuditRecorder({ auditLog, config, isEnabled, isWatching, onDenial, clock })
+  const recorder = new AuditRecorder({ auditLog, operations, config, isEnabled, isWatching, onDenial, clock })
 
-  operations.intercept(recorder.interceptor)
-  calls.before(recorder.guard)
-  calls.after((end) => recorder.callEnded(end))
   const members = (): NodeId[] => [...new Set([node, ...cluster.state.members().map((member) => member.node)])].sort()
   handleAudit(operations, { auditLog, files, isEnabled, members, ready: consensus.regained, rpc: peers.rpc })
 

@@ -2,9 +2,14 @@
 import { backedUpBlobs, type TableReader } from '../features/cluster/backup/backed-up-blobs.ts'
 import { handleBackup } from '../features/cluster/backup/handlers.ts'
 import { stateModules } from '../features/state-modules.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
-export function wireBackup({ cluster, consensus, blobs, operations }: NodeParts): void {
+export function wireBackup({
+  cluster,
+  consensus,
+  blobs,
+  operations,
+}: Parts<'cluster' | 'consensus' | 'blobs' | 'operations'>): void {
   const read: TableReader = (name) => {
     const [moduleName, table = ''] = name.split('.')
     const module = stateModules.find((each) => each.name === moduleName)

@@ -1,13 +1,19 @@
 import { BuiltinServer, type BuiltinOptions } from '../api/mcp-tools/server.ts'
 import { parseObject } from '../mcp/protocol/json-rpc.ts'
 import { builtinServerName } from '../model/builtin-server.ts'
-import type { NodeParts } from './parts.ts'
+import type { NodeParts, Parts } from './parts.ts'
 import { SuspendedCalls } from '../mcp/upstream/eras/suspended-calls.ts'
 import { resumingAnywhere } from '../api/mcp-tools/stateless-calls.ts'
+import type { Stage } from '../std/stage.ts'
+import type { Receive } from '../mcp/calls/stages.ts'
 
-/** Offers the operations as the server `quorate`. Call it after all operations are registered. */
-export function wireBuiltinServer(parts: NodeParts): void {
-  const { node, catalog, calls, sessions, reloader } = parts
+/** Offers the operations as the server `quorate`. Call `publish` after all operations are registered. */
+export function wireBuiltinServer(
+  parts: Parts<
+    'catalog' | 'sessions' | 'traffic' | 'reloader' | 'operations' | 'servers' | 'peers' | 'sessionSettings'
+  >,
+): { serveBuiltinTools: Stage<Receive>; publish(): void } {
+  const { node, catalog, sessions, reloader } = parts
   const { resumableCalls } = parts.servers
   const requests = parts.sessionSettings.clients
   const options: BuiltinOptions = {
@@ -21,7 +27,6 @@ export function wireBuiltinServer(parts: NodeParts): void {
   let server = new BuiltinServer('off', options)
   const suspended = new SuspendedCalls({
     node,
-    upstreams: { call: (...call) => server.call(...call) },
     respond: (question, response) =>
       requests.receive(
         null,
@@ -33,17 +38,19 @@ export function wireBuiltinServer(parts: NodeParts): void {
     clock: parts.clock,
   })
   parts.stops.add('builtin-server', () => suspended.stop())
-  const stateless = resumingAnywhere(suspended, { self: node, rpc: parts.peers.rpc })
-  calls.serveLocally((name) =>
-    name === builtinServerName
-      ? (call, caller) => resumableCalls.call(call, caller, server.maySuspend(call) ? stateless : server)
-      : null,
-  )
+  const suspending = { call: suspended.suspendForInput((...call) => server.call(...call)) }
+  const stateless = resumingAnywhere(suspending, { self: node, rpc: parts.peers.rpc })
+  const serveBuiltinTools: Stage<Receive> = (next) => (call, caller, delivery) => {
+    if (call.server !== builtinServerName) return next(call, caller, delivery)
+    delivery.node = node
+    caller.routed?.(node)
+    return resumableCalls.call(call, caller, server.maySuspend(call) ? stateless : server)
+  }
 
   const configure = ({ mcp: { builtinTools } }: NodeParts['config']): void => {
     server = new BuiltinServer(builtinTools, options)
     catalog.setLocal(builtinTools === 'off' ? [] : [server.replica()])
   }
   reloader.handle(['mcp.builtinTools'], (config) => () => configure(config))
-  configure(parts.config)
+  return { serveBuiltinTools, publish: () => configure(parts.config) }
 }

@@ -8,10 +8,12 @@ import { ServerTokens } from '../features/security/credentials/server-tokens.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { within } from '../std/within.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Gives HTTP servers their OAuth tokens. It must run before servers start. */
-export function wireCredentials(parts: NodeParts): void {
+export function wireCredentials(
+  parts: Parts<'consensus' | 'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>,
+): void {
   const { node, peers, events, clock, log } = parts
   const { registry, upstreams, replicas } = parts.servers
   const state = parts.cluster.module(credentialsState)

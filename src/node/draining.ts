@@ -1,10 +1,14 @@
 import type { NodeId } from '../model/ids.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { Draining } from '../features/cluster/drain/draining.ts'
-import type { NodeBase, NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Connects the drain lifecycle to the parts that it stops. `parts` is called only after the node has started. */
-export function wireDraining(base: NodeBase, parts: () => NodeParts, left: () => void): Draining {
+export function wireDraining(
+  base: Parts<'consensus' | 'cluster' | 'traffic' | 'drainingMembers' | 'catchUp' | 'events'>,
+  parts: () => Parts<'gateway' | 'servers' | 'selfReport' | 'toolCalls' | 'peers' | 'nodeCommands'>,
+  left: () => void,
+): Draining {
   const { node, config, traffic, cluster, catchUp, drainingMembers, events, clock, log } = base
   const { leadership } = base.consensus
   // Without a leader nobody starts a replacement, but an election or this node's own handover is worth waiting for.

@@ -5,7 +5,6 @@ import { startServers } from './servers.ts'
 import { startUpgrades } from './upgrades.ts'
 import { wireWorkflows } from './workflows.ts'
 import { startSecretRotation } from './secret-rotation.ts'
-import { wireBuiltinServer } from './builtin-server.ts'
 import { wireQueries } from './queries.ts'
 import { wireCredentials } from './credentials.ts'
 import { wirePinning } from './pinning.ts'
@@ -14,7 +13,6 @@ import { wireModernMcp } from './modern-mcp.ts'
 /** Starts the features in order, before the node serves HTTP. Each registers its own stop with `parts.stops`. */
 export async function startFeatures(parts: NodeParts): Promise<void> {
   for (const start of features) await start(parts)
-  wireBuiltinServer(parts)
 }
 
 const features: readonly ((parts: NodeParts) => unknown)[] = [

@@ -1,12 +1,26 @@
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { makeGateway } from '../mcp/gateway/gateway.ts'
 import { refreshOwners, serveListRefreshes } from '../features/clients/tools/list-refresh.ts'
-import type { NodeNetwork, NodeParts } from './parts.ts'
+import type { NodeParts, Parts } from './parts.ts'
 import { withAuthenticatedHandoffs } from '../features/security/access/handoffs.ts'
 import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
 
 /** Builds the MCP endpoints. */
-export function wireGateway(parts: NodeNetwork, calls: Dispatch): NodeParts['gateway'] {
+export function wireGateway(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'nextCallId'
+    | 'traffic'
+    | 'access'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+  >,
+  calls: Dispatch,
+): NodeParts['gateway'] {
   const { config, version, node, sessions, catalog, cluster, traffic, peers, nextCallId, draining, clock, log } = parts
   const settings = cluster.module(sessionSettingsState).tables
   serveListRefreshes({ rpc: peers.rpc, upstreams: parts.servers.upstreams, catalog, nextCallId, clock })

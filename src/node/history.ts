@@ -5,12 +5,10 @@ import { ProcessUsage } from '../features/observability/history/process-usage.ts
 import { Recorder, type Gauge } from '../features/observability/history/recorder.ts'
 import { HistoryStore } from '../features/observability/history/store.ts'
 import { compareIds, type NodeId } from '../model/ids.ts'
-import type { NodeParts } from './parts.ts'
+import type { NodeParts, Parts } from './parts.ts'
 
-export type Measurements = { readonly recorder: Recorder; readonly processes: ProcessUsage }
-
-export function startHistory(parts: NodeParts): Measurements {
-  const { node, config, consensus, servers, peers, calls, operations, stops, clock, log } = parts
+export function startHistory(parts: Parts<'consensus' | 'operations' | 'servers' | 'peers'>): NodeParts['history'] {
+  const { node, config, consensus, servers, peers, operations, stops, clock, log } = parts
   const store = new HistoryStore(path.join(config.node.dataDir, 'history'), log)
   const processes = new ProcessUsage(() => servers.upstreams.processes(), clock)
   const recorder = new Recorder({
@@ -20,7 +18,6 @@ export function startHistory(parts: NodeParts): Measurements {
     clock,
   })
   stops.add('history', () => recorder.stop().then(() => store.close()))
-  calls.after((end) => recorder.callEnded(end))
   handleHistory(operations, {
     store,
     rpc: peers.rpc,
@@ -32,12 +29,12 @@ export function startHistory(parts: NodeParts): Measurements {
 }
 
 /** This node and every node in the Raft configuration, sorted. */
-export function memberIds({ node, consensus }: NodeParts): NodeId[] {
+export function memberIds({ node, consensus }: Parts<'consensus'>): NodeId[] {
   const { voters = [], votersOutgoing = [], learners = [] } = consensus.status().raft?.configuration ?? {}
   return [...new Set([node, ...voters, ...votersOutgoing, ...learners])].sort(compareIds)
 }
 
-function* nodeGauges({ consensus, servers }: NodeParts): Generator<Gauge> {
+function* nodeGauges({ consensus, servers }: Parts<'consensus' | 'servers'>): Generator<Gauge> {
   const { capacity, inUse, active, queued } = servers.admission.usage()
   const { diskFreeBytes } = consensus.status().counters
   yield ['active', '', active]

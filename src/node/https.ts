@@ -2,10 +2,14 @@ import { Gauge } from 'prom-client'
 import type { HttpListener } from '../api/http/http-listener.ts'
 import type { ServerCertificate } from '../config/certificates.ts'
 import { CertificateWatcher } from '../features/security/tls/certificate-watcher.ts'
-import type { NodeBase } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Reloads the HTTP listener's certificate and reports when it expires. */
-export function watchCertificate(base: NodeBase, http: HttpListener, certificate: ServerCertificate): void {
+export function watchCertificate(
+  base: Parts<'reloader' | 'events' | 'metrics'>,
+  http: HttpListener,
+  certificate: ServerCertificate,
+): void {
   const { config, node, events, reloader, metrics, stops, clock, log } = base
   const watcher = new CertificateWatcher(config.tls, certificate, {
     apply: (next) => http.setCertificate(next),

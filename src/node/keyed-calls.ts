@@ -3,10 +3,13 @@ import { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { callKeysState } from '../features/clients/idempotency/state.ts'
 import type { Router } from '../mcp/routing/router.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { NodeNetwork } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Wires the deduplication of calls by idempotency key. */
-export function wireKeyedCalls(parts: NodeNetwork, router: Router): KeyedCalls {
+export function wireKeyedCalls(
+  parts: Parts<'blobs' | 'cluster' | 'nextCallId' | 'traffic' | 'servers' | 'peers'>,
+  router: Router,
+): KeyedCalls {
   const { config, node, cluster, peers, servers, traffic, nextCallId, stops, clock, log } = parts
   const { rpc } = peers
   const ttlMs = config.orchestration.idempotencyTtlMs

@@ -6,10 +6,13 @@ import { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import { Publisher } from '../features/servers/registry/publisher.ts'
 import { goneByGossip } from '../features/cluster/membership/removal.ts'
 import { SelfReport } from '../features/cluster/membership/self-report.ts'
-import type { NodeNetwork, MembershipParts } from './parts.ts'
+import type { MembershipParts, Parts } from './parts.ts'
 
 /** Starts the drivers that publish this node and track the other members. */
-export function wireMembership(parts: NodeNetwork, calls: Dispatch): MembershipParts {
+export function wireMembership(
+  parts: Parts<'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'events' | 'servers' | 'peers'>,
+  calls: Dispatch,
+): MembershipParts {
   const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
   const { drainingMembers, events, failed, stops, clock, random, log } = parts
   const member = { addresses: peers.addresses, labels: config.node.labels, version, startedAt }
@@ -20,7 +23,7 @@ export function wireMembership(parts: NodeNetwork, calls: Dispatch): MembershipP
     consensus: () => consensus.status(),
     cluster,
     calls: () => ({ ...calls.counters, active: calls.counters.active + servers.servedActive() }),
-    takeServers: () => servers.takeServed(),
+    takeServers: () => servers.measurements.take(),
     clock,
   })
   stops.add('self-report', () => selfReport.stop())

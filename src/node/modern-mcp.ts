@@ -1,10 +1,16 @@
 import { Counter, Gauge } from 'prom-client'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import type { JsonText } from '../std/json-text.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Carries resource updates to the nodes that hold listen streams, and registers the metrics of stateless requests. */
-export function wireModernMcp({ gateway: { modern }, servers, peers, metrics, log }: NodeParts): void {
+export function wireModernMcp({
+  gateway: { modern },
+  servers,
+  peers,
+  metrics,
+  log,
+}: Parts<'gateway' | 'servers' | 'peers' | 'metrics'>): void {
   peers.rpc.handle(resourceUpdated, ({ stream, message }, { from }) => {
     modern.resourceUpdated(stream, from, message)
     return null

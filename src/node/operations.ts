@@ -3,7 +3,6 @@ import type { Alerts } from '../features/observability/alerts/alerts.ts'
 import { handleKv } from '../features/kv/handlers.ts'
 import { KvStore } from '../features/kv/store.ts'
 import { handleMembership } from '../features/cluster/membership/handlers.ts'
-import { refuseIfDrained } from '../features/cluster/drain/refuse-drained.ts'
 import { OperatorTokens } from '../features/cluster/membership/tokens.ts'
 import { metricsSample } from '../features/observability/status/collect-metrics.ts'
 import type { SampledParts } from '../features/observability/status/collect-metrics.ts'
@@ -13,17 +12,43 @@ import { handleSessions } from '../features/clients/sessions/handlers.ts'
 import { handleTools } from '../features/clients/tools/handlers.ts'
 import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './backup.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 import { stateWarnings } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
 import { startAlerts } from './alerts.ts'
-import { startHistory } from './history.ts'
 
 /** Registers the operations of the core features. */
-export function wireOperations(parts: NodeParts): void {
+export function wireOperations(
+  parts: Parts<
+    | 'blobs'
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'traffic'
+    | 'drainingMembers'
+    | 'catchUp'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'access'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'namings'
+    | 'directory'
+    | 'publisher'
+    | 'autopilot'
+    | 'nodeCommands'
+    | 'calls'
+    | 'toolCalls'
+    | 'history'
+    | 'gateway'
+  >,
+): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
-  const admit = (): void => refuseIfDrained(node, parts.draining)
-  const alerts = startAlerts(parts, startHistory(parts))
+  const alerts = startAlerts(parts)
   const views = nodeStatus(parts, alerts)
   const tokens = new OperatorTokens({
     cluster,
@@ -41,14 +66,28 @@ export function wireOperations(parts: NodeParts): void {
   handleMonitoring(operations, { views, alerts, events, scrape })
   handleNodeMetrics(operations, { self: node, rpc: parts.peers.rpc, isMember, scrape })
   handleMembership(operations, { ...parts, views, tokens, leadership: consensus.leadership })
-  handleTools(operations, { catalog: (context) => access.inventory(context), toolCalls, admit })
+  handleTools(operations, { catalog: (context) => access.inventory(context), toolCalls })
   handleSessions(operations, parts.sessions)
-  handleKv(operations, new KvStore(cluster, admit))
+  handleKv(operations, new KvStore(cluster))
   wireBackup(parts)
   handleOpenApi(operations, parts.version)
 }
 
-function nodeStatus(parts: NodeParts, alerts: Alerts): NodeStatus {
+function nodeStatus(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'drainingMembers'
+    | 'catchUp'
+    | 'access'
+    | 'draining'
+    | 'peers'
+    | 'namings'
+    | 'publisher'
+    | 'autopilot'
+  >,
+  alerts: Alerts,
+): NodeStatus {
   const { consensus, peers, namings, catchUp, publisher, stops } = parts
   return new NodeStatus({
     ...parts,
@@ -67,7 +106,21 @@ function nodeStatus(parts: NodeParts, alerts: Alerts): NodeStatus {
   })
 }
 
-function sampledParts(parts: NodeParts, tokens: OperatorTokens): SampledParts {
+function sampledParts(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'sessions'
+    | 'traffic'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'autopilot'
+    | 'calls'
+    | 'gateway'
+  >,
+  tokens: OperatorTokens,
+): SampledParts {
   const { consensus, peers } = parts
   const { leadership, snapshots, checks } = consensus
   const { upstreams, resumableCalls, notificationQueues } = parts.servers

@@ -10,7 +10,9 @@ import type { Model } from '../features/clients/query/model.ts'
 import type { Config } from '../config/schema.ts'
 import type { makeGateway } from '../mcp/gateway/gateway.ts'
 import type { Log } from '../std/log/log.ts'
-import type { startAutopilot } from './autopilot.ts'
+import type { AutopilotDriver } from '../features/cluster/membership/autopilot.ts'
+import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
+import type { Recorder } from '../features/observability/history/recorder.ts'
 import type { CatchUp } from '../state/catch-up.ts'
 import type { ClientSessions } from '../features/clients/sessions/client-sessions.ts'
 import type { ClusterEvents } from '../features/observability/events/cluster-events.ts'
@@ -34,6 +36,7 @@ import type { CallId } from '../model/ids.ts'
 import type { Authorizer } from '../features/security/access/authorizer.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
+import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 
 /** The parts of a node, by the stage of its start at which they exist. These exist once consensus has started. */
 export type NodeBase = {
@@ -53,6 +56,7 @@ export type NodeBase = {
   readonly isLeader: () => boolean
   readonly sessions: ClientSessions
   readonly nextCallId: () => CallId
+  readonly waiting: WaitingCalls
   readonly traffic: Traffic
   readonly drainingMembers: DrainingMembers
   readonly catchUp: CatchUp
@@ -77,7 +81,7 @@ export type MembershipParts = {
   readonly namings: NamingDifferences
   readonly directory: Directory
   readonly publisher: Publisher
-  readonly autopilot: ReturnType<typeof startAutopilot>
+  readonly autopilot: AutopilotDriver
   readonly nodeCommands: NodeCommands
 }
 
@@ -86,7 +90,13 @@ export type NodeParts = NodeNetwork &
   MembershipParts & {
     readonly calls: Dispatch
     readonly toolCalls: ToolCalls
+    readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined
     readonly sessionSettings: SessionSettings
     readonly gateway: ReturnType<typeof makeGateway>
   }
+
+/** What a wiring function takes: the parts that it names, and the node's identity, configuration and ports. */
+export type Parts<Names extends keyof NodeParts> = Pick<NodeParts, Ambient | Names>
+
+type Ambient = 'node' | 'generation' | 'version' | 'config' | 'clock' | 'random' | 'log' | 'stops'

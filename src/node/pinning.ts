@@ -2,10 +2,10 @@ import { Gauge } from 'prom-client'
 import { handlePinning } from '../features/servers/pinning/handlers.ts'
 import { Pins } from '../features/servers/pinning/pins.ts'
 import { pinningState } from '../features/servers/pinning/state.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Gives replicas the approved tool definitions. It must run before servers start. */
-export function wirePinning(parts: NodeParts): void {
+export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>): void {
   const { node, servers, events, clock, random, log } = parts
   const pins = new Pins(parts.cluster.module(pinningState), {
     clock,

@@ -1,4 +1,3 @@
-import { refuseIfDrained } from '../features/cluster/drain/refuse-drained.ts'
 import type { QueryPorts } from '../features/clients/query/answer.ts'
 import { queryRun } from '../features/clients/query/operations.ts'
 import { Activity } from '../features/clients/resources/activity.ts'
@@ -7,18 +6,32 @@ import { handleResources } from '../features/clients/resources/handlers.ts'
 import { handleToolDiscovery } from '../features/clients/tools/discovery.ts'
 import { ToolIndex } from '../features/clients/tools/search-index.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 import { toJsonText } from '../std/json-text.ts'
 
 /** Wires tool search, resource reads, gather, resolve and query. */
-export function wireQueries(parts: NodeParts): void {
-  const { node, access, operations, catalog, servers, sessions, events, reloader, stops, log } = parts
+export function wireQueries(
+  parts: Parts<
+    | 'catalog'
+    | 'sessions'
+    | 'nextCallId'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'access'
+    | 'servers'
+    | 'calls'
+    | 'toolCalls'
+    | 'model'
+    | 'sessionSettings'
+  >,
+): void {
+  const { access, operations, catalog, servers, sessions, events, reloader, stops, log } = parts
   let { config } = parts
   reloader.handle(['gather', 'llm', 'query', 'orchestration.failFast'], (reloaded) => () => void (config = reloaded))
-  const admit = (): void => refuseIfDrained(node, parts.draining)
   const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(catchUpMs))
   const activity = new Activity({
-    admit,
     publish: (kind, data) => events.publish(kind, data),
     metrics: parts.metrics.registry,
     log,
@@ -27,7 +40,6 @@ export function wireQueries(parts: NodeParts): void {
   const ports: QueryPorts = {
     ...parts,
     activity,
-    admit,
     catchUp,
     config: () => config,
     policyOf: servers.policyOf,

@@ -1,10 +1,17 @@
 import { configReload } from '../features/cluster/reload/operations.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
 import { LightSignal } from '../std/signal.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Serves `config reload` and, with `node.watchConfig`, reloads when the file changes. */
-export function startReload({ reloader, operations, config, stops, clock, log }: NodeParts): void {
+export function startReload({
+  reloader,
+  operations,
+  config,
+  stops,
+  clock,
+  log,
+}: Parts<'reloader' | 'operations'>): void {
   operations.register(configReload, () => reloader.reload())
   reloader.handle(['log.level'], (next) => () => log.setLevel?.(next.log.level))
   if (!config.node.watchConfig || reloader.file === undefined) return

@@ -11,13 +11,31 @@ import { handleRouting } from '../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../features/servers/routing/health-events.ts'
 import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
 import { wireKeyedCalls } from './keyed-calls.ts'
-import type { NodeNetwork, NodeParts } from './parts.ts'
-import { traceDispatch } from '../features/observability/tracing/call-spans.ts'
+import type { NodeParts, Parts } from './parts.ts'
+import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 
 /** Builds the path from a call to the replica that serves it. */
-export function wireRouting(parts: NodeNetwork): Pick<NodeParts, 'calls' | 'toolCalls'> {
+export function wireRouting(
+  parts: Parts<
+    | 'blobs'
+    | 'cluster'
+    | 'catalog'
+    | 'isLeader'
+    | 'sessions'
+    | 'nextCallId'
+    | 'waiting'
+    | 'traffic'
+    | 'drainingMembers'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+  >,
+): Pick<NodeParts, 'calls' | 'toolCalls'> & { keyed: KeyedCalls } {
   const { node, cluster, catalog, peers, servers, draining, drainingMembers, sessions } = parts
-  const { config, events, random, isLeader, nextCallId, metrics, stops, clock, log } = parts
+  const { config, events, random, isLeader, nextCallId, stops, clock, log } = parts
   const view = new View({
     self: node,
     state: cluster.state,
@@ -42,8 +60,7 @@ export function wireRouting(parts: NodeNetwork): Pick<NodeParts, 'calls' | 'tool
   })
   const keyed = wireKeyedCalls(parts, router)
   const calls = new Dispatch({
-    trace: traceDispatch(parts),
-    deduplicate: (call, caller, run) => keyed.call(call, caller, run),
+    waiting: parts.waiting,
     view,
     router,
     random,
@@ -54,10 +71,6 @@ export function wireRouting(parts: NodeNetwork): Pick<NodeParts, 'calls' | 'tool
     clock,
     log,
   })
-  calls.after(({ call, outcome, durationMs }) =>
-    metrics.callEnded({ server: call.server, outcome: outcome.kind, seconds: durationMs / 1000 }),
-  )
-
   const healthChanged = wireReporting(parts, calls, keyed.counters)
 
   const subscriptionPins = new SubscriptionPins({ state: cluster.state, view, sessions, isLeader, clock })
@@ -73,11 +86,15 @@ export function wireRouting(parts: NodeNetwork): Pick<NodeParts, 'calls' | 'tool
     },
     nextCallId,
   })
-  return { calls, toolCalls }
+  return { calls, toolCalls, keyed }
 }
 
 /** Wires operations, metrics and events. Returns the function to call when a replica's health may have changed. */
-function wireReporting(parts: NodeNetwork, calls: Dispatch, keyed: Readonly<Record<string, number>>): () => void {
+function wireReporting(
+  parts: Parts<'cluster' | 'catalog' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>,
+  calls: Dispatch,
+  keyed: Readonly<Record<string, number>>,
+): () => void {
   const { node, cluster, catalog, peers, operations, events, metrics, clock } = parts
   const { admission, upstreams } = parts.servers
   const { router } = calls

@@ -4,10 +4,12 @@ import { SecretRotation } from '../features/security/tls/rotation.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { ClusterSecret } from '../net/identity/secret.ts'
 import { keyringState } from '../state/machine/keyring.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Wires rotation of the cluster secret: operations, events and the metric. */
-export function startSecretRotation(parts: NodeParts): void {
+export function startSecretRotation(
+  parts: Parts<'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations' | 'peers'>,
+): void {
   const { node, consensus, cluster, peers, isLeader, operations, events, metrics, stops, clock, random, log } = parts
   const { secrets, sealer } = consensus
   const rotation = new SecretRotation({
@@ -51,7 +53,7 @@ export function startSecretRotation(parts: NodeParts): void {
 }
 
 /** The secret for a new join token. During a rotation, a token would hand out a secret that is about to be retired. */
-export function tokenSecret({ consensus, cluster }: NodeParts): ClusterSecret {
+export function tokenSecret({ consensus, cluster }: Parts<'consensus' | 'cluster'>): ClusterSecret {
   const secret = ClusterSecret.from(consensus.secrets.texts.secret)
   const rotation = cluster.module(keyringState).tables.rotation.get('latest')
   if (rotation?.completedAt !== null && rotation?.from !== secret.id) return secret

@@ -14,10 +14,26 @@ import type { ServerViewParts } from '../features/servers/registry/views.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Starts the registry and placement: this node's servers, its declarations, the scheduler, and their operations. */
-export function startServers(parts: NodeParts): void {
+export function startServers(
+  parts: Parts<
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'drainingMembers'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+  >,
+): void {
   const { node, generation, consensus, cluster, draining, reloader, stops } = parts
   const { registry, placement, runner } = parts.servers
   // The stored state may say that a server is disabled or placed elsewhere.
@@ -46,7 +62,9 @@ const reloadableKeys = [
   ...['loadBalancing', 'healthCheck', 'circuitBreaker', 'retry'].map((key) => `orchestration.${key}`),
 ]
 
-function startScheduler(parts: NodeParts): void {
+function startScheduler(
+  parts: Parts<'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers'>,
+): void {
   const { consensus, cluster, peers, stops, clock, random, log } = parts
   const { registry, placement, replicas } = parts.servers
   const scheduler = new Scheduler({
@@ -73,7 +91,9 @@ function startScheduler(parts: NodeParts): void {
   peers.gossip.onChange(({ key }) => key === drainingKey && scheduler.observe())
 }
 
-export function serverViewParts(parts: NodeParts): ServerViewParts {
+export function serverViewParts(
+  parts: Parts<'cluster' | 'catalog' | 'drainingMembers' | 'draining' | 'servers' | 'peers' | 'calls'>,
+): ServerViewParts {
   const { node, cluster, catalog, peers, calls, clock } = parts
   const { registry, placement, replicas } = parts.servers
   const { placements } = placement.tables
@@ -95,7 +115,22 @@ export function serverViewParts(parts: NodeParts): ServerViewParts {
   }
 }
 
-function serveOperations(parts: NodeParts): void {
+function serveOperations(
+  parts: Parts<
+    | 'cluster'
+    | 'catalog'
+    | 'sessions'
+    | 'drainingMembers'
+    | 'reloader'
+    | 'events'
+    | 'metrics'
+    | 'operations'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+  >,
+): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
   const { registry, placement, upstreams } = parts.servers
   const { placements } = placement.tables
@@ -119,6 +154,9 @@ function serveOperations(parts: NodeParts): void {
   })
 }
 
-function isDraining({ node, draining, drainingMembers }: NodeParts, other: NodeId): boolean {
+function isDraining(
+  { node, draining, drainingMembers }: Parts<'drainingMembers' | 'draining'>,
+  other: NodeId,
+): boolean {
   return other === node ? draining.phase !== 'serving' : drainingMembers.has(other)
 }

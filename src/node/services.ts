@@ -28,6 +28,10 @@ import { startAudit } from './audit.ts'
 import { requireConnections } from '../features/servers/registry/require-connections.ts'
 import { startTracing } from './tracing.ts'
 import type { NodeOptions, RunningNode } from './node.ts'
+import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
+import { wireBuiltinServer } from './builtin-server.ts'
+import { declarePipelines } from './call-pipeline.ts'
+import { startHistory } from './history.ts'
 
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
 export type Foundation = Pick<
@@ -64,6 +68,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   })
   stops.add('sessions', () => sessions.stop())
   const nextCallId = makeCallIds(node, generation)
+  const waiting = new WaitingCalls()
   const traffic = new Traffic(clock)
   const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
@@ -82,7 +87,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('events', () => events.stop())
   const metrics = new Metrics()
   stops.add('metrics', () => metrics.stop())
-  const tracer = await startTracing({ config, node, version, operations, metrics, stops, clock, log })
+  const tracer = await startTracing({ config, node, generation, version, metrics, stops, clock, random, log })
   const base: NodeBase = {
     config,
     version,
@@ -100,6 +105,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     isLeader,
     sessions,
     nextCallId,
+    waiting,
     traffic,
     drainingMembers,
     catchUp,
@@ -133,7 +139,6 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     cluster,
     sessions,
     traffic,
-    tracer,
     takesCalls: () => draining.takesCalls,
     sealer: consensus.sealer,
     publisher: () => publisher,
@@ -148,7 +153,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     version,
     consensus,
     here: servers,
-    waiting: { cancelRequest: (session, requestId) => calls.cancelRequest(session, requestId) },
+    waiting,
     http: httpAddress,
     clock,
     random,
@@ -158,28 +163,33 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('peers', () => peers.close())
 
   const network: NodeNetwork = { ...base, draining, servers, peers, blobs: startBlobs(base, peers.rpc) }
-  const { calls, toolCalls } = wireRouting(network)
-  const audit = startAudit(network, calls)
+  const { calls, toolCalls, keyed } = wireRouting(network)
+  const audit = startAudit(network)
   const membership = wireMembership(network, calls)
   const { publisher } = membership
   stops.add('upstreams', () => upstreams.stop())
-  // Who has left the configuration is taken out of the directory with all that it has published.
+  // The leader removes the records of a node that has left the configuration.
   stops.add('publisher', () => publisher.stop(hasLeft ? 0 : withdrawMs))
   await upstreams.start()
 
   const gateway = wireGateway(network, calls)
   stops.add('gateway', () => gateway.stop())
-  const sessionSettings = wireSessionSettings(network, { calls, gateway })
-  const parts: NodeParts = { ...network, ...membership, calls, toolCalls, model, gateway, sessionSettings }
-  const authentication = startAccess(parts, audit, authenticate)
+  const sessionSettings = wireSessionSettings({ ...network, gateway })
+  const history = startHistory(network)
+  const parts: NodeParts = { ...network, ...membership, calls, toolCalls, model, gateway, sessionSettings, history }
+  const { limiter, authentication } = startAccess(parts, audit, authenticate)
+  const builtin = wireBuiltinServer(parts)
+  const { serveBuiltinTools } = builtin
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools })
   attach?.(parts, http)
   await startFeatures(parts)
+  builtin.publish()
   stops.add('draining', () => draining.close())
   consensus.onStatus(() => draining.look())
   consensus.onNews(() => draining.look())
   consensus.onStatus(() => void catchUp.look())
   const front = wireApi(parts, authentication)
-  // What is wanted of this node may be known already, and so may the leader.
+  // A drain request and the leader may have become known before we subscribed.
   draining.look()
   void catchUp.look()
   if (config.orchestration.failFast.connect) {

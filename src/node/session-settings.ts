@@ -3,18 +3,16 @@ import { SessionSettings } from '../features/clients/sessions/session-settings.t
 import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
 import { makeServerRequestIds } from '../mcp/calls/server-request-ids.ts'
 import type { ServerName, SessionId } from '../model/ids.ts'
-import { OperatingError } from '../model/operating-error.ts'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
-import type { NodeNetwork, NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 import { handleSessionMounts } from '../features/clients/sessions/handlers.ts'
 
 /** Wires per-session mounts and client roots. Every node enforces them, whether or not a program embeds it. */
 export function wireSessionSettings(
-  parts: NodeNetwork,
-  { calls, gateway }: Pick<NodeParts, 'calls' | 'gateway'>,
+  parts: Parts<'cluster' | 'isLeader' | 'sessions' | 'operations' | 'servers' | 'peers' | 'gateway'>,
 ): SessionSettings {
-  const { node, generation, cluster, sessions, servers, peers, isLeader, stops, clock, log } = parts
+  const { node, generation, gateway, cluster, sessions, servers, peers, isLeader, stops, clock, log } = parts
   const state = cluster.module(sessionSettingsState)
   const clients = new ClientRequests({
     nextId: makeServerRequestIds(node, generation),
@@ -35,11 +33,6 @@ export function wireSessionSettings(
   })
   handleSessionMounts(parts.operations, settings)
   state.watch(({ keys }) => keys.unmounted.forEach((id) => gateway.mountsChanged(id as SessionId)))
-  calls.before(({ origin, server, method }) =>
-    origin !== null && settings.unmounted(origin.session).includes(server) && method !== 'resources/unsubscribe'
-      ? new OperatingError('not-found', `server ${server} is unmounted in this session`)
-      : null,
-  )
 
   const collector = new ReconcileLoop(() => settings.collectGarbage(), parts)
   stops.add('session-settings', () => collector.stop())

@@ -1,10 +1,9 @@
-import { traceOperations } from '../features/observability/tracing/call-spans.ts'
 import { Tracer } from '../features/observability/tracing/tracer.ts'
-import type { NodeBase } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Starts tracing. It starts before the parts that it traces, so it stops after them and exports their last spans. */
-export async function startTracing(parts: Pick<NodeBase, Needed>): Promise<Tracer> {
-  const { config, node, version, operations, metrics, stops, clock, log } = parts
+export async function startTracing(parts: Parts<'metrics'>): Promise<Tracer> {
+  const { config, node, version, metrics, stops, log } = parts
   if (config.tracing.otlp.url === null) return new Tracer(config.tracing, null)
   const { startOtlp } = await import('../features/observability/tracing/otlp.ts')
   const cluster = config.cluster.name
@@ -17,9 +16,5 @@ export async function startTracing(parts: Pick<NodeBase, Needed>): Promise<Trace
     log,
   })
   stops.add('tracing', stop)
-  const tracer = new Tracer(config.tracing, exportSpan)
-  operations.intercept(traceOperations({ tracer, clock, log }))
-  return tracer
+  return new Tracer(config.tracing, exportSpan)
 }
-
-type Needed = 'config' | 'node' | 'version' | 'operations' | 'metrics' | 'stops' | 'clock' | 'log'

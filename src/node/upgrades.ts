@@ -1,10 +1,18 @@
 import { Gauge } from 'prom-client'
 import { registerUpgradeOperations } from '../features/cluster/upgrades/handlers.ts'
-import type { NodeParts } from './parts.ts'
+import type { NodeParts, Parts } from './parts.ts'
 import { sealedByAnotherSecret } from '../state/sealer.ts'
 
 /** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */
-export function startUpgrades({ consensus, cluster, isLeader, operations, events, metrics, log }: NodeParts): void {
+export function startUpgrades({
+  consensus,
+  cluster,
+  isLeader,
+  operations,
+  events,
+  metrics,
+  log,
+}: Parts<'consensus' | 'cluster' | 'isLeader' | 'events' | 'metrics' | 'operations'>): void {
   const { levels } = consensus
   consensus.onStatus(() => {
     if (isLeader()) void levels.reconcile(raiseTimeoutMs)

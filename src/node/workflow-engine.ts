@@ -5,12 +5,28 @@ import { makeTools } from '../features/workflows/driver/tools.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
 
 export function startWorkflowEngine(
-  parts: NodeParts,
+  parts: Parts<
+    | 'blobs'
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'isLeader'
+    | 'nextCallId'
+    | 'traffic'
+    | 'drainingMembers'
+    | 'tracer'
+    | 'operations'
+    | 'access'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+  >,
   given: Pick<RuntimeOptions, 'state' | 'committed'>,
 ): { services: WorkflowServices; stop: () => void } {
   const { node, generation, config, cluster, consensus, peers, servers, catalog, calls, nextCallId } = parts

@@ -4,7 +4,7 @@ import { ExposedServer } from '../features/workflows/service/exposed-server.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { inProcessLinks } from '../mcp/upstream/connection/in-process-link.ts'
 import type { ServerName } from '../model/ids.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 const name = 'workflows' as ServerName
 const callTimeoutMs = 24 * 3_600_000
@@ -12,7 +12,7 @@ const callTimeoutMs = 24 * 3_600_000
 export type WorkflowTools = { isServer(server: string): boolean; stop(): void }
 
 export function exposeWorkflows(
-  { servers, config, version, operations, access, log }: NodeParts,
+  { servers, config, version, operations, access, log }: Parts<'operations' | 'access' | 'servers'>,
   services: WorkflowServices,
 ): WorkflowTools {
   const { state } = services.runtime.options

@@ -6,9 +6,29 @@ import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import { publishWorkflowEvents, workflowMetrics } from '../features/workflows/telemetry.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import type { NodeParts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
-export function wireWorkflows(parts: NodeParts): void {
+export function wireWorkflows(
+  parts: Parts<
+    | 'blobs'
+    | 'consensus'
+    | 'cluster'
+    | 'catalog'
+    | 'isLeader'
+    | 'nextCallId'
+    | 'traffic'
+    | 'drainingMembers'
+    | 'events'
+    | 'metrics'
+    | 'tracer'
+    | 'operations'
+    | 'access'
+    | 'draining'
+    | 'servers'
+    | 'peers'
+    | 'calls'
+  >,
+): void {
   const { cluster, operations, peers, metrics, events, stops, clock, log } = parts
   const state = cluster.module(workflowState)
   const committed = workflowMetrics(metrics.registry, state.tables, clock)

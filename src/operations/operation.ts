@@ -27,6 +27,21 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly permission: Permission
   /** Whether it can change anything. Clients never repeat such a request after an unknown outcome. */
   readonly mutates: boolean
+  /**
+   * `calls`: the operation is free, and the calls that it makes count against rate limits and scope its idempotency key.
+   * Default: the operation counts once, and its calls are marked `isMediated`.
+   */
+  readonly charge?: 'calls'
+  /** The input field that names an entry of the catalog. A name that the caller's role forbids is denied, even if it is unknown. */
+  readonly entry?: { readonly list: 'tools'; readonly field: string }
+  readonly audit?: AuditRule
+  /**
+   * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests
+   * leave this out, so that they work on a drained node.
+   */
+  readonly drain?: 'wait' | 'refuse'
+  /** A mutation that does not go through Raft, and so need not wait for a restarted node to catch up. */
+  readonly worksWithoutLeader?: true
   /** Also offers it as a built-in MCP tool when `mcp.builtinTools` is at least `tier`. */
   readonly tool?: { readonly name: string; readonly tier: 'read' | 'all' }
   /** Whether the handler honours `context.idempotencyKey`. Otherwise a request with a key is refused. */
@@ -58,6 +73,20 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   /** Where two operations share a method and path, this one serves the requests that have this query parameter. */
   readonly selectedBy?: string
 }
+
+/** How an operation appears in the audit log. Denials are always recorded. */
+export type AuditRule = {
+  /** Whether it gets a record of its own. Default: if it mutates. */
+  readonly isRecorded?: boolean
+  /** Lets it run while the log is unwritable and `audit.onFailure` is `block`, because it can repair that. */
+  readonly isNeverBlocked?: true
+  /** Its input may hold secrets under any name, so `audit.arguments` does not record it when it is called as a tool. */
+  readonly hidesArguments?: true
+  /** Overrides fields of the record. By default the target is the input's name, key or id. `output` is absent after a failure. */
+  fields?(input: Readonly<Record<string, unknown>>, output: unknown): AuditFields
+}
+
+export type AuditFields = { readonly target?: unknown; readonly run?: unknown; readonly roles?: unknown }
 
 export function defineOperation<Input extends z.ZodType, Output extends z.ZodType>(
   operation: Operation<Input, Output>,

@@ -3,14 +3,15 @@ import { OperatingError } from '../model/operating-error.ts'
 import { timeoutDefaultMs } from './operation.ts'
 import type { Operation, OperationContext, View } from './operation.ts'
 import { parseInput } from './validation.ts'
+import { compose, type Stage } from '../std/stage.ts'
 
 /**
- * The operations of one node. HTTP, built-in tools and the library all call `invoke`, so an interceptor sees every
- * operation, however it arrived.
+ * The operations of one node. HTTP, built-in tools and the library all call `invoke`, so every operation passes
+ * the same stages, however it arrived.
  */
 export class OperationRegistry {
   readonly #entries = new Map<string, Entry>()
-  readonly #interceptors: Interceptor[] = []
+  #invoke: Invoke = runHandler
 
   register<Input extends z.ZodType, Output extends z.ZodType>(
     operation: Operation<Input, Output>,
@@ -22,9 +23,9 @@ export class OperationRegistry {
     this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
   }
 
-  /** The first interceptor added is the outermost. */
-  intercept(interceptor: Interceptor): void {
-    this.#interceptors.push(interceptor)
+  /** Installs the stages that every invocation passes before its handler runs. */
+  handleAfter(stages: readonly Stage<Invoke>[]): void {
+    this.#invoke = compose(stages, runHandler)
   }
 
   get size(): number {
@@ -39,7 +40,7 @@ export class OperationRegistry {
     return this.#entries.get(name)?.operation
   }
 
-  /** Validates the input, then runs the interceptors and the handler. */
+  /** Validates the input, then runs the stages and the handler. */
   async invoke<Input extends z.ZodType, Output extends z.ZodType>(
     { name }: Operation<Input, Output>,
     input: NoInfer<z.input<Input>>,
@@ -50,18 +51,13 @@ export class OperationRegistry {
     const { operation, handler, precheck } = entry
     const parsed = parseInput(operation.input, input)
     const valid = (parsed instanceof OperatingError ? null : parsed) as Invocation['input']
-    const run = async (depth: number, context: OperationContext): Promise<unknown> => {
-      const interceptor = this.#interceptors[depth]
-      if (interceptor !== undefined)
-        return interceptor({ operation, input: valid, context, precheck }, (changed = context) =>
-          run(depth + 1, changed),
-        )
+    const run = (context: OperationContext): unknown => {
       if (context.idempotencyKey !== null && operation.mutates && operation.idempotencyKey !== true)
         throw new OperatingError('bad-request', `${name} does not support an idempotency-key; a retry may run twice`)
       if (parsed instanceof OperatingError) throw parsed
       return handler(parsed, context)
     }
-    return (await run(0, context)) as View<Output>
+    return (await this.#invoke({ operation, input: valid, context, precheck, run })) as View<Output>
   }
 }
 
@@ -77,13 +73,20 @@ export type Invocation = {
   readonly context: OperationContext
   /** Throws the refusals that the handler decides from local state, and changes nothing. For when the handler cannot run. */
   readonly precheck?: ((input: unknown) => unknown) | undefined
+  /** Runs the handler. Stages call `next` instead. */
+  readonly run: (context: OperationContext) => unknown
 }
 
-/** Throws to refuse the invocation, or returns the result of `next`, which it may filter. */
-export type Interceptor = (
-  invocation: Invocation,
-  next: (context?: OperationContext) => Promise<unknown>,
-) => Promise<unknown>
+/** Handles an invocation. A stage rejects to refuse it, or returns the result of `next`, which it may filter. */
+export type Invoke = (invocation: Invocation) => Promise<unknown>
+
+const runHandler: Invoke = async ({ run, context }) => await run(context)
+
+/** The invocation with a changed context. A spread alone would lose the context's getters. */
+export function withContext(invocation: Invocation, changes: Partial<OperationContext>): Invocation {
+  const { request, via, signal, timeoutMs, idempotencyKey, progress, mcp } = invocation.context
+  return { ...invocation, context: { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, ...changes } }
+}
 
 /** A context with defaults, for callers in this process. */
 export function operationContext(

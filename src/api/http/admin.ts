@@ -21,7 +21,15 @@ import { traceIdOf } from '../../model/trace.ts'
  * the cause.
  */
 export function makeAdmin(options: AdminOptions): RequestListener {
-  const { clock, log, onBroken, health, operations, contextOf = () => anonymousContext } = options
+  const {
+    clock,
+    log,
+    onBroken,
+    health,
+    operations,
+    contextOf = () => anonymousContext,
+    holdDrain = () => undefined,
+  } = options
   const answerFailure = (error: unknown, incoming?: IncomingMessage): ErrorAnswer => {
     const traceId = traceIdOf(incoming && contextOf(incoming)) ?? randomBytes(8).toString('hex')
     const answer = answerError(error, traceId)
@@ -37,7 +45,7 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     if (error instanceof InvariantError) onBroken(error)
     return answer
   }
-  const routeOptions = { operations, contextOf, clock, answerFailure }
+  const routeOptions = { operations, contextOf, holdDrain, clock, answerFailure }
   // A router cannot grow after its first request, so it is rebuilt if operations are registered later.
   let built: { readonly api: Api; readonly size: number } | undefined
   const api = (): Api => {
@@ -64,6 +72,7 @@ export type AdminOptions = {
   readonly operations: RouteOptions['operations']
   /** Default: no principal. */
   readonly contextOf?: RouteOptions['contextOf']
+  readonly holdDrain?: RouteOptions['holdDrain']
   readonly clock: Clock
   readonly log: Log
   readonly health: HealthAnswer

@@ -28,16 +28,13 @@ export function makeHttpFront({
     const path = pathOf(req.url)
     // A connection that stays would bring the next request here too.
     if (draining.phase !== 'serving') res.setHeader('Connection', 'close')
-    if (isWork(req.method, path) && req.headers['mcp-method'] !== listenMethod) traffic.beginUntilClosed(res)
-    if (gateway.serves(path)) gateway.handle(req, res, contextOf(req))
-    else admin(req, res)
+    if (!gateway.serves(path)) return admin(req, res)
+    // A GET or a listen request is a stream without an end. API routes count their own requests.
+    const isWork = req.method !== 'GET' && req.method !== 'HEAD' && req.headers['mcp-method'] !== listenMethod
+    if (isWork) traffic.beginUntilClosed(res)
+    gateway.handle(req, res, contextOf(req))
   }
   return authenticated(route, authentication)
-}
-
-/** Requests that a drain lets end: all that may change something, but for what operators want of the cluster. */
-function isWork(method: string | undefined, path: string): boolean {
-  return method !== 'GET' && method !== 'HEAD' && /^\/(?:mcp|messages|v1\/kv|v1\/tools)(?:\/|$)/.test(path)
 }
 
 function pathOf(url: string | undefined): string {

@@ -23,7 +23,7 @@ import {
 
 /**
  * The fast path for `/v1/kv/{key}`. It skips the router and the Request and Response objects, but invokes the same
- * operations through the same interceptors. No response claims that a write did not happen when it may have.
+ * operations through the same stages. No response claims that a write did not happen when it may have.
  */
 export class KvKeys {
   readonly #options: RouteOptions
@@ -53,8 +53,10 @@ export class KvKeys {
       case 'HEAD':
         return this.#get(incoming, outgoing)
       case 'PUT':
+        this.#options.holdDrain(outgoing)
         return this.#put(incoming, outgoing)
       case 'DELETE':
+        this.#options.holdDrain(outgoing)
         return this.#delete(incoming, outgoing)
       case 'OPTIONS':
         return null

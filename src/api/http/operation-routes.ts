@@ -27,6 +27,8 @@ export type RouteOptions = {
   readonly clock: Clock
   /** The principal and trace of a request that the HTTP front has admitted. */
   readonly contextOf: (incoming: IncomingMessage) => RequestContext
+  /** Extends a drain's wait for an operation to its upload and its response. */
+  readonly holdDrain: (outgoing: ServerResponse) => void
   /** Logs a failure and builds its response. */
   readonly answerFailure: (error: unknown, incoming: IncomingMessage) => ErrorAnswer
 }
@@ -37,6 +39,7 @@ export function mountOperations(api: Api, options: RouteOptions): void {
     const reader = new InputReader(operation)
     api.on(method, routePath(operation), async (c, next) => {
       if (selectedBy !== undefined && !searchParamsOf(c.env.incoming).has(selectedBy)) return next()
+      if (operation.drain === 'wait') options.holdDrain(c.env.outgoing)
       const input = await reader.read(c.env.incoming, c.req.param())
       const exchange = { operation, input }
       const isStreamed = operation.reportsProgress === true && c.env.incoming.headers.accept === 'text/event-stream'

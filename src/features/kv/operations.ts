@@ -27,6 +27,7 @@ export const kvGet = defineOperation({
   output: entry,
   permission: 'read',
   mutates: false,
+  drain: 'refuse',
   deadline: true,
   tool: { name: 'get_state', tier: 'read' },
 })
@@ -40,6 +41,7 @@ export const kvPut = defineOperation({
   output: written,
   permission: 'operate',
   mutates: true,
+  drain: 'wait',
   deadline: true,
   idempotencyKey: true,
   headers: { ifRevision: 'If-Match' },
@@ -57,6 +59,7 @@ export const kvDelete = defineOperation({
   output: written,
   permission: 'operate',
   mutates: true,
+  drain: 'wait',
   deadline: true,
   idempotencyKey: true,
   headers: { ifRevision: 'If-Match' },
@@ -72,6 +75,7 @@ export const kvList = defineOperation({
   output: z.object({ entries: z.array(entry), revision: z.int(), ...pageOutput }),
   permission: 'read',
   mutates: false,
+  drain: 'refuse',
   deadline: true,
 })
 
@@ -88,6 +92,7 @@ export const kvWatch = defineOperation({
   output: eventStream,
   permission: 'read',
   mutates: false,
+  drain: 'refuse',
   description: 'Sends `open`, then `put` and `delete` with the revision as the event id, and `progress` while idle.',
   selectedBy: 'watch',
   headers: { lastEventId: 'Last-Event-ID' },

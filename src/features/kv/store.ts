@@ -13,22 +13,17 @@ import type { KvWatch } from './watches.ts'
  */
 export class KvStore {
   readonly #cluster: Cluster
-  readonly #admit: () => void
 
-  /** `admit` throws if this node no longer accepts client requests. */
-  constructor(cluster: Cluster, admit: () => void) {
+  constructor(cluster: Cluster) {
     this.#cluster = cluster
-    this.#admit = admit
   }
 
   async get(key: string, { consistency, timeoutMs }: ReadOptions): Promise<StoredEntry | undefined> {
-    this.#admit()
     if (consistency === 'linearizable') await this.#cluster.barrier(timeoutMs)
     return this.#cluster.known.kvGet(key)
   }
 
   async list(range: KeyRange, { consistency, timeoutMs }: ReadOptions): Promise<KeyPage> {
-    this.#admit()
     if (consistency === 'linearizable') await this.#cluster.barrier(timeoutMs)
     const { known } = this.#cluster
     return { ...known.kvList(range), revision: known.appliedIndex }
@@ -43,12 +38,10 @@ export class KvStore {
   }
 
   watch(options: { readonly pattern: string; readonly from: number | null }): KvWatch {
-    this.#admit()
     return this.#cluster.watchKv(options)
   }
 
   async #write(command: KvWrite, { idempotencyKey, timeoutMs }: WriteOptions): Promise<{ revision: number }> {
-    this.#admit()
     if (command.kind === 'kv-set') this.#checkCapacity(command)
     const result = await this.#cluster.proposeOnce({ command, idempotencyKey }, timeoutMs)
     switch (result.kind) {

@@ -1,7 +1,7 @@
 /** The operations on workflows and runs. */
 import { z } from 'zod'
 import { consistency } from '../../operations/fields.ts'
-import { defineOperation, type Operation } from '../../operations/operation.ts'
+import { defineOperation, type AuditRule, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
 import { plan, report, run, runStatus, runSummary, taskDetail, workflowSummary } from './schemas.ts'
@@ -114,6 +114,7 @@ export const workflowRun = defineOperation({
   output: run.partial({ steps: true }),
   permission: 'use',
   mutates: true,
+  audit: { fields: (_, run) => ({ run: (run as { id: string } | undefined)?.id }) },
   tool: { name: 'run_workflow', tier: 'all' },
   idempotencyKey: true,
   query: ['wait'],
@@ -121,6 +122,8 @@ export const workflowRun = defineOperation({
   status: 202,
   statusOf: (_, { wait }) => (wait ? 200 : 202),
 })
+
+const auditedWithRun: AuditRule = { fields: ({ id }) => ({ run: id }) }
 
 export const runList = defineOperation({
   name: 'run.list',
@@ -142,6 +145,7 @@ export const runShow = defineOperation({
   output: run,
   permission: 'discover',
   mutates: false,
+  audit: auditedWithRun,
   description: 'Without the `read` permission, a principal sees only its own runs.',
   tool: { name: 'get_run', tier: 'read' },
 })
@@ -155,6 +159,7 @@ export const runStep = defineOperation({
   output: taskDetail,
   permission: 'discover',
   mutates: false,
+  audit: auditedWithRun,
 })
 
 export const runReport = defineOperation({
@@ -166,6 +171,7 @@ export const runReport = defineOperation({
   output: report,
   permission: 'discover',
   mutates: false,
+  audit: auditedWithRun,
 })
 
 export const runDelete = defineOperation({
@@ -177,6 +183,7 @@ export const runDelete = defineOperation({
   output: z.object({ deleted: z.boolean() }),
   permission: 'operate',
   mutates: true,
+  audit: auditedWithRun,
 })
 
 function control<Input extends z.ZodType>(verb: string, summary: string, input: Input): Operation<Input, typeof run> {
@@ -190,6 +197,7 @@ function control<Input extends z.ZodType>(verb: string, summary: string, input: 
     output: run,
     permission: 'operate',
     mutates: true,
+    audit: auditedWithRun,
   }
 }
 

@@ -16,7 +16,7 @@ import { anonymousContext } from '../../model/principal.ts'
 
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
-  const { access, operations, traffic, clock, log } = parts
+  const { access, operations, clock, log } = parts
   const sessions = new NodeSessions(parts, {
     emit(name, event) {
       // A server hears of its own errors only.
@@ -31,7 +31,6 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
   const local: LocalNode = {
     access,
     operations,
-    traffic,
     clock,
     closed,
     failed(error) {

@@ -5,7 +5,6 @@ import { timeoutDefaultMs, type Operation } from '../../operations/operation.ts'
 import { stringifyJson } from '../../operations/raw-json.ts'
 import type { EventStream } from '../../operations/streams.ts'
 import { checkedIdempotencyKey } from '../../operations/validation.ts'
-import type { Traffic } from '../../features/cluster/drain/traffic.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
@@ -14,7 +13,7 @@ import type { CallOptions } from '../cluster/types.ts'
 
 /** Invokes this node's operations on behalf of `request`. `cancelled` is the default signal of its calls. */
 export function localBackend(node: LocalNode, request: RequestContext, cancelled?: AbortSignal): Backend {
-  const { access, operations, traffic, clock, closed, failed } = node
+  const { access, operations, clock, closed, failed } = node
   const invoke = async (operation: Operation, input: unknown, options: CallOptions = {}): Promise<unknown> => {
     const { signal = cancelled, timeoutMs = timeoutDefaultMs, idempotencyKey: key } = options
     if (closed.aborted) throw nodeClosed()
@@ -25,8 +24,7 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
     const context = operationContext({ request, via: 'library', signal: ended.signal, timeoutMs, idempotencyKey })
     for (const source of [closed, signal]) source?.addEventListener('abort', abort)
     try {
-      const run = (): Promise<unknown> => operations.invoke(operation, input, context)
-      return await (drainedOperations.has(operation.name) ? traffic.during(run) : run())
+      return await operations.invoke(operation, input, context)
     } finally {
       for (const source of [closed, signal]) source?.removeEventListener('abort', abort)
     }
@@ -82,7 +80,6 @@ export function localBackend(node: LocalNode, request: RequestContext, cancelled
 export type LocalNode = {
   readonly access: Authorizer
   readonly operations: OperationRegistry
-  readonly traffic: Pick<Traffic, 'during'>
   readonly clock: Clock
   readonly closed: AbortSignal
   readonly failed: (error: Error) => void
@@ -94,6 +91,3 @@ export function nodeClosed(): OperatingError {
 
 /** Timers overflow after 24 days, and the wall clock may be adjusted meanwhile. */
 const recheckMaxMs = 60_000
-
-/** A drain waits for these, as it does when they arrive over HTTP. */
-const drainedOperations = new Set(['tool.call', 'kv.put', 'kv.delete'])

@@ -14,6 +14,7 @@ import type { Extra } from './context.ts'
 import type { Definition } from './definition.ts'
 import { RpcError, serveRequests } from './sdk-server.ts'
 import { listsPermitted, noCluster } from './standalone-session.ts'
+import type { Execute } from '../../mcp/calls/stages.ts'
 
 /** Runs a definition's handlers for stateless clients. A handler that asks for input is suspended, as on a node, and runs once. */
 export class ModernCalls {
@@ -21,6 +22,7 @@ export class ModernCalls {
   readonly #handlers = new Map<string, Handler>()
   readonly #inputs = new Map<string, (response: InputResponse) => void>()
   readonly #suspended: SuspendedCalls
+  readonly #execute: Execute
 
   constructor(definition: Definition) {
     const failed = (error: Error): void => void definition.events.emit('error', { error })
@@ -40,11 +42,11 @@ export class ModernCalls {
     this.#name = definition.options.name
     this.#suspended = new SuspendedCalls({
       node: this.#name as NodeId,
-      upstreams: { call: (...call) => this.#run(...call) },
       respond: (id, response) => this.#inputs.get(id)?.(response),
       unattended: { begin: nothing, end: nothing },
       clock: backgroundClock,
     })
+    this.#execute = this.#suspended.suspendForInput((...call) => this.#run(...call))
   }
 
   get methods(): string[] {
@@ -59,7 +61,7 @@ export class ModernCalls {
       timeoutMs: null,
       origin: null,
     }
-    return this.#suspended.call(call, { onEvent: notify, hasCaller: true }, signal)
+    return this.#execute(call, { onEvent: notify, hasCaller: true }, signal)
   }
 
   stop(): void {

@@ -5,14 +5,16 @@ import type { Clock } from '../../std/clock.ts'
 import type { Signal } from '../../std/signal.ts'
 import { AdmissionQueue, type Claim, type Waiter } from '../routing/admission-queue.ts'
 import { calledToolPolicy, demandOf, isWork, shortfallOf } from '../routing/demand.ts'
-import type { Call, CallListener, Outcome, Upstreams } from './call.ts'
+import type { Call, CallListener, Outcome } from './call.ts'
 import { isShortenedTimeout } from './verdict.ts'
+import type { Stage } from '../../std/stage.ts'
+import type { Execute } from './stages.ts'
 
 /**
  * Holds a slot and the declared resources for the length of each call. It runs on the executing node, so the limits hold
  * whichever node a call came through, and also after its client has disconnected.
  */
-export class Admission implements Upstreams {
+export class Admission {
   readonly #options: AdmissionOptions
   readonly #queue: AdmissionQueue<QueuedCall>
   #refused = 0
@@ -22,9 +24,11 @@ export class Admission implements Upstreams {
     this.#queue = new AdmissionQueue(options.capacity)
   }
 
-  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { upstreams, clock, policyOf } = this.#options
-    if (!isWork(call.method)) return upstreams.call(call, listener, cancelled)
+  readonly admit: Stage<Execute> = (next) => (call, listener, cancelled) =>
+    isWork(call.method) ? this.#run(next, call, listener, cancelled) : next(call, listener, cancelled)
+
+  async #run(next: Execute, call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { clock, policyOf } = this.#options
     const policy = policyOf(call.server)
     const tool = calledToolPolicy(policy, call)
     const claim: Claim = { server: call.server, concurrencyMax: policy.concurrencyMax, demand: demandOf(call, tool) }
@@ -37,14 +41,14 @@ export class Admission implements Upstreams {
         admitted = { ...call, timeoutMs: Math.max(1, Math.ceil(call.timeoutMs - (clock.monotonic() - queuedAt))) }
     }
     try {
-      if (admitted === call) return await upstreams.call(call, listener, cancelled)
+      if (admitted === call) return await next(call, listener, cancelled)
       const sentAt = clock.monotonic()
-      const outcome = await upstreams.call(admitted, listener, cancelled)
+      const outcome = await next(admitted, listener, cancelled)
       const isCutShort = isShortenedTimeout(admitted, clock.monotonic() - sentAt, tool?.timeoutMs ?? policy.timeoutMs)
       return outcome.kind === 'unknown' && isCutShort ? timedOutAfterQueueing(outcome.error) : outcome
     } finally {
       this.#queue.release(claim)
-      this.#admit()
+      this.#admitQueued()
     }
   }
 
@@ -65,7 +69,7 @@ export class Admission implements Upstreams {
     return () => {
       if (isHeld) this.#queue.release(claim)
       isHeld = false
-      this.#admit()
+      this.#admitQueued()
     }
   }
 
@@ -74,7 +78,7 @@ export class Admission implements Upstreams {
     for (const waiter of this.#queue.waiting)
       if (waiter.server !== reservations)
         waiter.concurrencyMax = this.#options.policyOf(waiter.server as ServerName).concurrencyMax
-    this.#admit()
+    this.#admitQueued()
   }
 
   usage(): AdmissionUsage {
@@ -107,7 +111,7 @@ export class Admission implements Upstreams {
       const leave = (outcome: Outcome): void => {
         this.#queue.remove(waiter)
         waiter.settle(outcome)
-        this.#admit()
+        this.#admitQueued()
       }
       const onAbort = (): void => leave({ kind: 'cancelled' })
       const timer = this.#options.clock.after(waitMs, () =>
@@ -126,11 +130,11 @@ export class Admission implements Upstreams {
       this.#queue
         .enqueue(waiter, queueMax)
         ?.settle(this.#overloaded(call, 'queue', `its queue is full (queueMax is ${queueMax})`))
-      this.#admit()
+      this.#admitQueued()
     })
   }
 
-  #admit(): void {
+  #admitQueued(): void {
     for (const waiter of this.#queue.admit()) waiter.settle(null)
   }
 
@@ -151,7 +155,6 @@ function timedOutAfterQueueing({ code, message, retry, details }: OperatingError
 
 export type AdmissionOptions = {
   readonly node: NodeId
-  readonly upstreams: Upstreams
   readonly policyOf: (server: ServerName) => RoutingPolicy
   readonly capacity: Amounts
   readonly clock: Pick<Clock, 'monotonic' | 'after'>

@@ -21,8 +21,6 @@ export class Attempts implements RouteRequest {
   readonly failed: NodeId[] = []
   readonly full: NodeId[] = []
   affinity: CallAffinity | null = null
-  /** Where the latest attempt went. */
-  node: NodeId | null = null
   /** What to report if no later attempt gets an answer. */
   failure: Failure | null = null
   readonly #isRepeatable: boolean
@@ -33,12 +31,13 @@ export class Attempts implements RouteRequest {
     call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation'>,
     route: ServerRoute,
     only: NodeId | null,
+    toolName: string | null = toolNameOf(call),
   ) {
     this.route = route
     this.policy = route.policy
     this.only = only
     this.isFollowUp = only !== null && only === call.continuation?.node
-    this.tool = toolNameOf(call)
+    this.tool = toolName
     const tool = toolPolicyOf(this.policy, this.tool)
     this.demand = demandOf(call, tool)
     this.configuredMs = tool?.timeoutMs ?? this.policy.timeoutMs

@@ -1,15 +1,14 @@
 import { TurnEnd } from '../../std/turn-end.ts'
-import type { Upstreams } from './call.ts'
+import type { Stage } from '../../std/stage.ts'
+import type { Execute } from './stages.ts'
 
 /** Passes on the outcomes of one event-loop turn together, which costs less CPU than answering after each socket read. */
-export function withBatchedOutcomes(upstreams: Upstreams): Upstreams {
+export function batchOutcomes(): Stage<Execute> {
   const turnEnd = new TurnEnd()
-  return {
-    async call(call, listener, cancelled) {
-      const outcome = await upstreams.call(call, listener, cancelled)
-      // Failures pass at once, because a stopping node must report them before it closes its links.
-      if (outcome.kind === 'result') await turnEnd.wait()
-      return outcome
-    },
+  return (next) => async (call, listener, cancelled) => {
+    const outcome = await next(call, listener, cancelled)
+    // Failures pass at once, because a stopping node must report them before it closes its links.
+    if (outcome.kind === 'result') await turnEnd.wait()
+    return outcome
   }
 }

@@ -3,21 +3,21 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Resumable } from './call.ts'
 
 /**
- * The receiving side of a forwarded call: performs it on this node's own upstream or refuses it before any work; a call that
- * is resumed has been taken before. Never routes, so a call hops at most once.
+ * Accepts a call that another node forwarded, or rejects it before any work is done. A resumed call was accepted earlier and
+ * is never rejected. Nothing is routed from here, so a call hops at most once.
  */
 export type ServeOptions = {
-  /** The calls that this node performs. */
+  /** Runs calls on this node's own servers. */
   readonly here: Calls & Resumable
   /** Whether this node runs the server now. */
   runs(server: ServerName): boolean
-  /** Whether this node still performs calls of others. */
+  /** Whether this node still accepts forwarded calls. */
   takes(): boolean
-  /** Calls of other nodes that may be in work here at once; more are rejected. */
+  /** The limit of concurrent forwarded calls; further ones are rejected. */
   readonly activeMax?: number
 }
 
-/** Monotone but `active`, which is a gauge. */
+/** `active` is a gauge; the others are counters. */
 export type ServeCounters = { readonly active: number; readonly served: number; readonly refused: number }
 
 const defaultActiveMax = 4096

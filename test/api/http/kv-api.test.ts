@@ -414,12 +414,13 @@ describe('the time of a request', () => {
 
   it('aborts the signal first, and takes what is then known better', async () => {
     const { send, operations } = await start({})
-    operations.intercept(async ({ context: { signal } }) => {
+    const refuseOnAbort = async ({ context: { signal } }) => {
       await new Promise((resolve) => {
         signal.addEventListener('abort', resolve)
       })
       throw new OperatingError('no-leader', 'never left this node')
-    })
+    }
+    operations.handleAfter([() => refuseOnAbort])
     expect(await send({ method: 'PUT', path: '/v1/kv/a', headers, body: '1' })).toMatchObject({
       status: 503,
       json: { error: { code: 'no-leader' } },
@@ -443,12 +444,13 @@ describe('the time of a request', () => {
   it('is over for the work when the client goes away', async () => {
     const begun = deferred<AbortSignal>()
     const { port, operations } = await start({})
-    operations.intercept(({ context: { signal } }) => {
+    const hang = ({ context: { signal } }) => {
       begun.resolve(signal)
       return new Promise((_, reject) => {
         signal.addEventListener('abort', () => reject(new OperatingError('cancelled', 'the client went away')))
       })
-    })
+    }
+    operations.handleAfter([() => hang])
     const socket = connect(port, '127.0.0.1')
     socket.write('GET /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n')
     const signal = await begun.promise

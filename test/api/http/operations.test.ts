@@ -136,9 +136,10 @@ describe('an interceptor', () => {
   it('can deny every operation, on the fast path and in process too, even with invalid input', async () => {
     const request = { principal: { id: 'key:ci', roles: [] } }
     const { operations, send } = await start({}, { contextOf: () => request })
-    operations.intercept(({ operation, context }) => {
+    const deny = ({ operation, context }) => {
       throw new OperatingError('denied', `${context.request.principal.id} ${operation.name}`)
-    })
+    }
+    operations.handleAfter([() => deny])
     expect(operations.list()).toContain(kvPut)
     for (const operation of operations.list()) {
       const { name, method, selectedBy } = operation
@@ -154,11 +155,12 @@ describe('an interceptor', () => {
     }
   })
 
-  it('wraps those added after it, and sees validated input', async () => {
+  it('wraps the later stages, and sees validated input', async () => {
     const { operations, send } = await start({ kv: kvInMemory() })
     const seen = []
-    for (const name of ['outer', 'inner'])
-      operations.intercept(({ input }, next) => next().finally(() => seen.push([name, input.consistency])))
+    const noting = (name) => (next) => (invocation) =>
+      next(invocation).finally(() => seen.push([name, invocation.input.consistency]))
+    operations.handleAfter([noting('outer'), noting('inner')])
     await send({ path: '/v1/kv/a' })
     expect(seen).toEqual([
       ['inner', 'linearizable'],

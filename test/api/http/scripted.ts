@@ -99,7 +99,6 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
   handleTools(operations, {
     catalog: () => ({ all: Object.fromEntries(lists.map((name) => [name, listing(name)])) }),
     toolCalls: { call: scripted.callTool },
-    admit: () => scripted.admit?.(),
   })
   handleSessions(operations, { all: scripted.sessions, close: scripted.closeSession })
   handleKv(operations, kv)

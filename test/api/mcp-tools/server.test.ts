@@ -9,6 +9,8 @@ import { OperatingError } from '../../../src/model/operating-error.ts'
 import { realClock } from '../../../src/std/clock.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
+import { serverAdd } from '../../../src/features/servers/registry/operations.ts'
+import { toolCall } from '../../../src/features/clients/tools/operations.ts'
 
 const catalog = () => ({ all: { tools: { find: () => ({ server: 's', own: 'write' }) } } })
 const callOf = (name, input) => ({
@@ -41,7 +43,6 @@ it.each([undefined, '{"code":-32000,"message":"slow down"}'])(
     handleTools(operations, {
       catalog,
       toolCalls: new ToolCalls({ calls, catalog, nextCallId: () => 'd' }),
-      admit() {},
     })
     expect(await use(operations, 'call_tool', { name: 's__write' })).toEqual({ kind: 'rejected', error })
   },
@@ -65,6 +66,7 @@ it('keeps server definitions out of the audit log', () => {
   const events = []
   const recorder = new AuditRecorder({
     auditLog: { record: (event) => events.push(event) },
+    operations: { list: () => [serverAdd, toolCall] },
     config: () => ({ arguments: true }),
     isEnabled: () => true,
     clock: realClock,

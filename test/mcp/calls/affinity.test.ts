@@ -10,6 +10,9 @@ import { asJsonText } from '../../../src/std/json-text.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { member, replica } from '../routing/replicas.ts'
+import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
+
+const waitingCalls = new WaitingCalls()
 
 const done: Outcome = { kind: 'result', result: asJsonText('{}') }
 const failed: Outcome = { kind: 'error', error: asJsonText('{"code":-32603,"message":"no"}') }
@@ -74,6 +77,7 @@ function cluster(
       pinOf: (session) => pins.get(session),
       pin: (session, _, node) => pins.set(session, node),
     },
+    waiting: waitingCalls,
     linkWaitMs: () => 700,
     clock: {
       monotonic: () => now,
@@ -271,13 +275,13 @@ describe('a session whose node is out of reach', () => {
 
   it('does not wait with a call that its client has cancelled by another node, nor make it', async () => {
     const away = ['n4']
-    const { dispatch, call, outcomes, elapsedMs } = setting('session', {
+    const { call, outcomes, elapsedMs } = setting('session', {
       away,
       waited(ms) {
         const [mine, others] = ['s1', 's2'] as [SessionId, SessionId]
-        dispatch.cancelRequest(others, asJsonText('1'))
-        dispatch.cancelRequest(mine, asJsonText('2'))
-        if (ms >= 1000) dispatch.cancelRequest(mine, asJsonText('1'))
+        waitingCalls.cancelRequest(others, asJsonText('1'))
+        waitingCalls.cancelRequest(mine, asJsonText('2'))
+        if (ms >= 1000) waitingCalls.cancelRequest(mine, asJsonText('1'))
       },
     })
     expect(await call('s1')).toEqual([])

@@ -2,7 +2,6 @@ import { describe, expect, it } from 'vitest'
 import type { Call, Caller, Outcome } from '../../../src/mcp/calls/call.ts'
 import { makeCallIds } from '../../../src/mcp/calls/call-ids.ts'
 import { Dispatch } from '../../../src/mcp/calls/dispatch.ts'
-import type { CallEnd } from '../../../src/mcp/calls/dispatch.ts'
 import { Serve } from '../../../src/mcp/calls/serve.ts'
 import { silentLog } from '../../../src/std/log/log.ts'
 import { routingOver } from '../routing/router-under-test.ts'
@@ -13,6 +12,7 @@ import { deferred } from '../../../src/std/deferred.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { member, replica } from '../routing/replicas.ts'
+import { observing, type CallEnd } from '../../../src/mcp/calls/stages.ts'
 
 const call: Call = {
   id: 'n1.1.1' as CallId,
@@ -75,7 +75,7 @@ function scripted(options: { replicas: readonly Replica[]; answer: (node: string
     clock: { monotonic: () => now, after: () => expect.fail('nothing is waited for') },
     log: silentLog,
   })
-  dispatch.after((end) => ended.push(end))
+  dispatch.routeAfter([observing((end) => ended.push(end), { clock: { monotonic: () => now }, log: silentLog })])
   return { dispatch, tried, timesMs, ended }
 }
 /** No upstream may be asked. */
@@ -97,7 +97,7 @@ describe('dispatch', () => {
   })
 
   it.each(['not-sent', 'rejected'] as const)('tries the next replica after %s', async (kind) => {
-    const { dispatch, tried, timesMs } = scripted({
+    const { dispatch, tried, timesMs, ended } = scripted({
       replicas: on('n2', 'n3'),
       answer: (_, count) => (count === 1 ? refused(kind) : done),
     })
@@ -105,7 +105,7 @@ describe('dispatch', () => {
     expect(tried).toEqual(['n2', 'n3'])
     expect(timesMs).toEqual([null, null])
     expect(dispatch.counters).toMatchObject({ active: 0, retries: 1 })
-    expect(dispatch.counters.byOutcome.result).toBe(1)
+    expect(ended.map(({ outcome }) => outcome.kind)).toEqual(['result'])
   })
 
   it.each<Outcome>([

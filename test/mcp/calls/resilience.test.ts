@@ -17,6 +17,8 @@ import { Random } from '../../../src/std/random.ts'
 import { LightSignal } from '../../../src/std/signal.ts'
 import { member, replica } from '../routing/replicas.ts'
 import { routingOver } from '../routing/router-under-test.ts'
+import { guarding, observing } from '../../../src/mcp/calls/stages.ts'
+import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 
 const ok = { kind: 'result', result: '{}' }
 const internal = { kind: 'error', error: '{"code":-32603}' }
@@ -192,15 +194,15 @@ describe('breakers', () => {
     const world = simulate({ nodes: ['a'], policy: { timeoutMs: 1000 } })
     const admission = new Admission({
       node: 'a',
-      upstreams: { call: () => ((world.now += runMs), Promise.resolve(unknown)) },
       policyOf: () => ({ ...defaultRoutingPolicy, timeoutMs: 1000 }),
       capacity: { gpu: 1 },
       clock: { monotonic: () => world.now, after: () => ({ cancel() {} }) },
     })
+    const execute = admission.admit(() => ((world.now += runMs), Promise.resolve(unknown)))
     const call = callOf('write', { timeoutMs: 1000, resources: { gpu: 1 } })
     world.answer = async () => {
       const release = await admission.reserve(call, caller.cancelled)
-      const outcome = admission.call(call, caller, caller.cancelled)
+      const outcome = execute(call, caller, caller.cancelled)
       world.now += queuedMs
       release()
       return outcome
@@ -309,13 +311,14 @@ describe('retries', () => {
     expect(world.now).toBe(15_000)
   })
 
-  it('do not apply to callOn, while guards and listeners do', async () => {
+  it('do not apply to callOn, while stages do', async () => {
     const world = simulate()
     const ends = []
     world.answer = () => unknown
-    world.dispatch.after(({ node, outcome }) => ends.push([node, outcome.kind]))
+    const record = observing(({ node, outcome }) => ends.push([node, outcome.kind]), { clock: realClock })
+    world.dispatch.routeAfter([record])
     await world.dispatch.callOn('b', callOf('read'), caller)
-    world.dispatch.before(() => new OperatingError('denied', 'no'))
+    world.dispatch.routeAfter([record, guarding(() => new OperatingError('denied', 'no'), new WaitingCalls())])
     await world.dispatch.callOn('b', callOf('read'), caller)
     expect([world.tried, ends]).toEqual([
       ['b'],
@@ -330,15 +333,15 @@ describe('retries', () => {
 it('holds a reservation until it is released, and drops a cancelled call from the queue', async () => {
   const admission = new Admission({
     node: 'a',
-    upstreams: { call: () => Promise.resolve(ok) },
     policyOf: () => defaultRoutingPolicy,
     capacity: { gpu: 1 },
     clock: realClock,
   })
+  const execute = admission.admit(() => Promise.resolve(ok))
   const call = callOf('write', { resources: { gpu: 1 } })
   const release = await admission.reserve(call, caller.cancelled)
   const cancelled = new LightSignal()
-  const waiting = [cancelled, caller.cancelled].map((signal) => admission.call(call, caller, signal))
+  const waiting = [cancelled, caller.cancelled].map((signal) => execute(call, caller, signal))
   cancelled.abort()
   expect(admission.usage()).toMatchObject({ inUse: { gpu: 1 }, queued: 1 })
   release()
@@ -351,12 +354,12 @@ it('holds queued calls to a lowered concurrencyMax', async () => {
   const answers = []
   const admission = new Admission({
     node: 'a',
-    upstreams: { call: () => new Promise((resolve) => answers.push(resolve)) },
     policyOf: () => ({ ...defaultRoutingPolicy, concurrencyMax }),
     capacity: {},
     clock: { monotonic: () => 0, after: () => ({ cancel() {} }) },
   })
-  const calls = [1, 2, 3].map(() => admission.call(callOf('write'), caller, new LightSignal()))
+  const execute = admission.admit(() => new Promise((resolve) => answers.push(resolve)))
+  const calls = [1, 2, 3].map(() => execute(callOf('write'), caller, new LightSignal()))
   concurrencyMax = 1
   admission.policiesChanged()
   for (const [at, queued] of [1, 0].entries()) {

@@ -2,6 +2,7 @@ import { Router, type RouterOptions } from '../../../src/mcp/routing/router.ts'
 import type { View } from '../../../src/mcp/routing/view.ts'
 import { defaultRoutingPolicy } from '../../../src/model/routing-policy.ts'
 import { Random } from '../../../src/std/random.ts'
+import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 
 /** The options that Dispatch needs for routing over a view, with the default policy unless overridden. */
 export function routingOver(view: View, options: Partial<RouterOptions> = {}) {
@@ -15,5 +16,5 @@ export function routingOver(view: View, options: Partial<RouterOptions> = {}) {
     random,
     ...options,
   })
-  return { view, router, random }
+  return { waiting: new WaitingCalls(), view, router, random }
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
+import type { Call, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
@@ -17,6 +17,8 @@ import { within } from '../../../std/within.ts'
 import type { AnswerStore } from './answer-store.ts'
 import { callKeyOf, type CallKey } from './key.ts'
 import { isDefinite, keysMax, type callKeysState, type KeyRecord, type StoredAnswer } from './state.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { Receive } from '../../../mcp/calls/stages.ts'
 
 /**
  * Runs calls with the same idempotency key once. The node whose claim commits first makes the call and records the answer;
@@ -38,10 +40,11 @@ export class KeyedCalls {
     })
   }
 
-  /** Returns null for a call without a key of its own. */
-  call(call: Call, caller: Caller, run: Calls['call']): Promise<Outcome> | null {
-    const key = callKeyOf(call)
-    if (key === null || call.inheritsKey) return null
+  /** Passes on a call that has no key of its own. */
+  readonly deduplicate: Stage<Receive> = (next) => (call, caller, delivery) => {
+    const key = delivery.only === null ? callKeyOf(call) : null
+    if (key === null || call.inheritsKey) return next(call, caller, delivery)
+    const run: Calls['call'] = (claimed, recorder) => next(claimed, recorder, delivery)
     if (key instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: key })
     const { node, resumableCalls } = this.#options
     // A client that reconnects resumes here. On the executing node it would take the call away from its recorder.

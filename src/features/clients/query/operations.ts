@@ -32,6 +32,7 @@ export const queryRun = defineOperation({
   permission: 'use',
   // The operator may allow tools that write.
   mutates: true,
+  drain: 'wait',
   reportsProgress: true,
   tool: { name: 'process_query', tier: 'all' },
 })

@@ -38,7 +38,6 @@ export class Activity {
     context: OperationContext,
     work: (context: OperationContext) => Promise<Value>,
   ): Promise<Value> {
-    this.#options.admit()
     if (this.#active.size >= activeMax)
       throw new OperatingError('overloaded', `this node is already running ${activeMax} gathers and queries`)
     const stopped = new AbortController()
@@ -77,8 +76,6 @@ export class Activity {
 }
 
 type ActivityOptions = {
-  /** Throws if this node no longer accepts client requests. */
-  readonly admit: () => void
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
   readonly metrics: Registry
   readonly log: Log

@@ -57,8 +57,7 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
   })
 }
 
-export type ResourcePorts = GatherPorts &
-  CallerCatalog & { readonly calls: Calls; readonly activity: Activity; readonly admit: () => void }
+export type ResourcePorts = GatherPorts & CallerCatalog & { readonly calls: Calls; readonly activity: Activity }
 
 /** The official SDK reports an unknown URI as invalid params. */
 const missingCodes = new Set<unknown>([rpcCodes.resourceNotFound, rpcCodes.invalidParams, rpcCodes.methodNotFound])
@@ -73,11 +72,10 @@ function ownersOf(catalog: Catalog, uri: string, only: string | undefined): read
 }
 
 function send(
-  { calls, nextCallId, admit }: ResourcePorts,
+  { calls, nextCallId }: ResourcePorts,
   { server, method, params }: { readonly server: ServerName; readonly method: string; readonly params: object },
   { request: context, signal }: OperationContext,
 ): Promise<Outcome> {
-  admit()
   const call = { id: nextCallId(), server, method, params: toJsonText(params), timeoutMs: null, origin: null, context }
   return calls.call({ ...call, isMediated: true }, { onEvent: () => undefined, cancelled: signal, left: null })
 }

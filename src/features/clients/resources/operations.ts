@@ -62,6 +62,7 @@ export const resourceGather = defineOperation({
   output: z.object({ servers: z.array(gatheredServer), failures: gatherFailures }),
   permission: 'use',
   mutates: false,
+  drain: 'wait',
   reportsProgress: true,
   tool: { name: 'gather_resources', tier: 'read' },
 })
@@ -80,6 +81,7 @@ export const resourceResolve = defineOperation({
   output: resolution.extend({ failures: gatherFailures }),
   permission: 'use',
   mutates: false,
+  drain: 'wait',
   reportsProgress: true,
   tool: { name: 'resolve_entity', tier: 'read' },
 })
@@ -98,6 +100,7 @@ export const resourceRead = defineOperation({
   output: serverResult,
   permission: 'use',
   mutates: false,
+  drain: 'wait',
 })
 
 export const promptGet = defineOperation({
@@ -109,4 +112,5 @@ export const promptGet = defineOperation({
   output: serverResult,
   permission: 'use',
   mutates: false,
+  drain: 'wait',
 })

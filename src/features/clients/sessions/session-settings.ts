@@ -8,6 +8,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import type { ClientRequests } from './client-requests.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import { unmountedMax, type ClientRoot, type sessionSettingsState } from './state/settings.ts'
+import type { CallGuard } from '../../../mcp/calls/stages.ts'
 
 /** Reads and changes the replicated settings of sessions. */
 export class SessionSettings {
@@ -20,6 +21,12 @@ export class SessionSettings {
     this.#options = options
     this.clients = options.clients
   }
+
+  /** A session may still end its subscriptions to a server that it has unmounted. */
+  readonly refuseUnmounted: CallGuard = ({ origin, server, method }) =>
+    origin !== null && this.unmounted(origin.session).includes(server) && method !== 'resources/unsubscribe'
+      ? new OperatingError('not-found', `server ${server} is unmounted in this session`)
+      : null
 
   unmounted(id: string): readonly string[] {
     return this.#options.state.tables.unmounted.get(id) ?? none

@@ -11,7 +11,7 @@ import type { ToolCalls } from './tool-calls.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /** Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte. */
-export function handleTools(operations: OperationRegistry, { catalog, toolCalls, admit }: ToolParts): void {
+export function handleTools(operations: OperationRegistry, { catalog, toolCalls }: ToolParts): void {
   operations.register(toolList, (_, { request }) => ({ tools: entriesOf(catalog(request).all.tools) }))
   operations.register(promptList, (_, { request }) => ({ prompts: entriesOf(catalog(request).all.prompts) }))
   operations.register(resourceList, (_, { request }) => {
@@ -22,7 +22,6 @@ export function handleTools(operations: OperationRegistry, { catalog, toolCalls,
     }
   })
   operations.register(toolCall, async (input, { signal, request, mcp, idempotencyKey: header }) => {
-    admit()
     const idempotencyKey = input.idempotencyKey ?? header ?? undefined
     if (header !== null && header !== idempotencyKey)
       throw new OperatingError('bad-request', 'idempotencyKey differs from the Idempotency-Key header; send only one')
@@ -42,8 +41,6 @@ export function handleTools(operations: OperationRegistry, { catalog, toolCalls,
 export type ToolParts = {
   readonly catalog: (context: RequestContext) => Catalog
   readonly toolCalls: Pick<ToolCalls, 'call'>
-  /** Throws if this node no longer accepts client requests. */
-  readonly admit: () => void
 }
 
 function entriesOf(listing: Listing): { name: string; server: string; definition: RawJson }[] {

@@ -62,6 +62,12 @@ export const toolCall = defineOperation({
   output: z.object({ result: rawJsonObject.describe("The server's result, which may have `isError`.") }),
   permission: 'use',
   mutates: true,
+  charge: 'calls',
+  entry: { list: 'tools', field: 'name' },
+  // The call that it makes has its own record, and is authorized again.
+  audit: { isRecorded: false, hidesArguments: true },
+  worksWithoutLeader: true,
+  drain: 'wait',
   tool: { name: 'call_tool', tier: 'all' },
   idempotencyKey: true,
   rawFields: ['arguments'],

@@ -13,5 +13,7 @@ export const snapshotSave = defineOperation({
   output: byteStream,
   permission: 'admin',
   mutates: false,
+  // It changes nothing, but it exports everything.
+  audit: { isRecorded: true },
   description: 'A response that is shorter than its Content-Length is not a usable backup.',
 })

@@ -1,4 +1,4 @@
-import type { ServedCalls } from '../../../mcp/calls/measured-upstreams.ts'
+import type { ServedCalls } from '../../../mcp/calls/call-measurements.ts'
 import { gaugeKeysMax, gaugeOwnerBytesMax } from '../../../cluster/gossip/limits.ts'
 import { gaugeEntryBytes } from '../../../cluster/gossip/messages.ts'
 import { compareIds } from '../../../model/ids.ts'

@@ -20,4 +20,6 @@ export const configReload = defineOperation({
   }),
   permission: 'operate',
   mutates: true,
+  audit: { isNeverBlocked: true },
+  worksWithoutLeader: true,
 })

@@ -1,4 +1,4 @@
-import type { CallEnd } from '../../../mcp/calls/dispatch.ts'
+import type { CallEnd } from '../../../mcp/calls/stages.ts'
 import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'

@@ -1,4 +1,4 @@
-import type { Call, Outcome, Upstreams } from '../../../mcp/calls/call.ts'
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
 import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
 import { withMetaTraceparent } from '../../../mcp/protocol/trace-meta.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
@@ -7,56 +7,50 @@ import { traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
-import type { Interceptor } from '../../../operations/registry.ts'
+import { withContext, type Invoke } from '../../../operations/registry.ts'
 import type { Tracer } from './tracer.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
 
 /** Traces a call on the node that received it. An untraced call passes straight through. */
-export function traceDispatch(ports: TracePorts): (call: Call, run: Run) => Promise<Outcome> {
+export function traceCalls(ports: TracePorts): Stage<Receive> {
   const { tracer } = ports
-  return (call, run) => {
+  return (next) => (call, caller, delivery) => {
     const parent =
       call.context?.traceparent ?? (tracer.isEnabled && isWork(call.method) ? tracer.newTrace() : undefined)
-    return parent === undefined ? run(call) : inSpan(ports, { kind: 'server', call, parent }, run)
+    if (parent === undefined) return next(call, caller, delivery)
+    return inSpan(ports, { kind: 'server', call, parent }, (traced) => next(traced, caller, delivery))
   }
 }
 
 /** Traces each attempt on the node that runs the server, and passes the trace on to the server. */
-export function traceUpstreams(upstreams: Upstreams, ports: TracePorts): Upstreams {
-  return {
-    call(call, listener, cancelled) {
-      const parent = call.context?.traceparent
-      if (parent === undefined) return upstreams.call(call, listener, cancelled)
-      // An MCP client's params reach the server byte for byte, unless the operator has turned tracing on.
-      const keepsParams = !ports.tracer.isEnabled && (call.origin !== null || 'client' in call)
-      return inSpan(ports, { kind: 'client', call, parent }, (traced, traceparent) => {
-        const sent = keepsParams ? traced : { ...traced, params: withMetaTraceparent(call.params, traceparent) }
-        return upstreams.call(sent, listener, cancelled)
-      })
-    },
+export function traceAttempts(ports: TracePorts): Stage<Execute> {
+  return (next) => (call, listener, cancelled) => {
+    const parent = call.context?.traceparent
+    if (parent === undefined) return next(call, listener, cancelled)
+    // An MCP client's params reach the server byte for byte, unless the operator has turned tracing on.
+    const keepsParams = !ports.tracer.isEnabled && (call.origin !== null || 'client' in call)
+    return inSpan(ports, { kind: 'client', call, parent }, (traced, traceparent) => {
+      const sent = keepsParams ? traced : { ...traced, params: withMetaTraceparent(call.params, traceparent) }
+      return next(sent, listener, cancelled)
+    })
   }
 }
 
 /** Gives a span to operations that change something or call servers. Reads, such as the dashboard's polling, get none. */
-export function traceOperations({ tracer, clock }: TracePorts): Interceptor {
-  return async ({ operation, context }, next) => {
-    if (!operation.mutates && operation.permission !== 'use') return next()
+export function traceOperations({ tracer, clock }: TracePorts): Stage<Invoke> {
+  if (!tracer.hasExporter) return (next) => next
+  return (next) => async (invocation) => {
+    const { operation, context } = invocation
+    if (!operation.mutates && operation.permission !== 'use') return next(invocation)
     const parent = context.request.traceparent ?? tracer.newTrace()
     const traceparent = tracer.childOf(parent)
-    const { request, via, signal, timeoutMs, idempotencyKey, progress } = context
+    const { request, via } = context
     const startedAt = clock.now()
     const startedMs = clock.monotonic()
     let errorType: string | null = null
     try {
-      // The context may have getters, which a spread alone would lose.
-      return await next({
-        ...context,
-        via,
-        signal,
-        timeoutMs,
-        idempotencyKey,
-        progress,
-        request: { ...request, traceparent },
-      })
+      return await next(withContext(invocation, { request: { ...request, traceparent } }))
     } catch (error) {
       errorType = error instanceof OperatingError ? error.code : 'internal'
       throw error
@@ -78,8 +72,6 @@ export function traceOperations({ tracer, clock }: TracePorts): Interceptor {
 }
 
 export type TracePorts = { readonly tracer: Tracer; readonly clock: Clock; readonly log: Log }
-
-type Run = (call: Call) => Promise<Outcome>
 
 const nameLengthMax = 128
 

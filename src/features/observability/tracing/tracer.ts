@@ -15,6 +15,10 @@ export class Tracer {
     this.#exportSpan = exportSpan
   }
 
+  get hasExporter(): boolean {
+    return this.#exportSpan !== null
+  }
+
   newTrace(traceId = randomId()): string {
     return newTraceparent(traceId, this.#samplePercent)
   }

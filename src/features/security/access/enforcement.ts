@@ -1,17 +1,17 @@
 /** Applies roles and rate limits at the two points that all work passes: operations and dispatch. */
-import type { CallGuard } from '../../../mcp/calls/dispatch.ts'
+import type { CallGuard } from '../../../mcp/calls/stages.ts'
 import { describeRequest } from '../../../mcp/upstream/connection/call-params.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { RateLimit } from '../../../model/rate-limit.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
-import { operationContext, type Interceptor } from '../../../operations/registry.ts'
+import { withContext, type Invocation, type Invoke } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
-import { toolCall } from '../../clients/tools/operations.ts'
 import type { Authorizer } from './authorizer.ts'
 import type { RateLimiter } from './rate-limiter.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
+import type { Stage } from '../../../std/stage.ts'
 
 type Limiter = Pick<RateLimiter, 'take' | 'refund'>
 type Quota = { readonly subject: string; readonly limit: RateLimit }
@@ -34,8 +34,9 @@ export const freeMethods: ReadonlySet<string> = new Set([
   'tasks/list',
 ])
 
-export function authorizeOperations(access: Authorizer, limiter: Limiter): Interceptor {
-  const authorize: Interceptor = async ({ operation, input, context }, next) => {
+export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage<Invoke> {
+  const authorize = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
+    const { operation, input, context } = invocation
     const { request, idempotencyKey } = context
     if (!access.mayInvoke(request, operation))
       throw await chargedDenial(
@@ -44,21 +45,18 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Inter
         request,
         `invoke ${operation.name}, which needs the "${operation.permission}" permission`,
       )
-    if (operation.name === toolCall.name) {
-      const name = input?.['name']
-      if (typeof name === 'string' && access.isForbiddenName(request, 'tools', name))
-        throw await chargedDenial(access, limiter, request, `call the tool ${quoted(name)}`)
-      // Dispatch charges the call and scopes its idempotency key.
-      return next()
-    }
+    const { entry } = operation
+    const name = entry && input?.[entry.field]
+    if (entry && typeof name === 'string' && access.isForbiddenName(request, entry.list, name))
+      throw await chargedDenial(access, limiter, request, `call the tool ${quoted(name)}`)
+    if (operation.charge === 'calls') return next(invocation)
     const refusal = await charge(limiter, quotasOf(access, request))
     if (refusal !== null) throw refusal
-    if (idempotencyKey === null) return next()
-    const { via, signal, timeoutMs, progress } = context
+    if (idempotencyKey === null) return next(invocation)
     const scoped = sha256Hex(JSON.stringify([request.principal?.id, idempotencyKey]))
-    return next(operationContext({ ...context, via, signal, timeoutMs, progress, idempotencyKey: scoped }))
+    return next(withContext(invocation, { idempotencyKey: scoped }))
   }
-  return (invocation, next) => (access.isEnabled ? authorize(invocation, next) : next())
+  return (next) => (invocation) => (access.isEnabled ? authorize(invocation, next) : next(invocation))
 }
 
 export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {

@@ -56,6 +56,7 @@ export const keyCreate = defineOperation({
   output: key.extend({ key: z.string().describe('The secret. It is not stored and cannot be shown again.') }),
   permission: 'admin',
   mutates: true,
+  audit: { fields: ({ roles }) => ({ roles }) },
   status: 201,
 })
 
@@ -83,4 +84,6 @@ export const keyRevoke = defineOperation({
   }),
   permission: 'admin',
   mutates: true,
+  // A revocation that failed may have been given the secret instead of the name.
+  audit: { fields: (_, output) => (output === undefined ? { target: undefined } : {}) },
 })

@@ -4,12 +4,11 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
-import type { Interceptor } from '../../../operations/registry.ts'
+import type { Invocation, Invoke } from '../../../operations/registry.ts'
 import { ByteStream, EventStream } from '../../../operations/streams.ts'
-import { configReload } from '../../cluster/reload/operations.ts'
-import { toolCall } from '../../clients/tools/operations.ts'
 import type { Authorizer } from './authorizer.ts'
 import { denial } from './enforcement.ts'
+import type { Stage } from '../../../std/stage.ts'
 
 /**
  * Holds requests after a start, because authentication may have been turned on or a key revoked while this node was away.
@@ -72,26 +71,27 @@ export class StartGate {
 }
 
 /** An operation that was admitted without a leader may wait for one. It must not then succeed under the outdated rules. */
-export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolean): Interceptor {
-  const recheck: Interceptor = async ({ operation, input, context, precheck }, next) => {
+export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolean): Stage<Invoke> {
+  const recheck = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
+    const { operation, input, context, precheck } = invocation
     if (operation.mutates) {
-      // Dispatch checks a tool call again, and a reload needs no leader.
-      if (operation.name === toolCall.name || operation.name === configReload.name) return next()
+      if (operation.worksWithoutLeader) return next(invocation)
       // The barrier must fail before the request's deadline does, which would report an unknown outcome.
       await access.policies.state.barrier(Math.ceil(context.timeoutMs * 0.8)).catch((error: unknown) => {
         // A refusal changes nothing, so the stored rules are enough, as for a read.
         if (access.mayInvoke(context.request, operation)) precheck?.(input)
         throw error
       })
-      return next()
+      return next(invocation)
     }
-    const output = await next()
+    const output = await next(invocation)
     if (access.mayInvoke(context.request, operation)) return output
     if (output instanceof EventStream) output.feed.close()
     if (output instanceof ByteStream) output.source.close()
     throw denial(context.request, `invoke ${operation.name}`)
   }
-  return (invocation, next) => (isCaughtUp() || invocation.input === null ? next() : recheck(invocation, next))
+  return (next) => (invocation) =>
+    isCaughtUp() || invocation.input === null ? next(invocation) : recheck(invocation, next)
 }
 
 export type StartGateOptions = {

@@ -1,36 +1,36 @@
-import type { Outcome, Upstreams } from '../../../mcp/calls/call.ts'
+import type { Outcome } from '../../../mcp/calls/call.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { withTasks } from '../../../mcp/upstream/connection/task-list.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../std/json-text.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { Execute } from '../../../mcp/calls/stages.ts'
 
 /**
  * Shows the tasks of MCP sessions only to the principal that started them through this node's replica. A server cannot tell
  * principals apart, and it keeps a task after the session or the connection has ended.
  */
-export function withTaskOwnership(upstreams: Upstreams): Upstreams {
+export function checkTaskOwnership(): Stage<Execute> {
   const owned = new Set<string>()
-  return {
-    call(call, listener, cancelled) {
-      const { server, method, params, origin, context } = call
-      const owner = context?.principal?.id
-      const isAboutTask = method.startsWith('tasks/')
-      if (owner === undefined || origin === null || !(isAboutTask || params.includes('"task"')))
-        return upstreams.call(call, listener, cancelled)
-      const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([owner, server, taskId]))
-      const isOwned = (taskId: unknown): boolean => owned.has(keyOf(taskId))
-      const isList = method === 'tasks/list'
-      if (isAboutTask && !isList && !(isUnambiguous(params, ['taskId']) && isOwned(jsonScalarAt(params, 'taskId'))))
-        return Promise.resolve(notFound)
-      return upstreams.call(call, listener, cancelled).then((outcome) => {
-        if (outcome.kind !== 'result') return outcome
-        if (isList) return { kind: 'result', result: withTasks(outcome.result, isOwned) }
-        const created = jsonScalarAt(outcome.result, 'task', 'taskId')
-        if (typeof created === 'string') owned.add(keyOf(created))
-        if (owned.size > tasksMax) owned.delete(owned.values().next().value ?? '')
-        return outcome
-      })
-    },
+  return (next) => (call, listener, cancelled) => {
+    const { server, method, params, origin, context } = call
+    const owner = context?.principal?.id
+    const isAboutTask = method.startsWith('tasks/')
+    if (owner === undefined || origin === null || !(isAboutTask || params.includes('"task"')))
+      return next(call, listener, cancelled)
+    const keyOf = (taskId: unknown): string => sha256Hex(JSON.stringify([owner, server, taskId]))
+    const isOwned = (taskId: unknown): boolean => owned.has(keyOf(taskId))
+    const isList = method === 'tasks/list'
+    if (isAboutTask && !isList && !(isUnambiguous(params, ['taskId']) && isOwned(jsonScalarAt(params, 'taskId'))))
+      return Promise.resolve(notFound)
+    return next(call, listener, cancelled).then((outcome) => {
+      if (outcome.kind !== 'result') return outcome
+      if (isList) return { kind: 'result', result: withTasks(outcome.result, isOwned) }
+      const created = jsonScalarAt(outcome.result, 'task', 'taskId')
+      if (typeof created === 'string') owned.add(keyOf(created))
+      if (owned.size > tasksMax) owned.delete(owned.values().next().value ?? '')
+      return outcome
+    })
   }
 }
 

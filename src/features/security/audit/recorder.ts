@@ -1,6 +1,6 @@
 import type { AuditConfig } from '../../../config/sections/audit.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
-import type { CallEnd, CallGuard } from '../../../mcp/calls/dispatch.ts'
+import type { CallEnd, CallGuard } from '../../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -10,13 +10,11 @@ import { isObject } from '../../../std/is-object.ts'
 import { jsonMember, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
 import { redact } from '../../../std/log/redactor.ts'
 import { freeMethods } from '../access/enforcement.ts'
-import { keyCreate, keyRevoke } from '../access/operations.ts'
-import type { Interceptor, Invocation } from '../../../operations/registry.ts'
-import { configReload } from '../../cluster/reload/operations.ts'
-import { serverAdd } from '../../servers/registry/operations.ts'
-import { toolCall } from '../../clients/tools/operations.ts'
+import type { Invocation, Invoke, OperationRegistry } from '../../../operations/registry.ts'
 import type { AuditLog } from './audit-log.ts'
 import type { AuditEvent } from './operations.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { AuditFields } from '../../../operations/operation.ts'
 
 /** Turns calls, operations and denials into audit events. Results and error messages are never recorded. */
 export class AuditRecorder {
@@ -31,10 +29,10 @@ export class AuditRecorder {
     this.#options = options
   }
 
-  readonly guard: CallGuard = () => this.#blockage()
+  readonly refuseIfUnrecordable: CallGuard = () => this.#blockage()
 
-  readonly interceptor: Interceptor = (invocation, next) =>
-    this.#options.isWatching() ? this.#invoke(invocation, next) : next()
+  readonly recordOperations: Stage<Invoke> = (next) => (invocation) =>
+    this.#options.isWatching() ? this.#invoke(invocation, next) : next(invocation)
 
   callEnded({ call, tool, outcome, durationMs, node }: CallEnd): void {
     const { server, method, params, context } = call
@@ -53,7 +51,7 @@ export class AuditRecorder {
       durationMs: Math.round(durationMs),
       traceId: call.id,
       arguments:
-        this.#options.config().arguments && !mayHoldDefinition(server, tool) ? maskedArguments(params) : undefined,
+        this.#options.config().arguments && !this.#hidesArguments(server, tool) ? maskedArguments(params) : undefined,
     })
   }
 
@@ -108,28 +106,32 @@ export class AuditRecorder {
     return seen > cheapDenialsPerMinute
   }
 
-  async #invoke({ operation, input, context }: Invocation, next: () => Promise<unknown>): Promise<unknown> {
-    const { name: action, mutates, permission } = operation
+  async #invoke(invocation: Invocation, next: Invoke): Promise<unknown> {
+    const { operation, input, context } = invocation
+    const { name: action, mutates, permission, audit } = operation
     const { auditLog, isEnabled, clock } = this.#options
-    // Dispatch records tool calls. A snapshot changes nothing, but it exports everything.
-    const isChange = (mutates && action !== toolCall.name) || action === 'snapshot.save'
+    const isChange = audit?.isRecorded ?? mutates
     const startedAt = clock.monotonic()
-    const record = (kind: 'change' | 'denial', code: string | undefined, output?: unknown): void =>
+    const record = (kind: 'change' | 'denial', code: string | undefined, output?: unknown): void => {
+      const { target, run, roles }: AuditFields = {
+        target: targetOf(input, output),
+        ...audit?.fields?.(input ?? {}, output),
+      }
       this.record(context.request, {
         kind,
         action,
-        // A revocation that failed may have been given the secret instead of the name.
-        target: action === keyRevoke.name && code !== undefined ? undefined : (operationTarget(input) ?? idOf(output)),
-        run: action === 'workflow.run' ? idOf(output) : action.startsWith('run.') ? idOf(input) : undefined,
-        roles: action === keyCreate.name ? (input?.['roles'] as string[] | undefined) : undefined,
+        target: typeof target === 'string' ? masked(target) : undefined,
+        run: typeof run === 'string' ? masked(run) : undefined,
+        roles: roles as string[] | undefined,
         outcome: outcomeOf(code),
         code,
         durationMs: Math.round(clock.monotonic() - startedAt),
       })
+    }
     try {
-      const blockage = isChange && action !== configReload.name ? this.#blockage() : null
+      const blockage = isChange && !audit?.isNeverBlocked ? this.#blockage() : null
       if (blockage !== null) throw blockage
-      const output = await next()
+      const output = await next(invocation)
       if (isChange) record('change', undefined, output)
       if (isChange && permission === 'admin' && isEnabled()) await auditLog.flush()
       return output
@@ -142,6 +144,11 @@ export class AuditRecorder {
     }
   }
 
+  #hidesArguments(server: string, tool: string | null): boolean {
+    if (server !== builtinServerName) return false
+    return this.#options.operations.list().some((each) => each.tool?.name === tool && each.audit?.hidesArguments)
+  }
+
   #blockage(): OperatingError | null {
     const { auditLog, config, isEnabled } = this.#options
     if (!auditLog.isFailing || config().onFailure !== 'block' || !isEnabled()) return null
@@ -152,6 +159,7 @@ export class AuditRecorder {
 
 export type AuditRecorderOptions = {
   readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'isFailing'>
+  readonly operations: Pick<OperationRegistry, 'list'>
   readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'>
   readonly isEnabled: () => boolean
   /** Whether operations can be recorded or denied. */
@@ -193,24 +201,13 @@ function callTarget(server: string, method: string, params: JsonText): string | 
   return typeof name === 'string' ? masked(`${server}__${name}`) : undefined
 }
 
-function operationTarget(input: Invocation['input']): string | undefined {
-  const named = ['name', 'key', 'id', 'node', 'to']
-    .map((field) => input?.[field])
-    .find((value) => typeof value === 'string')
-  return named === undefined ? undefined : masked(named)
-}
-
-function idOf(value: unknown): string | undefined {
-  return isObject(value) && typeof value['id'] === 'string' ? masked(value['id']) : undefined
+function targetOf(input: Invocation['input'], output: unknown): unknown {
+  const named = ['name', 'key', 'id', 'node', 'to'].map((field) => input?.[field])
+  return named.find((value) => typeof value === 'string') ?? (isObject(output) ? output['id'] : undefined)
 }
 
 function masked(text: string): string {
   return redactText(text.slice(0, 4 * textMax)).slice(0, textMax)
-}
-
-/** A server definition has secrets under arbitrary names. The call that `call_tool` makes has its own record. */
-function mayHoldDefinition(server: string, tool: string | null): boolean {
-  return server === builtinServerName && (tool === serverAdd.tool?.name || tool === toolCall.tool?.name)
 }
 
 function maskedArguments(params: JsonText): string | undefined {

@@ -9,8 +9,7 @@ import { declaredAmounts } from '../../cluster/membership/capacity.ts'
 import { Admission } from '../../../mcp/calls/admission.ts'
 import { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { NotificationQueues } from '../../../mcp/calls/notification-queues.ts'
-import { withBatchedOutcomes } from '../../../mcp/calls/batched-outcomes.ts'
-import { MeasuredUpstreams, type ServedCalls } from '../../../mcp/calls/measured-upstreams.ts'
+import { CallMeasurements } from '../../../mcp/calls/call-measurements.ts'
 import { Serve } from '../../../mcp/calls/serve.ts'
 import type { Config } from '../../../config/schema.ts'
 import type { UpstreamStatus } from '../../../mcp/upstream/server/upstream.ts'
@@ -31,10 +30,10 @@ import { makeUpstreams, type RunningUpstreams } from '../../../mcp/upstream/upst
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Traffic } from '../../cluster/drain/traffic.ts'
-import { withTaskOwnership } from '../../security/access/task-ownership.ts'
-import { traceUpstreams } from '../../observability/tracing/call-spans.ts'
-import type { Tracer } from '../../observability/tracing/tracer.ts'
 import { SuspendedCalls } from '../../../mcp/upstream/eras/suspended-calls.ts'
+import type { Execute } from '../../../mcp/calls/stages.ts'
+import { InvariantError } from '../../../std/assert.ts'
+import { compose, type Stage } from '../../../std/stage.ts'
 
 /**
  * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued notifications.
@@ -58,9 +57,10 @@ export type LocalServers = {
   readonly serve: ServeCalls
   /** Calls from other nodes that are in work here. */
   readonly servedActive: () => number
-  /** By server, the calls that ended since this was asked last. */
-  takeServed(): ReadonlyMap<ServerName, ServedCalls>
-  /** Forgets what is kept. */
+  readonly measurements: CallMeasurements
+  /** Installs the stages that every attempt passes before it reaches a server. */
+  executeAfter(stages: readonly Stage<Execute>[]): void
+  /** Forgets what is resumableCalls. */
   stop(): void
 }
 
@@ -71,7 +71,6 @@ export type LocalServersOptions = {
   readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
   readonly sealer: Sealer
   readonly sessions: ClientSessions
-  readonly tracer: Tracer
   readonly traffic: Traffic
   /** Whether this node still performs calls of others. */
   readonly takesCalls: () => boolean
@@ -135,24 +134,24 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
     log,
   })
-  const measured = new MeasuredUpstreams(traceUpstreams(withTaskOwnership(upstreams), options), clock)
   const admission = new Admission({
     node,
-    upstreams: withBatchedOutcomes(measured),
     policyOf: routingPolicies((name) => upstreams.definition(name), config.orchestration),
     capacity: declaredAmounts(config.node.capacity),
     clock,
   })
   // The runner subscribed first, so it has already replaced the definitions.
   registry.onChange(() => admission.policiesChanged())
+  const executor: { call: Execute } = {
+    call: () => Promise.reject(new InvariantError('the pipeline is declared before a server starts')),
+  }
   const suspended = new SuspendedCalls({
     node,
-    upstreams: admission,
     respond: upstreams.respond,
     clock,
     unattended: traffic,
   })
-  const resumableCalls = new ResumableCalls({ node, upstreams: suspended, clock, log, unattended: traffic })
+  const resumableCalls = new ResumableCalls({ node, upstreams: executor, clock, log, unattended: traffic })
   sessions.onEnded((ids) => {
     resumableCalls.sessionsEnded(ids)
     notificationQueues.sessionsEnded(ids)
@@ -181,7 +180,10 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       resume: (ref, caller) => traffic.during(() => serve.resume(ref, caller)),
     },
     servedActive: () => serve.counters.active,
-    takeServed: () => measured.take(),
+    measurements: new CallMeasurements(clock),
+    executeAfter(stages) {
+      executor.call = compose(stages, (call, listener, cancelled) => upstreams.call(call, listener, cancelled))
+    },
     stop() {
       runner.stop()
       suspended.stop()

@@ -117,6 +117,7 @@ export const serverAdd = defineOperation({
   status: 201,
   permission: 'operate',
   mutates: true,
+  audit: { hidesArguments: true },
   idempotencyKey: true,
   tool: { name: 'register_server', tier: 'all' },
 })

@@ -3,7 +3,7 @@ import type { NodeId, ServerRequestId } from '../../../model/ids.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { asJsonText, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
-import type { Call, CallListener, Flow, Outcome, Upstreams } from '../../calls/call.ts'
+import type { Call, CallListener, Flow, Outcome } from '../../calls/call.ts'
 import { inputTimeoutMs, withContinuationPart } from '../../calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import {
@@ -17,12 +17,14 @@ import {
   withMeta,
 } from '../../protocol/modern.ts'
 import { isWork } from '../../routing/demand.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { Execute } from '../../calls/stages.ts'
 
 /**
  * Turns a legacy server's requests to a stateless client into `input_required` results. The server's call stays open, and
  * keeps its admission slot, until the client's retry brings the input. A retry never starts the call again.
  */
-export class SuspendedCalls implements Upstreams {
+export class SuspendedCalls {
   readonly #options: SuspendedOptions
   readonly #suspended = new Map<string, OpenCall>()
 
@@ -34,13 +36,13 @@ export class SuspendedCalls implements Upstreams {
     return this.#suspended.size
   }
 
-  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    if (call.client === undefined) return this.#options.upstreams.call(call, listener, cancelled)
+  readonly suspendForInput: Stage<Execute> = (next) => (call, listener, cancelled) => {
+    if (call.client === undefined) return next(call, listener, cancelled)
     if (cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const id = call.continuation?.suspended
     return new Promise((resolve, reject) => {
       const round = { call, listener, cancelled, resolve, reject }
-      if (id === undefined) return new OpenCall(this.#options, this.#suspended, call).start(round)
+      if (id === undefined) return new OpenCall(this.#options, this.#suspended, call).start(next, round)
       const open = this.#suspended.get(id)
       return open === undefined
         ? resolve(invalid('the request that asked for this input has already ended'))
@@ -55,7 +57,6 @@ export class SuspendedCalls implements Upstreams {
 
 type SuspendedOptions = {
   readonly node: NodeId
-  readonly upstreams: Upstreams
   readonly respond: (question: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
   /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
@@ -98,9 +99,9 @@ class OpenCall implements CallListener {
     return this.#round !== null
   }
 
-  start(round: Round): void {
+  start(next: Execute, round: Round): void {
     this.#attach(round)
-    this.#options.upstreams.call(this.#call, this, this.#cancelled).then(
+    next(this.#call, this, this.#cancelled).then(
       (outcome) => {
         this.#outcome = outcome
         if (this.#round !== null) this.#finish(outcome)

@@ -46,7 +46,7 @@ function keyedNode() {
     world.runs += 1
     return Promise.resolve(world.outcome ?? { kind: 'result', result: String(world.runs) })
   }
-  return Object.assign(world, { call: (...args) => keyed.call(callOf(...args), {}, run) })
+  return Object.assign(world, { call: (...args) => keyed.deduplicate(run)(callOf(...args), {}, { only: null }) })
 }
 
 describe('an idempotency key', () => {

@@ -1,7 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
-import { KvStore } from '../../../../src/features/kv/store.ts'
-import { refuseIfDrained } from '../../../../src/features/cluster/drain/refuse-drained.ts'
+import { drainOperations } from '../../../../src/features/cluster/drain/stages.ts'
 import { startAdmin } from '../../../api/http/scripted.ts'
 
 it('records the address of a learner even if the outcome is unknown', async () => {
@@ -22,8 +21,8 @@ it.each([
   ['DELETE', '/v1/kv/k'],
   ['GET', '/v1/kv?watch=*'],
 ])('a drained node sends %s %s elsewhere', async (method, path, body) => {
-  const admit = () => refuseIfDrained('n1', { accepts: 'nothing' })
-  const { send, stop } = await startAdmin({ admit, kv: new KvStore({}, admit) })
+  const { send, stop, operations } = await startAdmin({})
+  operations.handleAfter([drainOperations('n1', { takesCalls: false }, {})])
   onTestFinished(stop)
   expect((await send({ method, path, body })).json).toMatchObject({ error: { code: 'draining', retry: 'elsewhere' } })
 })

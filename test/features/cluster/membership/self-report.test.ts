@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import type { ServedCalls } from '../../../../src/mcp/calls/measured-upstreams.ts'
+import type { ServedCalls } from '../../../../src/mcp/calls/call-measurements.ts'
 import { SelfReport } from '../../../../src/features/cluster/membership/self-report.ts'
 import type { SelfReportOptions } from '../../../../src/features/cluster/membership/self-report.ts'
 import type { ServerName } from '../../../../src/model/ids.ts'

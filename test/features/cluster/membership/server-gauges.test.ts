@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { ServedCalls } from '../../../../src/mcp/calls/measured-upstreams.ts'
+import type { ServedCalls } from '../../../../src/mcp/calls/call-measurements.ts'
 import { gaugeKeysMax, gaugeOwnerBytesMax } from '../../../../src/cluster/gossip/limits.ts'
 import { OwnValues } from '../../../../src/cluster/gossip/own-values.ts'
 import { serverGauges } from '../../../../src/features/cluster/membership/server-gauges.ts'

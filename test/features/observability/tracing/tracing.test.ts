@@ -1,7 +1,7 @@
 import { Registry } from 'prom-client'
 import { expect, it, onTestFinished } from 'vitest'
 import { tracingSection } from '../../../../src/config/sections/tracing.ts'
-import { traceUpstreams } from '../../../../src/features/observability/tracing/call-spans.ts'
+import { traceAttempts } from '../../../../src/features/observability/tracing/call-spans.ts'
 import { startOtlp } from '../../../../src/features/observability/tracing/otlp.ts'
 import { RunSpans } from '../../../../src/features/observability/tracing/run-spans.ts'
 import { Tracer } from '../../../../src/features/observability/tracing/tracer.ts'
@@ -18,8 +18,8 @@ const portsOf = (enabled, exportSpan = null) => ({
 })
 
 async function paramsSent(ports, call) {
-  const upstreams = traceUpstreams({ call: ({ params }) => Promise.resolve({ kind: 'result', result: params }) }, ports)
-  return (await upstreams.call({ method: 'tools/call', origin: null, context: { traceparent }, ...call })).result
+  const execute = traceAttempts(ports)(({ params }) => Promise.resolve({ kind: 'result', result: params }))
+  return (await execute({ method: 'tools/call', origin: null, context: { traceparent }, ...call })).result
 }
 
 it('accepts later versions of traceparent and ignores invalid values', () => {

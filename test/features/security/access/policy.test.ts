@@ -161,8 +161,8 @@ it('withholds a read during which a starting node learns that authentication is 
   const state = memoryState(accessState)
   const recheck = recheckAfterCatchUp(new Authorizer(storeOn(state, 'n2', {})), () => false)
   const read = { operation: kvGet, input: {}, context: { request: { principal: null } } }
-  expect(await recheck(read, async () => 'value')).toBe('value')
-  await expect(recheck(read, () => storeOn(state, 'n1', { apiKeys: [key('a')] }).publish())).rejects.toThrow(
+  expect(await recheck(async () => 'value')(read)).toBe('value')
+  await expect(recheck(() => storeOn(state, 'n1', { apiKeys: [key('a')] }).publish())(read)).rejects.toThrow(
     'authentication is required',
   )
 })

@@ -1,13 +1,11 @@
 import { expect, it } from 'vitest'
-import { withTaskOwnership } from '../../../../src/features/security/access/task-ownership.ts'
+import { checkTaskOwnership } from '../../../../src/features/security/access/task-ownership.ts'
 
 it('hides the tasks of other principals that a server would reveal', async () => {
   const results = { 'tools/call': '{"task":{"taskId":"1"}}', 'tasks/list': '{"tasks":[{"taskId":"1"},{"taskId":"2"}]}' }
-  const upstreams = withTaskOwnership({
-    call: async ({ method }) => ({ kind: 'result', result: results[method] ?? '{}' }),
-  })
+  const execute = checkTaskOwnership()(async ({ method }) => ({ kind: 'result', result: results[method] ?? '{}' }))
   const ask = (id, method, params = '{"taskId":"1"}') =>
-    upstreams.call({ server: 's', method, params, origin: {}, context: { principal: { id } } })
+    execute({ server: 's', method, params, origin: {}, context: { principal: { id } } })
   await ask('a', 'tools/call', '{"task":{}}')
   expect(await ask('a', 'tasks/result')).toMatchObject({ kind: 'result' })
   expect(await ask('b', 'tasks/result')).toMatchObject({ kind: 'error' })

@@ -195,11 +195,11 @@ it('blocks calls while the log cannot be written, and loses nothing', async () =
   writeFileSync(folder, '')
   log.record(event(3))
   await log.flush()
-  expect(recorder.guard({})).toMatchObject({ code: 'overloaded' })
+  expect(recorder.refuseIfUnrecordable({})).toMatchObject({ code: 'overloaded' })
   rmSync(folder)
   renameSync(`${folder}.away`, folder)
   expect(await log.verify()).toEqual({ status: 'ok', records: 3 })
-  expect(recorder.guard({})).toBeNull()
+  expect(recorder.refuseIfUnrecordable({})).toBeNull()
 })
 
 it('summarizes a flood of failed authentications', async () => {

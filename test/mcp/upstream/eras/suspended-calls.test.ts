@@ -10,18 +10,18 @@ async function suspend() {
   const traffic = new Traffic({ monotonic: () => 0 })
   const calls = new SuspendedCalls({
     node: 'n1',
-    upstreams: {
-      call: (_, listener, cancelled) =>
-        new Promise((resolve) => {
-          started.push({ listener, cancelled, resolve })
-        }),
-    },
     respond: (_, response) => responses.push(response),
     unattended: traffic,
     clock: { after: (ms, run) => timers.push({ ms, run }) && { cancel: () => undefined } },
   })
+  const execute = calls.suspendForInput(
+    (_, listener, cancelled) =>
+      new Promise((resolve) => {
+        started.push({ listener, cancelled, resolve })
+      }),
+  )
   const send = (params, continuation?) =>
-    calls.call(
+    execute(
       { method: 'tools/call', params: JSON.stringify(params), client: { capabilities: '{"roots":{}}' }, continuation },
       { onEvent: (text) => heard.push(JSON.parse(text)) },
       new LightSignal(),

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Call, Outcome } from '../../../src/mcp/calls/call.ts'
-import { MeasuredUpstreams } from '../../../src/mcp/calls/measured-upstreams.ts'
+import { CallMeasurements } from '../../../src/mcp/calls/call-measurements.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { CallId, ServerName } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
@@ -16,14 +16,14 @@ const outcomes: Readonly<Record<Outcome['kind'], Outcome>> = {
 }
 
 /** Calls in turn: of which server, how each ends, and after how long. */
-async function after(calls: readonly (readonly [string, Outcome['kind'], number])[]): Promise<MeasuredUpstreams> {
+async function after(calls: readonly (readonly [string, Outcome['kind'], number])[]): Promise<CallMeasurements> {
   let nowMs = 0
   let next: readonly [kind: Outcome['kind'], tookMs: number] = ['result', 0]
   const perform = (): Promise<Outcome> => {
     nowMs += next[1]
     return Promise.resolve(outcomes[next[0]])
   }
-  const measured = new MeasuredUpstreams({ call: perform }, { monotonic: () => nowMs })
+  const measured = new CallMeasurements({ monotonic: () => nowMs })
   for (const [name, kind, tookMs] of calls) {
     next = [kind, tookMs]
     const server = name as ServerName
@@ -35,9 +35,13 @@ async function after(calls: readonly (readonly [string, Outcome['kind'], number]
       timeoutMs: null,
       origin: null,
     }
-    expect(await measured.call(call, { onEvent: () => undefined, hasCaller: true }, new AbortController().signal)).toBe(
-      outcomes[kind],
-    )
+    expect(
+      await measured.measure(perform)(
+        call,
+        { onEvent: () => undefined, hasCaller: true },
+        new AbortController().signal,
+      ),
+    ).toBe(outcomes[kind])
   }
   return measured
 }

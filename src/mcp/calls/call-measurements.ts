@@ -1,33 +1,30 @@
-import type { Clock } from '../../std/clock.ts'
-import type { Signal } from '../../std/signal.ts'
 import type { ServerName } from '../../model/ids.ts'
-import type { Call, CallListener, Outcome, Upstreams } from './call.ts'
+import type { Clock } from '../../std/clock.ts'
+import type { Stage } from '../../std/stage.ts'
+import type { Execute } from './stages.ts'
 
 /**
- * The upstreams of this node, watched: how each server fares here, whoever its caller is. What a server was not asked, or
- * did not answer because the caller had gone, says nothing of it and is not counted.
+ * Counts the calls that each server on this node handled, whichever node they came through. A call that never reached the
+ * server, or that its caller cancelled, says nothing about the server and is not counted.
  */
-export class MeasuredUpstreams implements Upstreams {
-  readonly #upstreams: Upstreams
+export class CallMeasurements {
   readonly #clock: Pick<Clock, 'monotonic'>
-  /** As many as servers run here. */
   #servers = new Map<ServerName, ServedCalls>()
 
-  constructor(upstreams: Upstreams, clock: Pick<Clock, 'monotonic'>) {
-    this.#upstreams = upstreams
+  constructor(clock: Pick<Clock, 'monotonic'>) {
     this.#clock = clock
   }
 
-  async call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+  readonly measure: Stage<Execute> = (next) => async (call, listener, cancelled) => {
     const startedAtMs = this.#clock.monotonic()
-    const outcome = await this.#upstreams.call(call, listener, cancelled)
+    const outcome = await next(call, listener, cancelled)
     const { kind } = outcome
     if (kind === 'result' || kind === 'error' || kind === 'unknown')
       this.#count(call.server, { isFailed: kind !== 'result', tookMs: this.#clock.monotonic() - startedAtMs })
     return outcome
   }
 
-  /** Of the calls that ended since this was called last; a server without any is not in it. */
+  /** Returns and resets the counts. Servers without calls are absent. */
   take(): ReadonlyMap<ServerName, ServedCalls> {
     const taken = this.#servers
     this.#servers = new Map()
@@ -40,5 +37,5 @@ export class MeasuredUpstreams implements Upstreams {
   }
 }
 
-/** `failed`: answered with an error of JSON-RPC, or of unknown outcome, as after a timeout. */
+/** `failed` counts JSON-RPC errors and unknown outcomes, such as timeouts. */
 export type ServedCalls = { readonly calls: number; readonly failed: number; readonly totalMs: number }

@@ -1,0 +1,33 @@
+import type { SessionId } from '../../model/ids.ts'
+import type { JsonText } from '../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../std/signal.ts'
+import type { Call, Caller } from './call.ts'
+import type { CancellableCalls } from './control-messages.ts'
+
+/**
+ * Calls that wait on the receiving node, for example for a rate limit or a retry. No executing node knows them yet, so a
+ * cancellation that the client sent to another node has to find them here.
+ */
+export class WaitingCalls implements CancellableCalls {
+  readonly #calls = new Map<LightSignal, Call>()
+
+  /** Runs `wait` with a signal that aborts when the client cancels the call through any node. */
+  async during<T>(call: Call, { cancelled }: Caller, wait: (signal: Signal) => Promise<T>): Promise<T> {
+    const signal = new LightSignal()
+    const abort = (): void => signal.abort()
+    if (cancelled.aborted) abort()
+    cancelled.addEventListener('abort', abort)
+    this.#calls.set(signal, call)
+    try {
+      return await wait(signal)
+    } finally {
+      this.#calls.delete(signal)
+      cancelled.removeEventListener('abort', abort)
+    }
+  }
+
+  cancelRequest(session: SessionId, requestId: JsonText): void {
+    for (const [signal, { origin }] of this.#calls)
+      if (origin?.session === session && origin.requestId === requestId) signal.abort()
+  }
+}

@@ -1,0 +1,101 @@
+/**
+ * Everything that happens to a call or an operation, in order. Each list is outermost first, and is composed once.
+ *
+ * Both MCP eras, the HTTP API, built-in tools, queries and workflow steps make their calls through `receiving`. Its last step
+ * routes each attempt to this node or to one other node, where the attempt passes `executing`.
+ */
+import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
+import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
+import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
+import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
+import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
+import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
+import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
+import type { AuditRecorder } from '../features/security/audit/recorder.ts'
+import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
+import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
+import type { Invoke } from '../operations/registry.ts'
+import type { Stage } from '../std/stage.ts'
+import type { Parts } from './parts.ts'
+
+/** The objects that exist only to provide stages. */
+type StageProviders = {
+  readonly audit: AuditRecorder
+  readonly limiter: RateLimiter
+  readonly keyed: KeyedCalls
+  readonly serveBuiltinTools: Stage<Receive>
+}
+
+type PipelineParts = Parts<
+  | 'access'
+  | 'calls'
+  | 'catchUp'
+  | 'draining'
+  | 'history'
+  | 'metrics'
+  | 'operations'
+  | 'servers'
+  | 'sessionSettings'
+  | 'tracer'
+  | 'traffic'
+  | 'waiting'
+>
+
+/** Must run before any feature starts, so that nothing acts unchecked. */
+export function declarePipelines(parts: PipelineParts, providers: StageProviders): void {
+  const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
+    parts
+  const { audit, limiter, keyed, serveBuiltinTools } = providers
+  const recordMetrics = (end: CallEnd): void => {
+    metrics.callEnded({ server: end.call.server, outcome: end.outcome.kind, seconds: end.durationMs / 1000 })
+    parts.history.recorder.callEnded(end)
+  }
+
+  const receiving: Stage<Receive>[] = [
+    // First, so that every later record has the trace id.
+    traceCalls(parts),
+    // Metrics and audit precede every refusal, so that they see it.
+    observing(recordMetrics, parts),
+    observing((end) => audit.callEnded(end), parts),
+    guarding(audit.refuseIfUnrecordable, waiting),
+    // A drain also waits for a call that a later stage is holding.
+    countCalls(traffic),
+    // A call that is refused here uses up no rate limit.
+    guarding(sessionSettings.refuseUnmounted, waiting),
+    // Before deduplication, so that a stored answer is replayed only to a caller who may still make the call.
+    guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    // Before routing, so that all attempts share one claim of the idempotency key.
+    keyed.deduplicate,
+    // The node's own tools have no replicas. Each invokes an operation.
+    serveBuiltinTools,
+  ]
+  // Routing follows: it chooses a replica, and retries where that is safe.
+  calls.routeAfter(receiving)
+
+  // An attempt is first made resumable, so that these stages continue when the client disconnects.
+  const executing: Stage<Execute>[] = [
+    // Before admission, so that a call keeps its slot while a stateless client fetches input.
+    servers.suspended.suspendForInput,
+    servers.admission.admit,
+    batchOutcomes(),
+    // After admission, so that time in the queue is not attributed to the server.
+    servers.measurements.measure,
+    traceAttempts(parts),
+    checkTaskOwnership(),
+  ]
+  // The connection to the server follows.
+  servers.executeAfter(executing)
+
+  // Operations declare how they are audited, charged and drained; see `Operation`. Their calls pass `receiving` as well.
+  const invoking: Stage<Invoke>[] = [
+    traceOperations(parts),
+    // Before authorization, to record denials.
+    audit.recordOperations,
+    authorizeOperations(access, limiter),
+    recheckAfterCatchUp(access, () => catchUp.isDone),
+    // Last, so that only an authorized request learns of a drain or delays it.
+    drainOperations(node, draining, traffic),
+  ]
+  // The operation's handler follows.
+  operations.handleAfter(invoking)
+}
