@@ -2,7 +2,7 @@ import type { AuditConfig } from '../../../config/sections/audit.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
-import { ChainVerifier, chained, genesis, readLink, type Link } from './core/chain.ts'
+import { ChainVerifier, chained, dropAction, genesis, readLink, type Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditEvent, Verdict } from './operations.ts'
 import type { auditState } from './state.ts'
@@ -17,6 +17,10 @@ export class AuditLog {
   #droppedUnreported = 0
   #writing = Promise.resolve()
   #isFailing = false
+  #hasReadMarker = false
+  /** A check that has not begun yet, and that further callers can share. */
+  #nextCheck: Promise<void> | null = null
+  #checkedAt = -Infinity
   #verifications = 0
   /** The last record that was rotated out, and the last one on disk. */
   #start = genesis
@@ -34,6 +38,11 @@ export class AuditLog {
     return this.#isFailing || this.#queue.length >= queuedMax
   }
 
+  /** Whether a write or a check has succeeded so recently that a call need not wait for another. */
+  get isChecked(): boolean {
+    return this.#options.clock.monotonic() - this.#checkedAt < checkValidMs
+  }
+
   /** The last record that was rotated out. The log may have been opened before the latest rotation was replayed. */
   get start(): Link {
     const committed = this.#options.state.tables.chains.get(this.#options.node)?.start ?? genesis
@@ -49,17 +58,14 @@ export class AuditLog {
 
   /** Resolves when all earlier events are on disk or the write has failed. Failed writes are retried. */
   flush(): Promise<void> {
-    const { log } = this.#options
-    return (this.#writing = this.#writing.then(async () => {
-      try {
-        await this.#write()
-        if (this.#isFailing) log.info('audit-write-recovered', {})
-        this.#isFailing = false
-      } catch (error) {
-        if (!this.#isFailing) log.error('audit-write-failed', { error })
-        this.#isFailing = true
-      }
-      if (this.#queue.length > 0) this.#writes.trigger(this.#isFailing ? retryMs : writeDelayMs)
+    return this.#attempt(() => this.#write())
+  }
+
+  /** Finds out whether the log can be written, before a record depends on it. The answer is `isFailing`. */
+  check(): Promise<void> {
+    return (this.#nextCheck ??= this.#attempt(async () => {
+      this.#nextCheck = null
+      await (this.#isFailing ? this.#write() : this.#probe())
     }))
   }
 
@@ -83,7 +89,7 @@ export class AuditLog {
     this.#verifications += 1
     try {
       await this.flush()
-      if (this.#current === null) throw new OperatingError('storage-failed', 'cannot open the audit log')
+      if (this.#isFailing) throw new OperatingError('storage-failed', 'cannot write the audit log')
       return await this.#verify(this.start, this.#head)
     } finally {
       this.#verifications -= 1
@@ -93,9 +99,52 @@ export class AuditLog {
   async stop(): Promise<void> {
     this.#writes.stop()
     this.#checkpoints.stop()
-    if (this.#queue.length > 0) await this.flush()
+    await (this.#queue.length > 0 ? this.flush() : this.#writing)
+    if (this.#queue.length > 0) this.#options.log.error('audit-records-lost', { count: this.#unwritten() })
     // The cluster may already be gone. The next start checkpoints these records.
     if (this.#head.seq > (this.#committed().at(-1)?.seq ?? 0)) await this.checkpoint(stopMs).catch(() => undefined)
+  }
+
+  /** Runs `work` after earlier attempts, and keeps track of failures. Never rejects. */
+  #attempt(work: () => Promise<void>): Promise<void> {
+    const { log, files } = this.#options
+    return (this.#writing = this.#writing.then(async () => {
+      try {
+        await work()
+        if (this.#isFailing) log.info('audit-write-recovered', {})
+        this.#isFailing = false
+      } catch (error) {
+        if (!this.#isFailing) log.error('audit-write-failed', { error })
+        this.#isFailing = true
+        this.#checkedAt = -Infinity
+        // If the marker cannot be written either, the error above is the only trace.
+        await this.#readMarker()
+          .then(() => files.unwritten.save(this.#unwritten()))
+          .catch(() => undefined)
+      }
+      if (this.#isFailing) this.#writes.trigger(retryMs)
+      else if (this.#queue.length > 0) this.#writes.trigger(writeDelayMs)
+    }))
+  }
+
+  async #probe(): Promise<void> {
+    await this.#options.files.probe(this.#current?.file)
+    this.#checkedAt = this.#options.clock.monotonic()
+  }
+
+  /** Takes over the count of records that the previous process could not write. */
+  async #readMarker(): Promise<void> {
+    if (this.#hasReadMarker) return
+    const count = await this.#options.files.unwritten.read()
+    this.#droppedUnreported += count
+    this.#hasReadMarker = true
+  }
+
+  #unwritten(): number {
+    return this.#queue.reduce(
+      (sum, { action, kind, count = 1 }) => sum + (kind === 'gap' && action === dropAction ? count : 1),
+      this.#droppedUnreported,
+    )
   }
 
   #committed(): readonly Link[] {
@@ -126,7 +175,10 @@ export class AuditLog {
   async #write(): Promise<void> {
     const { node, files, config, clock } = this.#options
     const { fileBytesMax, checkpointIntervalMs } = config()
+    await this.#readMarker()
     this.#current ??= await this.#open()
+    this.#queueGap()
+    if (this.#isFailing && this.#queue.length === 0) await this.#probe()
     for (let left = this.#queue.length; left > 0;) {
       if (this.#current.bytes >= fileBytesMax) this.#current = { file: this.#head, bytes: 0 }
       let head = this.#head
@@ -141,14 +193,23 @@ export class AuditLog {
       this.#current.bytes = await files.append(this.#current.file, text)
       const { length } = this.#queue.splice(0, head.seq - this.#head.seq)
       this.#head = head
+      this.#checkedAt = clock.monotonic()
       this.counters.written += length
       left -= length
       this.#checkpoints.trigger(isNewFile ? 0 : checkpointIntervalMs)
     }
-    const count = this.#droppedUnreported
+    await files.unwritten.save(this.#droppedUnreported)
+    if (this.#droppedUnreported > 0) this.#writes.trigger(writeDelayMs)
+  }
+
+  /** Repeated attempts add to one gap record, so that the queue stays bounded. */
+  #queueGap(): void {
+    if (this.#droppedUnreported === 0) return
+    const last = this.#queue.at(-1)
+    const earlier = last?.kind === 'gap' && last.action === dropAction ? (this.#queue.pop()?.count ?? 0) : 0
+    const [time, count] = [this.#options.clock.now(), earlier + this.#droppedUnreported]
+    this.#queue.push({ time, kind: 'gap', principal: null, action: dropAction, outcome: 'unknown', count })
     this.#droppedUnreported = 0
-    if (count > 0)
-      this.record({ time: clock.now(), kind: 'gap', principal: null, action: 'audit.drop', outcome: 'unknown', count })
   }
 
   /** If the files contradict the last checkpoint, the chain continues from the checkpoint, so the break stays visible. */
@@ -188,6 +249,7 @@ export type AuditLogOptions = LoopPorts & {
   readonly config: () => Pick<AuditConfig, 'fileBytesMax' | 'filesMax' | 'checkpointIntervalMs'>
 }
 
+const checkValidMs = 200
 const writeDelayMs = 100
 const retryMs = 1000
 const stopMs = 300

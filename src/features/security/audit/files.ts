@@ -1,15 +1,18 @@
-import { mkdir, open, readdir, readFile, rm, truncate } from 'node:fs/promises'
+import { mkdir, open, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import type { Link } from './core/chain.ts'
+import { LossMarker } from './loss-marker.ts'
 
 /** The files of one audit log. A file is identified by the link that precedes its first record. */
 export class AuditFiles {
+  readonly unwritten: LossMarker
   readonly #folder: string
 
   constructor(folder: string) {
     this.#folder = folder
+    this.unwritten = new LossMarker(`${folder}.unwritten`)
   }
 
   /** Oldest first. */
@@ -40,6 +43,18 @@ export class AuditFiles {
     } finally {
       await handle.close()
     }
+  }
+
+  /** Throws if an append to `file`, or to a new file, would fail now. Leaves nothing behind. */
+  async probe(file: Link | undefined): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    const scratch = join(this.#folder, '.probe')
+    try {
+      await writeFile(scratch, '\n', { mode: 0o600 })
+    } finally {
+      await rm(scratch, { force: true })
+    }
+    if (file !== undefined) await (await open(this.#path(file), 'r+').catch(ignoreMissing))?.close()
   }
 
   /** Yields complete lines in batches, and lets other work run in between. */

@@ -66,6 +66,7 @@ const verdict = z.object({
   status: z.enum(['ok', 'altered', 'missing', 'unreachable']),
   records: z.number().describe('How many records passed.'),
   seq: z.number().optional().describe('The first altered or missing record.'),
+  lost: z.number().optional().describe('How many records could not be written, according to gap records.'),
   message: z.string().optional(),
 })
 

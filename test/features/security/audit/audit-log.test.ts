@@ -202,6 +202,58 @@ it('blocks calls while the log cannot be written, and loses nothing', async () =
   expect(recorder.refuseIfUnrecordable({})).toBeNull()
 })
 
+describe('a folder that cannot be written', () => {
+  function breakFolder(folder) {
+    renameSync(folder, `${folder}.away`)
+    writeFileSync(folder, '')
+    return () => {
+      rmSync(folder)
+      renameSync(`${folder}.away`, folder)
+    }
+  }
+
+  it('is noticed before any record is written, and so is its repair', async () => {
+    const { log, start, folder } = setup()
+    await write(log, 1, 2)
+    const repair = breakFolder(folder)
+    for (const each of [log, start()]) {
+      await each.check()
+      expect(each.isFailing).toBe(true)
+      await expect(each.verify()).rejects.toThrow('cannot write the audit log')
+    }
+    repair()
+    await log.check()
+    expect(log.isFailing).toBe(false)
+    expect(await log.verify()).toEqual({ status: 'ok', records: 2 })
+  })
+
+  it('leaves one gap record for what a crash and a stop lost', async () => {
+    const { log, start, folder, find } = setup()
+    await write(log, 1, 2)
+    const repair = breakFolder(folder)
+    for (const n of [3, 4]) log.record(event(n))
+    await log.flush()
+    const second = start()
+    second.record(event(5))
+    await second.stop()
+    repair()
+    expect(await start().verify()).toMatchObject({ status: 'ok', records: 3, lost: 3 })
+    expect(await start().verify()).toMatchObject({ status: 'ok', records: 3, lost: 3 })
+    expect(await find({ kind: 'gap' })).toMatchObject([{ action: 'audit.drop', count: 3 }])
+  })
+
+  it('leaves no gap record if the queue is written after all', async () => {
+    const { log, start, folder } = setup()
+    await write(log, 1, 2)
+    const repair = breakFolder(folder)
+    log.record(event(3))
+    await log.flush()
+    repair()
+    await log.stop()
+    expect(await start().verify()).toEqual({ status: 'ok', records: 3 })
+  })
+})
+
 it('summarizes a flood of failed authentications', async () => {
   const { log, recorder, find } = setup()
   for (let n = 0; n < 1000; n++)

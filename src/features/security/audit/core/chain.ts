@@ -6,6 +6,9 @@ export type Link = { readonly seq: number; readonly hash: string }
 
 export const genesis: Link = { seq: 0, hash: '0'.repeat(64) }
 
+/** The action of a gap record that counts lost records. */
+export const dropAction = 'audit.drop'
+
 export function chained(previous: Link, node: string, event: AuditEvent): Link & { readonly line: string } {
   const seq = previous.seq + 1
   const body = `{"seq":${seq},"node":"${node}",${JSON.stringify(event).slice(1, -1)}`
@@ -24,6 +27,7 @@ export class ChainVerifier {
   readonly #checkpoints: ReadonlyMap<number, string>
   #last: Link
   #confirmedSeq: number
+  #lost = 0
 
   constructor(start: Link, checkpoints: readonly Link[]) {
     this.#start = this.#last = start
@@ -48,13 +52,16 @@ export class ChainVerifier {
       return { ...this.#fault('altered', first), message: `records ${first} to ${seq} do not match their checkpoint` }
     }
     this.#last = link
+    if (line.includes('"kind":"gap"') && line.includes(`"action":"${dropAction}"`))
+      this.#lost += Number(/"count":(\d+)/.exec(line)?.[1] ?? 0)
     return null
   }
 
   finish(): Verdict {
-    return this.seq < Math.max(...this.#checkpoints.keys())
-      ? this.#fault('missing', this.seq + 1)
-      : { status: 'ok', records: this.seq - this.#start.seq }
+    if (this.seq < Math.max(...this.#checkpoints.keys())) return this.#fault('missing', this.seq + 1)
+    const lost = this.#lost
+    const message = `gap records count ${lost} that could not be written; see "quorate audit list --kind gap"`
+    return { status: 'ok', records: this.seq - this.#start.seq, ...(lost > 0 && { lost, message }) }
   }
 
   #fault(status: 'altered' | 'missing', seq: number): Verdict {
