@@ -106,6 +106,15 @@ export function jsonElements(text: string, from = 0, max = Infinity): JsonRange[
   return elements
 }
 
+/** Every string in the text, member names included, in order. */
+export function* jsonStrings(text: string): Generator<JsonRange> {
+  for (let start = text.indexOf('"'); start !== -1;) {
+    const end = skipString(text, start)
+    yield { start, end }
+    start = text.indexOf('"', end)
+  }
+}
+
 export function sliceJson(text: string, range: JsonRange): JsonText {
   return text.slice(range.start, range.end) as JsonText
 }

@@ -1,30 +1,79 @@
 import { unescape } from 'node:querystring'
-import { inputPrefix, isSecretName, redacted, redactText } from '../../model/secrets.ts'
+import { inputPrefix, isSecretName, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from './stdio/environment.ts'
 
-/**
- * Masks a server's configured values in its output, because they may be secrets and servers often print their
- * environment. Short values are left alone: they are not secrets, and masking `1` would garble everything.
- */
-export function makeMask(link: ConfiguredServer['link'], nodeEnv: Environment = process.env): (text: string) => string {
-  if (link.kind === 'in-process') return redactText
-  const values =
-    link.kind === 'stdio'
-      ? [...Object.values(link.env), ...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
-      : Object.values(link.headers)
-  const secrets = values
-    .flatMap(withParts)
-    .filter((value) => value.length >= secretLengthMin)
-    .sort((a, b) => b.length - a.length)
-  return (text) => redactText(secrets.reduce((masked, secret) => masked.replaceAll(secret, redacted), text))
+/** Hides a server's secrets in what it prints. */
+export type Mask = {
+  (text: string): string
+  /** What to hide in its logs: every configured value, since servers print their environment. */
+  readonly inLogs?: () => KnownSecrets
+  /** What to hide in its messages. Directories and plain URLs stay, because a caller needs them to understand an error. */
+  readonly inMessages?: () => KnownSecrets
 }
 
-/** stderr is masked line by line, which splits a PEM key, and servers print a token without its scheme. */
+export type MaskSources = {
+  /** The current OAuth tokens. The array stays the same object until they change. */
+  readonly tokens?: (() => readonly string[]) | undefined
+  readonly endpoints?: ConfiguredServer['endpoints']
+}
+
+export function makeMask(
+  link: ConfiguredServer['link'],
+  nodeEnv: Environment = process.env,
+  { tokens = () => noTokens, endpoints = [] }: MaskSources = {},
+): Mask {
+  if (link.kind === 'in-process') return redactText
+  const named = Object.entries(link.kind === 'stdio' ? link.env : link.headers)
+  const certain =
+    link.kind === 'stdio'
+      ? [...secretArguments(link.args), ...unnamedSecrets(link.args, nodeEnv)]
+      : [link.oauth?.clientSecret ?? '', ...[link, ...endpoints].flatMap(({ url }) => urlSecrets(url))]
+  const secretsOf = (entries: typeof named): (() => KnownSecrets) => {
+    let cached: { readonly tokens: readonly string[]; readonly secrets: KnownSecrets } | undefined
+    return () => {
+      const current = tokens()
+      if (cached?.tokens !== current) {
+        const values = [...entries.map(([, value]) => value), ...certain, ...current]
+        cached = { tokens: current, secrets: new KnownSecrets(values.flatMap(withParts)) }
+      }
+      return cached.secrets
+    }
+  }
+  const inLogs = secretsOf(named)
+  const inMessages = secretsOf(named.filter(([name, value]) => isSecretName(name) || !isLocation(value)))
+  return Object.assign((text: string) => redactText(inLogs().mask(text)), { inLogs, inMessages })
+}
+
+const noTokens: readonly string[] = []
+
+function isLocation(value: string): boolean {
+  return /^(?:[.~]{0,2}|https?:\/)\/[\w./: -]*$/.test(value) && generatedTokens(value).length === 0
+}
+
+/** Servers also print one line of a PEM key, a token without its scheme, and a password without its URL or user. */
 function withParts(value: string): string[] {
-  return [
-    ...new Set([value, ...value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))]),
-  ]
+  const lines = value.split('\n').map((line) => line.trim().replace(/^(?:Bearer|Basic|Token) +/i, ''))
+  const basic = Buffer.from(/^Basic +(\S+)$/i.exec(value)?.[1] ?? '', 'base64').toString()
+  const inUrl = value.includes('://') ? urlSecrets(value) : []
+  return [value, ...lines, basic.slice(basic.indexOf(':') + 1), ...inUrl, ...assignedSecrets(value)]
+}
+
+function urlSecrets(url: string): string[] {
+  const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(url) ?? []
+  const inPath = generatedTokens(url.replace(/^.*?:\/\/[^/?]*/, ''))
+  return [password, ...assignedSecrets(url), ...inPath].flatMap((value) => [value, unescape(value)])
+}
+
+/** The secrets inside a query, a connection string or a JSON document. */
+function assignedSecrets(text: string): string[] {
+  const pairs = text.matchAll(/(?<![\w.-])([\w.-]{1,64})(?:=([^&;#\s]+)|"\s*:\s*"((?:[^"\\]|\\.)*)")/g)
+  return [...pairs].flatMap(([, name = '', plain, quoted]) => (isSecretName(name) ? [plain ?? quoted ?? ''] : []))
+}
+
+function generatedTokens(text: string): string[] {
+  return (text.match(/[\w+-]{20,}/g) ?? []).filter(looksGenerated)
 }
 
 /** The values of `--token VALUE`, `--token=VALUE`, `TOKEN=VALUE` and `X-Api-Key: VALUE`. */
@@ -42,10 +91,13 @@ function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[]
     name !== 'PWD' && (isSecretName(name) || name.startsWith(inputPrefix)) ? [value] : [],
   )
   return args.flatMap((arg) => {
-    const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(arg) ?? []
     const isPath = /^(?:[.~]{0,2}|[a-z]:)[/\\]/i.test(arg)
-    const tokens = isPath ? [] : (arg.match(/[\w+-]{20,}/g) ?? []).filter(looksGenerated)
-    return [...variables.filter((value) => arg.includes(value)), password, unescape(password), ...tokens]
+    const tokens = isPath ? [] : generatedTokens(arg)
+    return [
+      ...variables.filter((value) => arg.includes(value)),
+      ...(arg.includes('://') ? urlSecrets(arg) : []),
+      ...tokens,
+    ]
   })
 }
 
@@ -53,5 +105,3 @@ function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[]
 function looksGenerated(message: string): boolean {
   return /\d/.test(message) && /[a-z]/i.test(message) && /[A-Z]|[a-z\d]{12}/.test(message)
 }
-
-const secretLengthMin = 8

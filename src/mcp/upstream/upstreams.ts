@@ -195,8 +195,10 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     const { link, name } = server
     const { lookup } = given
     const tokens = tokensOf?.(server)
-    const maskConfigured = makeMask(link)
-    const mask = (text: string): string => maskConfigured(tokens?.mask(text) ?? text)
+    const mask = makeMask(link, process.env, {
+      tokens: tokens && (() => tokens.secrets()),
+      endpoints: server.endpoints,
+    })
     const own = {
       ...limits,
       callsInFlightMax: Math.max(limits.callsInFlightMax, server.concurrencyMax),

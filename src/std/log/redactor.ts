@@ -77,7 +77,7 @@ class Redactor {
     for (const [key, value] of entries.slice(0, entriesMax)) {
       const name = typeof key === 'object' && key !== null ? '[object]' : String(key)
       copy.push([
-        name.length > 256 ? `${name.slice(0, 256)}...` : redactText(name),
+        name.length > 256 ? `${redactText(name.slice(0, textMax)).slice(0, 256)}...` : redactText(name),
         isSecretName(name) && holdsText(value) ? redacted : this.copy(value, depth + 1),
       ])
     }
@@ -100,7 +100,8 @@ class Redactor {
       }
       return `[${text.length} characters of JSON]`
     }
-    const shown = redactText(text.slice(0, textMax))
+    // A credential that is cut first would no longer be recognized.
+    const shown = redactText(text.slice(0, 2 * textMax)).slice(0, textMax)
     return text.length > textMax ? `${shown}... (${text.length} characters)` : shown
   }
 

@@ -5,7 +5,8 @@ import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { openPool } from '../../../net/http-client/http-pool.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { redacted, redactText } from '../../../model/secrets.ts'
+import { redactText } from '../../../model/secrets.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { pause } from '../../../std/pause.ts'
@@ -97,7 +98,7 @@ async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): P
     const signal = AbortSignal.any([cancelled, timeout])
     const response = await pool.request({ origin, path, method: 'POST', headers, body, signal })
     const text = await response.body.text()
-    return response.statusCode === 200 ? text : statusError(response, apiKey ? text.replaceAll(apiKey, redacted) : text)
+    return response.statusCode === 200 ? text : statusError(response, text, apiKey ?? '')
   } catch (error) {
     const code = isObject(error) && typeof error['code'] === 'string' ? error['code'] : 'connection error'
     const message = timeout.aborted
@@ -109,10 +110,15 @@ async function post(endpoint: Endpoint, body: string, cancelled: AbortSignal): P
   }
 }
 
-function statusError({ statusCode: status, headers }: Dispatcher.ResponseData, body: string): OperatingError {
+function statusError(
+  { statusCode: status, headers }: Dispatcher.ResponseData,
+  body: string,
+  apiKey: string,
+): OperatingError {
   const error = parseObject(body)?.['error']
   const { message, code } = isObject(error) ? error : { message: error, code: null }
-  const reason = typeof message === 'string' ? `: ${redactText(message.slice(0, 500))}` : ''
+  const masked = typeof message === 'string' ? new KnownSecrets([apiKey]).mask(message) : null
+  const reason = masked === null ? '' : `: ${redactText(masked.slice(0, 2000)).slice(0, 500)}`
   // Providers quote part of a rejected key.
   const detail = status === 401 ? '; check llm.apiKey' : reason
   const hint = status === 404 || status < 400 ? '; check llm.baseUrl and llm.model' : ''

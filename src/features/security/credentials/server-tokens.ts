@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { redacted } from '../../../model/secrets.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -23,6 +22,7 @@ export class ServerTokens implements TokenSource {
   #saving: Promise<void> | null = null
   #failure: { readonly error: unknown; readonly until: number } | null = null
   #replacedAt = -Infinity
+  #secrets: readonly string[] = []
 
   constructor(target: Target, ports: TokenPorts) {
     this.#target = target
@@ -49,9 +49,11 @@ export class ServerTokens implements TokenSource {
     return this.#refreshOnce()
   }
 
-  mask(text: string): string {
+  /** A response may quote the token that a refresh has replaced since the request. */
+  secrets(): readonly string[] {
     const token = this.#cached.grant?.accessToken
-    return token === undefined ? text : text.replaceAll(token, redacted)
+    if (token !== undefined && token !== this.#secrets[0]) this.#secrets = [token, ...this.#secrets.slice(0, 1)]
+    return this.#secrets
   }
 
   get #stored(): StoredGrant | undefined {

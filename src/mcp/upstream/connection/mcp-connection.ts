@@ -19,11 +19,13 @@ import { latestSessionRevision, serverRevisions } from '../../protocol/revisions
 import { rpcError, errorText, notificationText, parseObject, resultText } from '../../protocol/json-rpc.ts'
 import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import type { Mask } from '../mask.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import { LogBudget } from '../stdio/log-budget.ts'
 import { offerTooLarge, type ListReply } from '../listings/listings.ts'
 import type { Asker } from './server-requests.ts'
 import { Requests, type CallTime, type ConnectionOutcome, type Party, type UnderWay } from './requests.ts'
+import { maskFailure, maskMessage } from './mask-message.ts'
 import { TaskOwners } from './task-owners.ts'
 import { notSent } from './unanswered.ts'
 import { rootsResponse, type RootsSource } from './roots.ts'
@@ -43,7 +45,7 @@ export type ConnectionOptions = {
   readonly random: Random
   readonly limits: UpstreamLimits
   /** Masks secrets in the server's output. */
-  readonly mask: (text: string) => string
+  readonly mask: Mask
   readonly audience: Audience
   openLink(events: LinkEvents): Link
   /** Called once, when the connection stops accepting calls. Calls in flight may still complete (see `LinkEnd`). */
@@ -101,7 +103,8 @@ export class McpConnection {
     this.tasks = new TaskOwners(limits.taskOwnersMax)
     this.#link = options.openLink({
       message: (text, requestId) => this.#onText(text, requestId),
-      failed: (requestId, failure) => this.#requests.failed(requestId, failure),
+      failed: (requestId, failure) =>
+        this.#requests.failed(requestId, maskFailure(failure, options.mask.inMessages?.())),
       missed: () => options.audience.missed(),
       ended: (end) => this.#onEnded(end),
     })
@@ -188,9 +191,9 @@ export class McpConnection {
     return this.#requests.newest()
   }
 
-  /** The newest call in flight, provided that all calls in flight belong to one session. */
-  newestCallOfOnlySession(): UnderWay | null {
-    return this.#requests.newestOfOnlySession()
+  /** The call that a stdio server's log message belongs to, if it can belong to no other session. */
+  callOfLogMessage(): UnderWay | null {
+    return this.#requests.ownerOfLogMessage()
   }
 
   /** Resolves when no request is in flight. */
@@ -262,7 +265,8 @@ export class McpConnection {
   }
 
   #onText(text: string, requestId: number | null): void {
-    for (const message of readServerMessages(text)) this.#onMessage(message, text, requestId)
+    const secrets = this.#options.mask.inMessages?.()
+    for (const message of readServerMessages(text)) this.#onMessage(maskMessage(message, secrets), text, requestId)
   }
 
   #onMessage(message: ServerMessage, text: string, requestId: number | null): void {
@@ -311,8 +315,10 @@ export class McpConnection {
     const suppressed = this.#rubbishBudget.take()
     if (suppressed === null) return
     const { log, mask } = this.#options
+    const start = text.slice(0, rubbishReadMax)
+    const cutSecret = start.length < text.length ? mask.inLogs?.().findUnfinished(start) : null
     log.warn('upstream-rubbish', {
-      text: mask(text.slice(0, rubbishReadMax)).slice(0, rubbishShownMax),
+      text: mask(start.slice(0, cutSecret ?? undefined)).slice(0, rubbishShownMax),
       total: this.#rubbish,
     })
   }

@@ -1,3 +1,4 @@
+import type { SessionId } from '../../../model/ids.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred, type Deferred } from '../../../std/deferred.ts'
@@ -10,6 +11,7 @@ import { notificationText, requestText } from '../../protocol/json-rpc.ts'
 import { describeRequest, withProgressToken } from './call-params.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
 import type { Link, LinkEnd, LinkFailure } from './link.ts'
+import { LogAttribution } from './log-attribution.ts'
 import { notSent, unknownOutcome } from './unanswered.ts'
 
 /**
@@ -77,6 +79,7 @@ export class Requests {
   /** In start order. */
   readonly #pending = new ChurningMap<number, Pending>()
   readonly #events: PendingEvents
+  readonly #attribution: LogAttribution
   /** Null unless someone is waiting for `drained`. */
   #drained: Deferred<void> | null = null
   #calls = 0
@@ -85,6 +88,7 @@ export class Requests {
   constructor(options: RequestsOptions, link: Link) {
     this.#options = options
     this.#link = link
+    this.#attribution = new LogAttribution(options.clock)
     this.#nextId = 1 + options.random.below(firstIdMax)
     this.#events = {
       timedOut: (pending) =>
@@ -118,6 +122,8 @@ export class Requests {
       const pending = new Pending(request, { id, clock: this.#options.clock, events: this.#events, resolve })
       this.#pending.set(id, pending)
       if (request.party !== null) this.#calls += 1
+      const principal = request.call?.context?.principal
+      if (principal) this.#attribution.started(principal.id)
       this.#link.request(id, requestText(id, request.method, pending.params), request.call)
     })
   }
@@ -127,8 +133,10 @@ export class Requests {
     // A late response, after a cancellation or timeout.
     if (pending === undefined) return
     const { party, token } = pending
-    if (pending.wantsTask && outcome.kind === 'result' && party !== null)
+    if (pending.wantsTask && outcome.kind === 'result' && party !== null) {
+      this.#attribution.lingers(sessionOf(party))
       this.#options.answered({ id, party, token, result: outcome.result })
+    }
     pending.settle(outcome)
     this.#link.release(id)
   }
@@ -167,10 +175,10 @@ export class Requests {
     return calls.findLast(({ party }) => party.listener.hasCaller) ?? calls.at(-1) ?? null
   }
 
-  /** The newest call in flight, provided that all calls in flight belong to one session. */
-  newestOfOnlySession(): UnderWay | null {
+  /** The newest call in flight, unless the server may be working for another session or principal. */
+  ownerOfLogMessage(): UnderWay | null {
     const newest = this.newest()
-    if (newest === null) return null
+    if (newest === null || !this.#attribution.allows(sessionOf(newest.party))) return null
     return this.allUnderWay().every((call) => call === newest || isOfSameSession(newest, call)) ? newest : null
   }
 
@@ -190,7 +198,9 @@ export class Requests {
     // MCP does not allow cancelling `initialize`. The connection is closed instead.
     if (pending.method === 'initialize') return pending.settle(outcome('sent'))
     const cancelText = notificationText('notifications/cancelled', params)
-    pending.settle(outcome(this.#link.abandon(pending.id, cancelText)))
+    const way = this.#link.abandon(pending.id, cancelText)
+    if (way === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))
+    pending.settle(outcome(way))
   }
 
   #unknown(clause: string, id: number): ConnectionOutcome {
@@ -350,6 +360,10 @@ class Pending implements Flow {
 
 function asCall(pending: Pending | undefined): UnderWay | null {
   return pending === undefined || pending.party === null ? null : (pending as UnderWay)
+}
+
+function sessionOf({ origin }: Party): SessionId | null {
+  return origin?.session ?? null
 }
 
 function isOfSameSession({ party: { origin } }: UnderWay, { party }: UnderWay): boolean {

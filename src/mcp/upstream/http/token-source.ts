@@ -4,6 +4,6 @@ export type TokenSource = {
   current(): string | null | Promise<string | null>
   /** Replaces a token that the server answered with 401. */
   replace(rejected: string): Promise<string | null>
-  /** Hides the tokens in text that came from the server. */
-  mask(text: string): string
+  /** The tokens to hide in text from the server. The array stays the same object until they change. */
+  secrets(): readonly string[]
 }

@@ -11,6 +11,7 @@ import type { Log } from '../../../std/log/log.ts'
 import { isSubscribed, type Clients } from '../connection/clients.ts'
 import type { PingSupport } from './health-probe.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import type { Mask } from '../mask.ts'
 import type { LinkSource } from '../connection/link.ts'
 import { isUnknownTask, lostMemory, lostTask, restsOnMemory } from '../connection/lost-session-state.ts'
 import { listAskedBy, offerTooLarge, type ListKind } from '../listings/listings.ts'
@@ -43,7 +44,7 @@ export type SessionUpstreamsOptions = {
   readonly ping: PingSupport
   readonly clients: Clients
   readonly questions: ServerRequests
-  readonly mask: (text: string) => string
+  readonly mask: Mask
   readonly log: Log
   readonly clock: Clock
   readonly random: Random

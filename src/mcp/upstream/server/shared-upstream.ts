@@ -167,10 +167,8 @@ export class SharedUpstream implements Audience {
         break
       }
       case 'notifications/message': {
-        // A log message must not leak to another session. On the GET stream it may concern any call, even a finished
-        // one. On stdio it precedes its call's response, so it belongs to a call in flight. It is delivered only if all
-        // of those belong to one session.
-        const call = on ?? (connection.hasStreams ? null : connection.newestCallOfOnlySession())
+        // On the GET stream, a message may be about any session's call, so nobody receives it.
+        const call = on ?? (connection.hasStreams ? null : connection.callOfLogMessage())
         if (call === null) break
         if (this.#passesLevel(call.party, notification)) call.onEvent(text)
         return

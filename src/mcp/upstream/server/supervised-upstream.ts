@@ -16,6 +16,7 @@ import { HealthMonitor, type MonitorOptions } from './health-monitor.ts'
 import { HealthProbe } from './health-probe.ts'
 import { isolationOf } from './isolation-of.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import type { Mask } from '../mask.ts'
 import type { LinkEnd, LinkSource } from '../connection/link.ts'
 import { McpConnection, nodeIdentity, type Audience } from '../connection/mcp-connection.ts'
 import { ListingTracker } from '../listings/listing-tracker.ts'
@@ -34,7 +35,7 @@ export type SupervisedOptions = Pick<MonitorOptions, 'ping' | 'otherCalls'> & {
   readonly server: ConfiguredServer
   readonly links: LinkSource
   readonly roots?: RootsSource | undefined
-  readonly mask: (text: string) => string
+  readonly mask: Mask
   readonly log: Log
   readonly clock: Clock
   readonly random: Random

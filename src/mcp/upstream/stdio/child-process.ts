@@ -5,8 +5,10 @@ import { deferred } from '../../../std/deferred.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ChildRecords } from './child-records.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import type { Mask } from '../mask.ts'
 import { LineSplitter } from './line-splitter.ts'
 import { LogBudget } from './log-budget.ts'
+import { MaskedLines } from './masked-lines.ts'
 import { endGroup, signalGroup } from './process-group.ts'
 import { TurnBudget } from '../connection/turn-budget.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
@@ -22,8 +24,8 @@ export type ChildOptions = {
   readonly server: ConfiguredServer
   readonly link: Extract<ConfiguredServer['link'], { kind: 'stdio' }>
   readonly records: ChildRecords
-  readonly mask: (text: string) => string
-  /** Receives each stderr line, unmasked and without the log's rate limit. */
+  readonly mask: Mask
+  /** Receives each stderr line, with known secrets masked and without the log's rate limit. */
   readonly onStderr?: (text: string) => void
   readonly log: Log
   readonly clock: Clock
@@ -46,6 +48,7 @@ export class Child {
   readonly #isClosed = deferred<void>()
   #drainTimer: Timer | null = null
   #hasEnded = false
+  #flushStderr: (() => void) | undefined
 
   constructor(options: ChildOptions, events: ChildEvents) {
     this.#options = options
@@ -124,13 +127,10 @@ export class Child {
       readInTurns(stdout, (chunk) => {
         if (!this.#hasEnded) this.#events.output(chunk)
       })
-    const lines = this.#stderrLines()
-    stderr?.on('error', () => undefined)
-    if (stderr !== null) readInTurns(stderr, (chunk) => lines.push(chunk))
-    stderr?.on('end', () => lines.finish())
+    if (stderr !== null) this.#readStderr(stderr)
   }
 
-  #stderrLines(): LineSplitter {
+  #readStderr(stderr: Readable): void {
     const { clock, limits, log, mask, onStderr } = this.#options
     const budget = new LogBudget(clock, limits.logLinesPerSecond)
     const write = (text: string, isCut: boolean): void => {
@@ -143,9 +143,20 @@ export class Child {
         ...(suppressed > 0 ? { suppressed } : {}),
       })
     }
-    return new LineSplitter(limits.stderrLineBytesMax, {
-      line: (text) => write(text, false),
-      tooLong: (beginning) => write(beginning, true),
+    const masked = new MaskedLines({ secrets: mask.inLogs, clock, line: write })
+    const lines = new LineSplitter(limits.stderrLineBytesMax, {
+      line: (text) => masked.add(text, false),
+      tooLong: (beginning) => masked.add(beginning, true),
+    })
+    this.#flushStderr = () => masked.flush()
+    stderr.on('error', () => undefined)
+    readInTurns(stderr, (chunk) => {
+      lines.push(chunk)
+      masked.release()
+    })
+    stderr.on('end', () => {
+      lines.finish()
+      masked.flush()
     })
   }
 
@@ -162,6 +173,7 @@ export class Child {
     this.#process.stdin?.destroy()
     this.#process.stdout?.destroy()
     this.#process.stderr?.destroy()
+    this.#flushStderr?.()
     this.#events.ended(reason)
   }
 

@@ -1,0 +1,43 @@
+import type { SessionId } from '../../../model/ids.ts'
+import type { Clock } from '../../../std/clock.ts'
+
+/**
+ * Tracks whose earlier calls a stdio server may still log about. Its log messages name no request, so one that arrives
+ * during a call belongs to that call only if no such earlier work exists.
+ */
+export class LogAttribution {
+  readonly #clock: Clock
+  #firstPrincipal: string | undefined
+  #hasSeveralPrincipals = false
+  /** The newest work that outlived its call. A null session matches no other. */
+  #lingering: { readonly session: SessionId | null; readonly until: number } | null = null
+  /** The same deadline for the work of all other sessions. */
+  #othersUntil = -Infinity
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  started(principal: string): void {
+    this.#firstPrincipal ??= principal
+    if (principal !== this.#firstPrincipal) this.#hasSeveralPrincipals = true
+  }
+
+  /** A call timed out, was cancelled or became a task, so the server may keep working on it. */
+  lingers(session: SessionId | null): void {
+    const last = this.#lingering
+    if (last !== null && last.session !== session) this.#othersUntil = last.until
+    this.#lingering = { session, until: this.#clock.monotonic() + lingerMs }
+  }
+
+  /** A server can log about a finished call at any later time, so the rule for principals never expires. */
+  allows(session: SessionId | null): boolean {
+    if (this.#hasSeveralPrincipals) return false
+    const last = this.#lingering
+    if (last === null) return true
+    const until = session !== null && session === last.session ? this.#othersUntil : last.until
+    return this.#clock.monotonic() >= until
+  }
+}
+
+const lingerMs = 600_000

@@ -1,0 +1,73 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import { editJson, jsonScalarAt, jsonStrings, replaceJson, sliceJson } from '../../../std/json-text.ts'
+import type { JsonEdit, JsonText } from '../../../std/json-text.ts'
+import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
+import type { LinkFailure } from './link.ts'
+
+/**
+ * Masks a server's secrets in its diagnostics: errors, failed results, log messages and progress. This happens as they
+ * arrive, so clients, run history and backups never get them. Successful results are data and stay exact.
+ */
+export function maskMessage(message: ServerMessage, secrets: KnownSecrets | undefined): ServerMessage {
+  if (secrets === undefined || secrets.isEmpty) return message
+  if (message.kind === 'error') return { ...message, error: maskJson(message.error, secrets) }
+  if (message.kind === 'result')
+    return isFailure(message.result) ? { ...message, result: maskJson(message.result, secrets) } : message
+  if (message.kind !== 'notification' || !diagnostics.has(message.method)) return message
+  const range = message.members.get('params')
+  if (range === undefined) return message
+  const params = sliceJson(message.text, range)
+  const masked = maskJson(params, secrets)
+  return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
+}
+
+/** An HTTP refusal carries the server's error outside of a message. */
+export function maskFailure(failure: LinkFailure, secrets: KnownSecrets | undefined): LinkFailure {
+  if (secrets === undefined || !('error' in failure) || failure.error.said === undefined) return failure
+  const { code, message, retry, retryAfterMs, details, cause } = failure.error
+  const said = maskJson(failure.error.said, secrets)
+  if (said === failure.error.said) return failure
+  const options = {
+    retry,
+    said,
+    cause,
+    ...(retryAfterMs !== undefined && { retryAfterMs }),
+    ...(details && { details }),
+  }
+  return { ...failure, error: new OperatingError(code, message, options) }
+}
+
+const diagnostics: ReadonlySet<string> = new Set([
+  'notifications/message',
+  'notifications/progress',
+  'notifications/tasks/status',
+  'notifications/tasks',
+])
+
+/** A failed tool result, or a task that failed or holds such a result. */
+function isFailure(result: JsonText): boolean {
+  if (result.includes('"failed"') && jsonScalarAt(result, 'status') === 'failed') return true
+  if (!result.includes('"isError"')) return false
+  return jsonScalarAt(result, 'isError') === true || jsonScalarAt(result, 'result', 'isError') === true
+}
+
+/** A setting such as `LOG_LEVEL=critical` must not make a message invalid. */
+const protocolWord =
+  /^"(?:critical|emergency|progress|progressToken|complete|completed|cancelled|resource|resource_link|structuredContent)"$/
+
+/** Masks inside strings only, so the text stays JSON and every other byte is kept. */
+function maskJson(json: JsonText, secrets: KnownSecrets): JsonText {
+  const spans = secrets.find(json)
+  if (spans.length === 0) return json
+  const edits: JsonEdit[] = []
+  let next = 0
+  for (const range of jsonStrings(json)) {
+    while ((spans[next]?.end ?? Infinity) <= range.start) next += 1
+    if ((spans[next]?.start ?? Infinity) >= range.end) continue
+    const quoted = sliceJson(json, range)
+    if (!protocolWord.test(quoted))
+      edits.push({ ...range, text: JSON.stringify(secrets.mask(JSON.parse(quoted) as string)) })
+  }
+  return editJson(json, edits)
+}

@@ -1,0 +1,187 @@
+import { redacted } from '../../model/secrets.ts'
+
+/** A part of a text: [start, end). */
+export type Span = { readonly start: number; readonly end: number }
+
+/**
+ * Finds known secret values in text, however a program has encoded them.
+ *
+ * Encodings of the whole value (base64, hex) are searched for as further values. Escapes of single characters are undone
+ * layer by layer, in the text and in the values alike, which also covers nested and partial escaping.
+ */
+export class KnownSecrets {
+  /** The forms to search for: as they are, then after each layer. */
+  readonly #forms: readonly (readonly string[])[]
+
+  /** Short values are ignored: hiding `1` would hide everything. */
+  constructor(values: readonly string[]) {
+    const forms = [[...new Set(values.filter((value) => value.length >= secretLengthMin).flatMap(encodings))]]
+    for (const layer of layers) {
+      // The earlier forms stay: the text may have hidden a value's own `%41` from an earlier layer.
+      const both = (forms.at(-1) ?? []).flatMap((form) => [form, decode(form, layer)])
+      forms.push([...new Set(both)].filter((form) => form.length >= decodedLengthMin))
+    }
+    this.#forms = forms
+  }
+
+  get isEmpty(): boolean {
+    return this.#forms[0]?.length === 0
+  }
+
+  mask(text: string): string {
+    return redactSpans(text, this.find(text))
+  }
+
+  /** Sorted, without overlaps. */
+  find(text: string): Span[] {
+    if (this.isEmpty) return []
+    const views = viewsOf(text)
+    const spans = views.flatMap((view, depth) => {
+      const forms = this.#forms[depth] ?? []
+      const found = forms.flatMap((form) => occurrences(view, form))
+      return inSource(merged(found), views, depth)
+    })
+    return merged(spans)
+  }
+
+  /** Where the text ends with the first `lengthMin` or more characters of a secret whose rest may follow, or null. */
+  findUnfinished(text: string, lengthMin = 1): number | null {
+    if (this.isEmpty) return null
+    // The text may end inside an escape.
+    const open = /(?:%[\da-f]{0,3}|\\+(?:[ux][\da-f]{0,3})?|&#?\w{0,6})$/i.exec(text.slice(-16))?.[0].length ?? 0
+    const starts = [...new Set([text.length, text.length - open])].flatMap((end) => {
+      const views = viewsOf(text.slice(0, end))
+      return views.flatMap((view, depth) => {
+        const start = Math.min(...(this.#forms[depth] ?? []).map((form) => unfinishedStart(view, form)))
+        return view.length - start < lengthMin ? [] : inSource([{ start, end: view.length }], views, depth)
+      })
+    })
+    return starts.length === 0 ? null : Math.min(...starts.map(({ start }) => start))
+  }
+}
+
+/** `spans` may overlap or lie outside the text. */
+export function redactSpans(text: string, spans: readonly Span[]): string {
+  let result = ''
+  let at = 0
+  for (const { start, end } of merged(spans)) {
+    if (end <= 0 || start >= text.length) continue
+    result += text.slice(at, Math.max(0, start)) + redacted
+    at = end
+  }
+  return result + text.slice(at)
+}
+
+export const secretLengthMin = 8
+const decodedLengthMin = 6
+/** Undoing escapes costs time per escape. A longer text is searched only for the forms in `encodings`. */
+const decodedCharactersMax = 1024 * 1024
+
+function encodings(value: string): string[] {
+  const json = JSON.stringify(value).slice(1, -1)
+  const bytes = Buffer.from(value)
+  const hex = bytes.toString('hex')
+  // The escapes of UTF-8 bytes decode to one Latin-1 character each.
+  const plain = [value, json, encodeURIComponent(bytes.toString()), bytes.toString('latin1'), hex, hex.toUpperCase()]
+  return [...plain, ...base64Forms(bytes), ...base64Forms(Buffer.from(json))]
+}
+
+/** Inside longer data, a value starts at one of three offsets, and its edges share characters with its neighbours. */
+function base64Forms(bytes: Buffer): string[] {
+  return (['base64', 'base64url'] as const).flatMap((alphabet) => [
+    bytes.toString(alphabet),
+    ...[0, 1, 2].map((offset) =>
+      Buffer.concat([Buffer.alloc(offset), bytes])
+        .toString(alphabet)
+        .slice(Math.ceil((offset * 4) / 3), Math.floor(((offset + bytes.length) * 4) / 3)),
+    ),
+  ])
+}
+
+type Layer = { readonly pattern: RegExp; readonly decode: (escape: string) => string }
+
+const entities: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" }
+const controls: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', f: '\f' }
+
+const layers: readonly Layer[] = [
+  // URLs, also when encoded repeatedly.
+  { pattern: /%(?:25){0,3}[\da-f]{2}/gi, decode: (escape) => character(escape.slice(-2), 16) },
+  // JSON and string literals, also when nested.
+  {
+    pattern: /\\+(?:u[\da-fA-F]{4}|U[\da-fA-F]{8}|x[\da-fA-F]{2}|[nrtbf])?/g,
+    decode(escape) {
+      const code = escape.slice(escape.lastIndexOf('\\') + 1)
+      return code.length > 1 ? character(code.slice(1), 16) : (controls[code] ?? '')
+    },
+  },
+  // HTML and XML.
+  {
+    pattern: /&(?:amp;){0,3}(?:amp|lt|gt|quot|apos|#\d{1,7}|#x[\da-fA-F]{1,6});/g,
+    decode(escape) {
+      const name = escape.slice(1, -1).split(';').at(-1) ?? ''
+      return entities[name] ?? (name.startsWith('#x') ? character(name.slice(2), 16) : character(name.slice(1), 10))
+    },
+  },
+  // Line wrapping, colours, the quoting of shells and SQL, and `+` for a space.
+  { pattern: /\p{Cc}\[[\d;]{0,20}m|[\s+'"\\]+/gu, decode: () => '' },
+]
+
+function character(digits: string, radix: number): string {
+  return String.fromCodePoint(Math.min(Number.parseInt(digits, radix), 0x10_ff_ff))
+}
+
+function decode(text: string, layer: Layer): string {
+  return text.replaceAll(layer.pattern, layer.decode)
+}
+
+/** The text as it is, then after each layer. */
+function viewsOf(text: string): string[] {
+  const views = [text]
+  if (text.length <= decodedCharactersMax) for (const layer of layers) views.push(decode(views.at(-1) ?? '', layer))
+  return views
+}
+
+/** Maps sorted, disjoint spans of the view at `depth` back to the text. */
+function inSource(spans: readonly Span[], views: readonly string[], depth: number): readonly Span[] {
+  const [layer, source] = [layers[depth - 1], views[depth - 1]]
+  if (spans.length === 0 || layer === undefined || source === undefined) return spans
+  const escapes = source.matchAll(layer.pattern)
+  let next = escapes.next().value
+  /** How far the source is ahead of the view, up to `next`. */
+  let shift = 0
+  const origin = (at: number): Span => {
+    for (; next !== undefined && next.index - shift <= at; next = escapes.next().value) {
+      const { length } = layer.decode(next[0])
+      if (at < next.index - shift + length) return { start: next.index, end: next.index + next[0].length }
+      shift += next[0].length - length
+    }
+    return { start: at + shift, end: at + shift + 1 }
+  }
+  const mapped = spans.map(({ start, end }) => ({ start: origin(start).start, end: origin(end - 1).end }))
+  return inSource(mapped, views, depth - 1)
+}
+
+function occurrences(text: string, form: string): Span[] {
+  const spans: Span[] = []
+  for (let start = text.indexOf(form); start !== -1; start = text.indexOf(form, start + form.length))
+    spans.push({ start, end: start + form.length })
+  return spans
+}
+
+/** The start of the longest end of the text that is a proper prefix of `form`, or the text's length. */
+function unfinishedStart(text: string, form: string): number {
+  const first = form.charAt(0)
+  for (let at = text.indexOf(first, text.length - form.length + 1); at !== -1; at = text.indexOf(first, at + 1))
+    if (form.startsWith(text.slice(at))) return at
+  return text.length
+}
+
+function merged(spans: readonly Span[]): Span[] {
+  const result: { start: number; end: number }[] = []
+  for (const { start, end } of spans.toSorted((a, b) => a.start - b.start)) {
+    const last = result.at(-1)
+    if (last !== undefined && start <= last.end) last.end = Math.max(last.end, end)
+    else result.push({ start, end })
+  }
+  return result
+}

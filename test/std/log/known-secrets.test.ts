@@ -1,0 +1,103 @@
+import { inspect } from 'node:util'
+import { expect, it } from 'vitest'
+import { MaskedLines } from '../../../src/mcp/upstream/stdio/masked-lines.ts'
+import { KnownSecrets } from '../../../src/std/log/known-secrets.ts'
+import { Random } from '../../../src/std/random.ts'
+
+const hex = (code, digits) => code.toString(16).padStart(digits, '0')
+const json = (text) => JSON.stringify(text).slice(1, -1)
+const escapings = {
+  plain: (text) => text,
+  json,
+  'ASCII JSON': (text) => json(text).replaceAll(/[^ -~]|[<>&]/g, (each) => `\\u${hex(each.charCodeAt(0), 4)}`),
+  'JSON with escaped slashes': (text) => json(text).replaceAll('/', '\\/'),
+  'nested JSON': (text) => json(json(text)),
+  inspect: (text) => inspect(text),
+  URL: encodeURIComponent,
+  'lower-case URL': (text) => encodeURIComponent(text).replaceAll(/%../g, (each) => each.toLowerCase()),
+  'URL twice': (text) => encodeURIComponent(encodeURIComponent(text)),
+  form: (text) => new URLSearchParams({ a: text }).toString().slice(2),
+  'JSON in a URL': (text) => encodeURIComponent(json(text)),
+  HTML: (text) => text.replaceAll('&', '&amp;').replaceAll('"', '&quot;').replaceAll("'", '&#39;'),
+  shell: (text) => text.replaceAll("'", String.raw`'\''`),
+  bytes: (text) => [...Buffer.from(text)].map((byte) => `\\x${hex(byte, 2)}`).join(''),
+  hex: (text) => Buffer.from(text).toString('hex'),
+  base64: (text) => Buffer.from(text).toString('base64'),
+  base64url: (text) => Buffer.from(text).toString('base64url'),
+  'base64 in a URL': (text) => encodeURIComponent(Buffer.from(text).toString('base64')),
+  'wrapped base64': (text) => Buffer.from(text).toString('base64').replaceAll(/.{7}/g, '$&\r\n'),
+}
+
+function secretOf(random) {
+  const alphabet = Array.from('abnu14XZ"\'\\/%&<+ =:é€😀')
+  return `K${Array.from({ length: 12 }, () => alphabet[random.below(alphabet.length)]).join('')}Q7wz9Lp`
+}
+
+it.each(Object.keys(escapings))('masks random secrets in the encoding: %s', (name) => {
+  const random = new Random(1)
+  for (let round = 0; round < 200; round++) {
+    const secret = secretOf(random)
+    const masked = new KnownSecrets([secret]).mask(`a%20\\n (${escapings[name](secret)}) &lt;b`)
+    expect(masked, secret).toMatch(/^a%20\\n \(['"`]?\[redacted\][\s'"`=]*\) &lt;b$/)
+  }
+})
+
+it.each(['', 'u:', 'me:', 'user:'])('masks a secret inside base64 data after %j', (prefix) => {
+  const masked = new KnownSecrets(['correct-horse']).mask(Buffer.from(`${prefix}correct-horse!`).toString('base64'))
+  expect(masked).toMatch(/^.{0,7}\[redacted\].{0,5}$/)
+})
+
+it('masks overlapping secrets whole, and leaves other text and short values alone', () => {
+  const secrets = new KnownSecrets(['abcdefgh12', 'gh12345678', 'short'])
+  expect(secrets.mask('abcdefgh12345678 short abcdefg %41\\n')).toBe('[redacted] short abcdefg %41\\n')
+})
+
+it('masks the common encodings in a text that is too long to decode', () => {
+  const filler = '%41 \\n'.repeat(300_000)
+  expect(new KnownSecrets(['pass"word/1']).mask(`${filler}pass\\"word/1`).slice(-12)).toBe('\\n[redacted]')
+})
+
+function stream(secret) {
+  const lines = []
+  const timers = new Set()
+  const clock = { after: (_, run) => (timers.add(run), { cancel: () => timers.delete(run) }) }
+  const secrets = new KnownSecrets([secret])
+  const masked = new MaskedLines({ secrets: () => secrets, clock, line: (text) => lines.push(text) })
+  const write = (text, isCut = false) => {
+    masked.add(text, isCut)
+    masked.release()
+  }
+  return { lines, write, wait: () => [...timers].forEach((run) => run()) }
+}
+
+const secret = 'S3cr"t-Value/0123'
+
+it('masks a secret that is split over lines at any two places', () => {
+  for (let first = 1; first < secret.length; first++)
+    for (let second = first + 1; second < secret.length; second++) {
+      const { lines, write, wait } = stream(secret)
+      for (const line of [`(${secret.slice(0, first)}`, secret.slice(first, second), `${secret.slice(second)})`])
+        write(line)
+      wait()
+      expect(lines).toEqual(['([redacted]', '[redacted]', '[redacted])'])
+    }
+})
+
+it('masks both parts when the second comes late, and the start of a secret in a cut line', () => {
+  const { lines, write, wait } = stream(secret)
+  write(`(${secret.slice(0, 10)}`)
+  wait()
+  write(`${secret.slice(10)})`)
+  write(`(${encodeURIComponent(secret).slice(0, 6)}`, true)
+  wait()
+  expect(lines).toEqual(['([redacted]', '[redacted])', '([redacted]'])
+})
+
+it('releases a held line unchanged when no secret follows', () => {
+  const { lines, write, wait } = stream(secret)
+  write('uses S3')
+  write('still S3')
+  expect(lines).toEqual(['uses S3'])
+  wait()
+  expect(lines).toEqual(['uses S3', 'still S3'])
+})
