@@ -65,7 +65,7 @@ describe('token create', () => {
     ['--expires', '0s'],
     ['--expires', '8d'],
     ['--expires', '3600'],
-    ['--expires', '1.5h'],
+    ['--expires', '1,5h'],
     ['--expires', '1 h'],
     ['--uses', '0'],
     ['--uses', 'many'],

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { auditList, auditVerify, type AuditFilter, type AuditRecord } from '../../features/security/audit/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { talksToNode, wholeNumberOption, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { parseDuration } from '../duration.ts'
+import { parseDuration } from '../../std/duration.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { say, warn } from '../printers/terminal.ts'
@@ -82,7 +82,7 @@ async function verify(context: CommandContext, options: VerifyOptions): Promise<
 
 function timeOption(name: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined
-  const time = /^\d{4}-\d\d/.test(text) ? Date.parse(text) : Date.now() - parseDuration(text)
+  const time = /^\d{4}-\d\d/.test(text) ? Date.parse(text) : Date.now() - (parseDuration(text) ?? NaN)
   if (!Number.isNaN(time)) return time
   throw new OperatingError(
     'bad-request',

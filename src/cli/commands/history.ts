@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option, type Command } from 'commander'
 import { metricNames, type MetricName } from '../../features/observability/history/core/metrics.ts'
 import { historyShow, type HistoryInput, type HistoryView } from '../../features/observability/history/operations.ts'
-import { parseDuration } from '../../features/observability/history/times.ts'
+import { parseDuration } from '../../std/duration.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'

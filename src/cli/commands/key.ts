@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { authWhoami, keyCreate, keyList, keyRevoke } from '../../features/security/access/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
-import { parseDuration } from '../duration.ts'
+import { parseDuration } from '../../std/duration.ts'
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printPairs, printRows, timeText } from '../printers/printers.ts'
 import { say, warn } from '../printers/terminal.ts'
@@ -37,7 +37,7 @@ export function addKey(program: Command, context: CommandContext): void {
 function create(context: CommandContext, name: string, options: CreateOptions): Promise<ExitCode> {
   const { terminal } = context
   const expiresInMs = options.expires === undefined ? undefined : parseDuration(options.expires)
-  if (Number.isNaN(expiresInMs))
+  if (expiresInMs === null)
     throw new OperatingError(
       'bad-request',
       `--expires must be a duration such as 12h or 90d, got ${JSON.stringify(options.expires)}`,

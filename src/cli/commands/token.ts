@@ -19,7 +19,7 @@ import {
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printRows, timeText, type Column } from '../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
-import { parseDuration } from '../duration.ts'
+import { parseDuration } from '../../std/duration.ts'
 
 type Row = Readonly<Record<string, unknown>>
 type CreateOptions = NodeOptions & {
@@ -168,7 +168,7 @@ function revoke(context: CommandContext, id: string, options: NodeOptions): Prom
 
 function durationOption(name: string, text: string): number {
   const ms = parseDuration(text)
-  if (ms >= joinTokenLifetimeMinMs && ms <= joinTokenLifetimeMaxMs) return ms
+  if (ms !== null && ms >= joinTokenLifetimeMinMs && ms <= joinTokenLifetimeMaxMs) return ms
   const longest = `${joinTokenLifetimeMaxMs / 86_400_000}d`
   throw new OperatingError(
     'bad-request',

@@ -3,6 +3,7 @@ import type { Deferred } from '../../std/deferred.ts'
 import { keyBytesMax } from '../../model/kv-limits.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { KvEvent } from './state/key-values.ts'
+import { wildcardMatcher } from '../../std/wildcard.ts'
 
 /**
  * Who watches keys, over a bounded history of changes that they share: a watch is a place in it, so that a slow one costs
@@ -43,7 +44,7 @@ export class KvWatches {
       })
     if (from !== null && from < this.#since) throw this.#compacted(from)
     const watch: Watch = {
-      matches: makeMatcher(pattern),
+      matches: wildcardMatcher(pattern),
       next: from ?? this.#appliedIndex + 1,
       waiting: null,
     }
@@ -187,21 +188,4 @@ function wake(watch: Watch): void {
 
 function lengthOf(event: KvEvent): number {
   return event.key.length + (event.kind === 'put' ? event.value.length : 0) + 16
-}
-
-/** The first part begins the key, the last ends it, and each other stands as early as it can: so none needs another try. */
-export function makeMatcher(pattern: string): (key: string) => boolean {
-  const [first = '', ...rest] = pattern.split('*')
-  const last = rest.pop()
-  if (last === undefined) return (key) => key === pattern
-  return (key) => {
-    if (!key.startsWith(first)) return false
-    let at = first.length
-    for (const part of rest) {
-      const found = key.indexOf(part, at)
-      if (found === -1) return false
-      at = found + part.length
-    }
-    return key.length - last.length >= at && key.endsWith(last)
-  }
 }

@@ -1,10 +1,10 @@
 import { kvWatch } from '../../features/kv/operations.ts'
-import { makeMatcher } from '../../features/kv/watches.ts'
 import { OperatingError, type ErrorCode } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import { toError } from '../emitter.ts'
 import type { Backend } from './backend.ts'
 import type { StateChange, StateEntry } from './types.ts'
+import { wildcardMatcher } from '../../std/wildcard.ts'
 
 /**
  * Follows the keys that match a pattern. It lists them, then watches from that revision, and keeps a copy that supplies the
@@ -63,7 +63,7 @@ export class Subscription {
     const { pattern, list } = this.#options
     const { entries, revision } = await list(pattern.split('*')[0] ?? '', this.#stopped.signal)
     this.#next = revision + 1
-    const matches = makeMatcher(pattern)
+    const matches = wildcardMatcher(pattern)
     return entries.filter(({ key }) => matches(key))
   }
 

@@ -1,12 +1,13 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { KvWatches, makeMatcher } from '../../../src/features/kv/watches.ts'
+import { KvWatches } from '../../../src/features/kv/watches.ts'
 import type { KvWatch } from '../../../src/features/kv/watches.ts'
 import type { KvEvent } from '../../../src/features/kv/state/key-values.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { collectGarbage } from '../../collect-garbage.ts'
 import { waitFor } from '../../wait.ts'
+import { wildcardMatcher } from '../../../src/std/wildcard.ts'
 
 const put = (key: string, revision: number, value = '1'): KvEvent => ({
   kind: 'put',
@@ -36,7 +37,7 @@ describe('the pattern of a watch', () => {
     ['a.c', ['a.c'], ['abc']],
     ['*aab', ['aaab', 'aab'], ['aaba']],
   ])('%s', (pattern, matching, others) => {
-    const matches = makeMatcher(pattern)
+    const matches = wildcardMatcher(pattern)
     expect(matching.filter((key) => !matches(key))).toEqual([])
     expect(others.filter(matches)).toEqual([])
   })
@@ -47,7 +48,7 @@ describe('the pattern of a watch', () => {
     fc.assert(
       fc.property(pattern, text, (pattern, key) => {
         const expression = new RegExp(`^${pattern.replaceAll('*', '.*')}$`, 's')
-        expect(makeMatcher(pattern)(key)).toBe(expression.test(key))
+        expect(wildcardMatcher(pattern)(key)).toBe(expression.test(key))
       }),
       { numRuns: 3000 },
     )

@@ -4,13 +4,13 @@ import { CfWorkerJsonSchemaValidator } from '@modelcontextprotocol/server/valida
 import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
-import { ListingFilter } from '../../../mcp/upstream/listings/listing-filter.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import { truncate } from './core/prompt.ts'
 import type { ModelTool } from './model.ts'
+import { wildcardMatcher } from '../../../std/wildcard.ts'
 
 export type OfferedTool = { readonly publicName: string; readonly isReadOnly: boolean; readonly definition: ModelTool }
 
@@ -53,9 +53,8 @@ export function argumentProblem({ inputSchema }: ModelTool, value: unknown): str
 const validationMs = 500
 
 function matcherOf(patterns: readonly string[]): (name: string) => boolean {
-  const none = { tools: [], resources: [], prompts: [] }
-  const filter = new ListingFilter({ allow: none, deny: { ...none, tools: patterns } })
-  return (name) => !filter.allows('tools', name)
+  const matchers = patterns.map(wildcardMatcher)
+  return (name) => matchers.some((matches) => matches(name))
 }
 
 function definitionOf({ name, text }: ListingEntry): ModelTool {

@@ -1,14 +1,7 @@
-/** Parses the times and durations that users type into a history query. */
+/** Parses the times that users type into a history query. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { quoted } from '../../../operations/validation.ts'
-
-const unitMs: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 }
-
-/** `90s`, `15m`, `1.5h`, `7d` or `2w` in milliseconds; null for any other text. */
-export function parseDuration(text: string): number | null {
-  const [, amount, unit = ''] = /^(\d{1,9}(?:\.\d+)?)([smhdw])$/.exec(text) ?? []
-  return amount === undefined ? null : Math.round(Number(amount) * (unitMs[unit] ?? 0))
-}
+import { parseDuration } from '../../../std/duration.ts'
 
 export function parseTime(field: string, given: string | number, now: number): number {
   if (typeof given === 'number' || /^\d+$/.test(given)) return fromEpoch(Number(given))

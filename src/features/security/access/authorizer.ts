@@ -12,10 +12,10 @@ import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { CatalogView } from './core/catalog-view.ts'
 import { allGrants, type Grants } from './core/grants.ts'
-import { matchesPattern } from './core/patterns.ts'
 import { authWhoami } from './operations.ts'
 import type { PolicyStore } from './policy-store.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
+import { matchesWildcard } from '../../../std/wildcard.ts'
 
 /** Decides what a caller may see and do. With authentication off everything is allowed. */
 export class Authorizer implements GatewayAccess {
@@ -69,7 +69,7 @@ export class Authorizer implements GatewayAccess {
 
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */
   isForbiddenName(context: RequestContext, list: 'tools' | 'prompts', name: string): boolean {
-    if (this.grantsOf(context).role[list].some((pattern) => matchesPattern(pattern, name))) return false
+    if (this.grantsOf(context).role[list].some((pattern) => matchesWildcard(pattern, name))) return false
     return this.catalog(context).all[list].find(name) === undefined
   }
 

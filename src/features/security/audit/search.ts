@@ -1,8 +1,8 @@
-import { matchesPattern } from '../access/core/patterns.ts'
 import type { Link } from './core/chain.ts'
 import type { AuditFiles } from './files.ts'
 import type { AuditFilter, AuditRecord } from './operations.ts'
 import type { Signal } from '../../../std/signal.ts'
+import { matchesWildcard } from '../../../std/wildcard.ts'
 
 /** A scan of one node's log, from the newest record below the sequence number `before`. */
 export type Search = { readonly filter: AuditFilter; readonly before: number; readonly limit: number }
@@ -27,7 +27,7 @@ export async function search(
     for (const line of lines) {
       const record = literals.every((literal) => line.includes(literal)) ? parse(line) : null
       if (record === null || record.seq >= before || record.time < from || record.time > to) continue
-      if (patterns.every(({ name, pattern }) => matchesPattern(pattern, record[name] ?? ''))) found.push(record)
+      if (patterns.every(({ name, pattern }) => matchesWildcard(pattern, record[name] ?? ''))) found.push(record)
       if (found.length === limit) return found
     }
   }

@@ -16,6 +16,7 @@ import { rpcError } from '../../protocol/json-rpc.ts'
 import { allLists, listAskedBy, namingOf, type ListKind } from './listings.ts'
 import type { OfferedNames } from '../../../model/configured-server.ts'
 import type { PinFilter } from './pin-filter.ts'
+import { wildcardMatcher } from '../../../std/wildcard.ts'
 
 /**
  * What of a server this node lets clients see, by the operator's lists of names and patterns. What is not seen is not in the
@@ -31,7 +32,7 @@ export class ListingFilter {
   constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: PinFilter) {
     this.#pins = pins
     const matchers = (kind: Kind, patterns: readonly string[]): Matcher[] =>
-      patterns.flatMap((pattern) => readingsOf(kind, pattern)).map(matcherOf)
+      patterns.flatMap((pattern) => readingsOf(kind, pattern)).map(wildcardMatcher)
     const rules = (kind: Kind): Rules => ({
       allow: matchers(kind, allow[kind]),
       deny: matchers(kind, deny[kind]),
@@ -143,23 +144,6 @@ function decoded(uri: string): string {
 
 type Rules = { readonly allow: readonly Matcher[]; readonly deny: readonly Matcher[] }
 type Matcher = (name: string) => boolean
-
-/** `*` stands for any characters, also none. Takes no longer than name times pattern, whatever stands in them. */
-function matcherOf(pattern: string): Matcher {
-  const [first = '', ...rest] = pattern.split('*')
-  const last = rest.pop()
-  if (last === undefined) return (name) => name === pattern
-  return (name) => {
-    if (!name.startsWith(first)) return false
-    let at = first.length
-    for (const part of rest) {
-      const found = name.indexOf(part, at)
-      if (found === -1) return false
-      at = found + part.length
-    }
-    return name.length - last.length >= at && name.endsWith(last)
-  }
-}
 
 /** Where the params name something. `beside`: what else decides of what kind that is. */
 type Named = { readonly kind: Kind; readonly path: readonly string[]; readonly beside?: readonly string[] }

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { loadConfigObject } from '../../../../src/config/load.ts'
 import { authSection } from '../../../../src/config/sections/auth.ts'
 import { Authorizer } from '../../../../src/features/security/access/authorizer.ts'
-import { matchesPattern, matchesUri } from '../../../../src/features/security/access/core/patterns.ts'
+import { matchesUri } from '../../../../src/features/security/access/core/patterns.ts'
 import { askHook } from '../../../../src/features/security/access/hook.ts'
 import { PolicyStore } from '../../../../src/features/security/access/policy-store.ts'
 import { recheckAfterCatchUp, StartGate } from '../../../../src/features/security/access/start-gate.ts'
@@ -14,6 +14,7 @@ import { systemContext } from '../../../../src/model/principal.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { sha256Hex } from '../../../../src/std/hash.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
+import { matchesWildcard } from '../../../../src/std/wildcard.ts'
 
 const key = (name, roles = ['client']) => ({ name, key: `${name}-0123456789abcdef`, roles })
 const principalOf = (store, name) => store.current.principalOfKey(sha256Hex(key(name).key))
@@ -145,7 +146,7 @@ describe('roles', () => {
         fc.stringMatching(/^[ab*]{0,6}$/),
         fc.stringMatching(/^[ab]{0,6}$/),
         (pattern, text) =>
-          matchesPattern(pattern, text) === new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(text),
+          matchesWildcard(pattern, text) === new RegExp(`^${pattern.replaceAll('*', '.*')}$`).test(text),
       ),
       { seed: 1, numRuns: 2000 },
     )

@@ -3,8 +3,9 @@ import { publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import type { RateLimit } from '../../../../model/rate-limit.ts'
 import { rolePermissions, type Operation, type Permission } from '../../../../operations/operation.ts'
-import { matchesPattern, matchesUri, namesServer } from './patterns.ts'
+import { matchesUri, namesServer } from './patterns.ts'
 import { builtinServerName } from '../../../../model/builtin-server.ts'
+import { matchesWildcard } from '../../../../std/wildcard.ts'
 
 /** Patterns for what a role may use. `operations` also takes permission names. */
 export type Role = Readonly<Record<'tools' | 'resources' | 'prompts' | 'operations', readonly string[]>> & {
@@ -83,7 +84,7 @@ export class Grants {
   allowsOperation({ name, permission }: Pick<Operation, 'name' | 'permission'>): boolean {
     // A new key would escape its creator's rate limit, expiry and revocation, and could take over a former key's runs.
     if (name === 'key.create') return this.has(permission)
-    return this.has(permission) || this.role.operations.some((pattern) => matchesPattern(pattern, name))
+    return this.has(permission) || this.role.operations.some((pattern) => matchesWildcard(pattern, name))
   }
 
   /** `isUnprefixed`: `/mcp` lists the entry under its own name, so a pattern without a server may match that name. */
@@ -91,8 +92,8 @@ export class Grants {
     return this.role[list].some((pattern) => {
       const hasServer = pattern.includes('__')
       if (hasServer && !namesServer(pattern, server)) return false
-      if (!hasServer && isUnprefixed && matchesPattern(pattern, own)) return true
-      return matchesPattern(pattern, `${server}__${own}`) || pattern === publicName(server, own)
+      if (!hasServer && isUnprefixed && matchesWildcard(pattern, own)) return true
+      return matchesWildcard(pattern, `${server}__${own}`) || pattern === publicName(server, own)
     })
   }
 

@@ -1,27 +1,15 @@
-/** The patterns of roles. `*` matches any run of characters; everything else is literal. Matching never backtracks. */
-export function matchesPattern(pattern: string, text: string): boolean {
-  const [head = '', ...middle] = pattern.split('*')
-  const tail = middle.pop()
-  if (tail === undefined) return pattern === text
-  if (!text.startsWith(head)) return false
-  let at = head.length
-  for (const part of middle) {
-    const found = text.indexOf(part, at)
-    if (found === -1) return false
-    at = found + part.length
-  }
-  return text.length - tail.length >= at && text.endsWith(tail)
-}
+/** The patterns of roles. */
+import { matchesWildcard } from '../../../../std/wildcard.ts'
 
 /** Whether the part of a `server__name` pattern before the separator matches. Server names may end in one underscore. */
 export function namesServer(pattern: string, server: string): boolean {
   const end = server.endsWith('_') && pattern.includes('___') ? pattern.indexOf('___') + 1 : pattern.indexOf('__')
-  return end !== -1 && matchesPattern(pattern.slice(0, end), server)
+  return end !== -1 && matchesWildcard(pattern.slice(0, end), server)
 }
 
 /** A wildcard under a prefix does not match a URI with a `..` segment, which the server could resolve outside the prefix. */
 export function matchesUri(pattern: string, uri: string): boolean {
-  return pattern === '*' || pattern === uri || (matchesPattern(pattern, uri) && !hasParentSegment(uri))
+  return pattern === '*' || pattern === uri || (matchesWildcard(pattern, uri) && !hasParentSegment(uri))
 }
 
 function hasParentSegment(uri: string): boolean {

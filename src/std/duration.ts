@@ -1,0 +1,14 @@
+/** Parses `250ms`, `90s`, `15m`, `1.5h`, `7d` or `2w` into milliseconds. Returns null for any other text. */
+export function parseDuration(text: string): number | null {
+  const [, amount, unit = ''] = /^(\d{1,9}(?:\.\d+)?)(ms|[smhdw])$/.exec(text) ?? []
+  return amount === undefined ? null : Math.round(Number(amount) * (unitMs[unit] ?? 0))
+}
+
+const unitMs: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: 1000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+  w: 604_800_000,
+}
