@@ -60,7 +60,7 @@ export function startAlerts(
     file: path.join(config.node.dataDir, 'alerts.json'),
     sender: { cluster: config.cluster.name, node },
     settings: () => settings,
-    registry: metrics.registry,
+    metrics,
     publish: (kind, alert) => events.publish(kind, alert),
     // Not the leader: there may be none, or it may have no webhook.
     isSender: () => canSend() && memberIds(parts).find((id) => id === node || isOtherSender(id)) === node,

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { Counter, Gauge } from 'prom-client'
+import type { Metrics } from '../std/metrics.ts'
 import { AuditLog } from '../features/security/audit/audit-log.ts'
 import { AuditFiles } from '../features/security/audit/files.ts'
 import { handleAudit } from '../features/security/audit/handlers.ts'
@@ -7,7 +7,7 @@ import { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { auditState } from '../features/security/audit/state.ts'
 import type { NodeId } from '../model/ids.ts'
 import { systemContext } from '../model/principal.ts'
-import type { NodeParts, Parts } from './parts.ts'
+import type { Parts } from './parts.ts'
 
 /** Wires the audit log. It starts before the gateway, to outlive the last call. */
 export function startAudit(
@@ -19,7 +19,7 @@ export function startAudit(
   const isEnabled = (): boolean => settings.enabled ?? access.isEnabled
   const files = new AuditFiles(join(parts.config.node.dataDir, 'audit'))
   const auditLog = new AuditLog({ node, files, state: cluster.module(auditState), config, clock, random, log })
-  const onDenial = registerMetrics(metrics.registry, auditLog)
+  const onDenial = registerMetrics(metrics, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
   const recorder = new AuditRecorder({ auditLog, operations, config, isEnabled, isWatching, onDenial, clock })
 
@@ -42,31 +42,18 @@ export function startAudit(
 }
 
 /** Returns the function that counts a denial. */
-function registerMetrics(registry: NodeParts['metrics']['registry'], auditLog: AuditLog): (code: string) => void {
-  const denials = new Counter({
-    name: 'quorate_access_denials_total',
-    help: 'Requests refused by authentication, roles or rate limits.',
-    labelNames: ['code'],
-    registers: [],
-  })
-  const records = new Counter({
-    name: 'quorate_audit_records_total',
-    help: 'Audit records that were written or dropped.',
-    labelNames: ['result'],
-    registers: [],
-    collect() {
-      this.reset()
-      for (const [result, count] of Object.entries(auditLog.counters)) this.inc({ result }, count)
-    },
-  })
-  const failing = new Gauge({
-    name: 'quorate_audit_failing',
-    help: '1 while the audit log cannot be written.',
-    registers: [],
-    collect() {
-      this.set(Number(auditLog.isFailing))
-    },
-  })
-  for (const metric of [denials, records, failing]) registry.registerMetric<string>(metric)
+function registerMetrics(metrics: Metrics, auditLog: AuditLog): (code: string) => void {
+  metrics.counter(
+    'quorate_audit_records_total',
+    'Audit records that were written or dropped.',
+    'result',
+    () => auditLog.counters,
+  )
+  metrics.gauge('quorate_audit_failing', '1 while the audit log cannot be written.', () => auditLog.isFailing)
+  const denials = metrics.eventCounter(
+    'quorate_access_denials_total',
+    'Requests refused by authentication, roles or rate limits.',
+    ['code'],
+  )
   return (code) => denials.inc({ code })
 }

@@ -17,6 +17,7 @@ import { guarding, observing, type CallEnd, type Execute, type Receive } from '.
 import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
+import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 
 /** The objects that exist only to provide stages. */
 type StageProviders = {
@@ -46,8 +47,9 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
     parts
   const { audit, limiter, keyed, serveBuiltinTools } = providers
+  const countCall = addCallMetrics(metrics)
   const recordMetrics = (end: CallEnd): void => {
-    metrics.callEnded({ server: end.call.server, outcome: end.outcome.kind, seconds: end.durationMs / 1000 })
+    countCall(end)
     parts.history.recorder.callEnded(end)
   }
 

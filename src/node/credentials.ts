@@ -1,5 +1,4 @@
 import { setMaxListeners } from 'node:events'
-import { Counter } from 'prom-client'
 import { targetOf, type Target } from '../features/security/credentials/grant.ts'
 import { handleCredentials } from '../features/security/credentials/handlers.ts'
 import { Logins } from '../features/security/credentials/logins.ts'
@@ -21,12 +20,11 @@ export function wireCredentials(
   setMaxListeners(0, stop.signal)
   const ports = { state, sealer: parts.consensus.sealer, clock, stopping: stop.signal }
   const httpOf = (target: Target): OAuthHttp => new OAuthHttp(target, () => registry.config.registry, stop.signal)
-  const refreshes = new Counter({
-    name: 'quorate_oauth_refreshes_total',
-    help: 'Attempts of this node to renew the OAuth token of a server.',
-    labelNames: ['server', 'result'],
-    registers: [parts.metrics.registry],
-  })
+  const refreshes = parts.metrics.eventCounter(
+    'quorate_oauth_refreshes_total',
+    "Attempts by this node to renew a server's OAuth token.",
+    ['server', 'result'],
+  )
   const pending = new Set<Promise<unknown>>()
 
   upstreams.provideTokens((definition) => {

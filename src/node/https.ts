@@ -1,4 +1,3 @@
-import { Gauge } from 'prom-client'
 import type { HttpListener } from '../api/http/http-listener.ts'
 import type { ServerCertificate } from '../config/certificates.ts'
 import { CertificateWatcher } from '../features/security/tls/certificate-watcher.ts'
@@ -19,10 +18,9 @@ export function watchCertificate(
   })
   stops.add('certificate', () => watcher.stop())
   reloader.handle(['tls'], (next) => watcher.prepare(next.tls))
-  const expiry: Gauge = new Gauge({
-    name: 'quorate_tls_certificate_expiry_timestamp_seconds',
-    help: 'When the certificate of the HTTP listener expires',
-    registers: [metrics.registry],
-    collect: () => expiry.set(watcher.expiresAt / 1000),
-  })
+  metrics.gauge(
+    'quorate_tls_certificate_expiry_timestamp_seconds',
+    "Expiry of the HTTP listener's certificate, in Unix seconds.",
+    () => watcher.expiresAt / 1000,
+  )
 }

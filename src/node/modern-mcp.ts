@@ -1,4 +1,3 @@
-import { Counter, Gauge } from 'prom-client'
 import type { RpcMethod } from '../net/peers/rpc.ts'
 import type { JsonText } from '../std/json-text.ts'
 import type { Parts } from './parts.ts'
@@ -21,22 +20,16 @@ export function wireModernMcp({
       .catch((error: unknown) => log.debug('resource-update-dropped', { node, error }))
   })
 
-  const registers = [metrics.registry]
-  const requests: Counter = new Counter({
-    name: 'quorate_mcp_stateless_requests_total',
-    help: 'MCP 2026-07-28 requests accepted by this node.',
-    registers,
-    collect() {
-      requests.reset()
-      requests.inc(modern.counters.requests)
-    },
-  })
-  const suspended: Gauge = new Gauge({
-    name: 'quorate_mcp_suspended_calls',
-    help: 'Calls to legacy servers that wait for input from a stateless client.',
-    registers,
-    collect: () => suspended.set(servers.suspended.size),
-  })
+  metrics.counter(
+    'quorate_mcp_stateless_requests_total',
+    'MCP 2026-07-28 requests accepted by this node.',
+    () => modern.counters.requests,
+  )
+  metrics.gauge(
+    'quorate_mcp_suspended_calls',
+    'Calls to legacy servers that wait for input from a stateless client.',
+    () => servers.suspended.size,
+  )
 }
 
 const resourceUpdated: RpcMethod<{ stream: string; message: JsonText }, null> = { name: 'mcp.resource-updated' }

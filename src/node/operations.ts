@@ -4,8 +4,6 @@ import { handleKv } from '../features/kv/handlers.ts'
 import { KvStore } from '../features/kv/store.ts'
 import { handleMembership } from '../features/cluster/membership/handlers.ts'
 import { OperatorTokens } from '../features/cluster/membership/tokens.ts'
-import { metricsSample } from '../features/observability/status/collect-metrics.ts'
-import type { SampledParts } from '../features/observability/status/collect-metrics.ts'
 import { handleMonitoring } from '../features/observability/status/handlers.ts'
 import { NodeStatus } from '../features/observability/status/node-status.ts'
 import { handleSessions } from '../features/clients/sessions/handlers.ts'
@@ -16,6 +14,7 @@ import type { Parts } from './parts.ts'
 import { stateWarnings } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
 import { startAlerts } from './alerts.ts'
+import { wireMetrics } from './metrics.ts'
 
 /** Registers the operations of the core features. */
 export function wireOperations(
@@ -44,7 +43,6 @@ export function wireOperations(
     | 'calls'
     | 'toolCalls'
     | 'history'
-    | 'gateway'
   >,
 ): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
@@ -59,8 +57,8 @@ export function wireOperations(
     now: () => clock.now(),
     log,
   })
-  const sampled = sampledParts(parts, tokens)
-  const scrape = (): Promise<string> => metrics.text(metricsSample(sampled))
+  wireMetrics(parts, tokens)
+  const scrape = (): Promise<string> => metrics.scrape()
   const isMember = (other: string): boolean => cluster.state.members().some((member) => member.node === other)
 
   handleMonitoring(operations, { views, alerts, events, scrape })
@@ -104,38 +102,4 @@ function nodeStatus(
     caughtUp: () => catchUp.isDone && publisher.isDone,
     isStopping: () => stops.isRunning,
   })
-}
-
-function sampledParts(
-  parts: Parts<
-    | 'consensus'
-    | 'cluster'
-    | 'sessions'
-    | 'traffic'
-    | 'draining'
-    | 'servers'
-    | 'peers'
-    | 'autopilot'
-    | 'calls'
-    | 'gateway'
-  >,
-  tokens: OperatorTokens,
-): SampledParts {
-  const { consensus, peers } = parts
-  const { leadership, snapshots, checks } = consensus
-  const { upstreams, resumableCalls, notificationQueues } = parts.servers
-  return {
-    ...parts,
-    tokens,
-    leadership,
-    snapshots,
-    checks,
-    resumableCalls,
-    notificationQueues,
-    gossip: peers.gossip,
-    consensus: () => consensus.status(),
-    upstreamStatuses: () => upstreams.statuses(),
-    upstreamFigures: () => upstreams.figures(),
-    peerFigures: () => peers.figures(),
-  }
 }

@@ -6,7 +6,6 @@ import type { PeerHello } from '../model/handshake.ts'
 import type { NodeId } from '../model/ids.ts'
 import { joinPath } from '../model/join.ts'
 import type { OperatingError } from '../model/operating-error.ts'
-import type { MetricsSample } from '../features/observability/metrics/metrics-sample.ts'
 import type { ControlSink, NotificationSource, Peers } from '../mcp/calls/call.ts'
 import type { LinkedHandoffs } from '../mcp/forwarding/handoffs.ts'
 import { ControlRouter, LocalControl } from '../mcp/calls/control-messages.ts'
@@ -31,6 +30,7 @@ import { joinAnswerMs, Joins } from '../features/cluster/membership/joins.ts'
 import { PeerAddresses } from '../features/cluster/membership/peer-addresses.ts'
 import { VersionMismatch } from '../features/cluster/membership/version-mismatch.ts'
 import { refuseOutdated } from '../model/feature-level.ts'
+import type { PeerFigures } from '../features/observability/metrics/mcp-metrics.ts'
 
 /**
  * The main thread's links to the other nodes, wired: finds peers by `cluster.join` and the member directory, tells consensus
@@ -53,7 +53,7 @@ export type PeerNetwork = {
   linked(): readonly PeerHello[]
   /** Whether the first attempt to reach some peer is still under way. */
   isDialing(): boolean
-  figures(): MetricsSample['peers']
+  figures(): PeerFigures
   /** Told when a link opens. */
   onLinked(listener: () => void): void
   /** Ends what this node performs for others: they are told that it may have been done. */

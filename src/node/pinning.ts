@@ -1,4 +1,3 @@
-import { Gauge } from 'prom-client'
 import { handlePinning } from '../features/servers/pinning/handlers.ts'
 import { Pins } from '../features/servers/pinning/pins.ts'
 import { pinningState } from '../features/servers/pinning/state.ts'
@@ -24,15 +23,10 @@ export function wirePinning(parts: Parts<'cluster' | 'events' | 'metrics' | 'ope
     registry: servers.registry,
     replicas: servers.replicas,
   })
-  const unapproved = new Gauge({
-    name: 'quorate_tools_unapproved',
-    help: 'Tool definitions on this node that wait for approval.',
-    labelNames: ['server'],
-    registers: [],
-    collect() {
-      this.reset()
-      for (const [server, count] of pins.unapprovedCounts()) this.set({ server }, count)
-    },
-  })
-  parts.metrics.registry.registerMetric(unapproved)
+  parts.metrics.gauge(
+    'quorate_tools_unapproved',
+    'Tool definitions on this node that wait for approval.',
+    ['server'],
+    () => [...pins.unapprovedCounts()],
+  )
 }

@@ -33,7 +33,7 @@ export function wireQueries(
   const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(catchUpMs))
   const activity = new Activity({
     publish: (kind, data) => events.publish(kind, data),
-    metrics: parts.metrics.registry,
+    metrics: parts.metrics,
     log,
   })
   stops.add('queries', () => activity.stop())

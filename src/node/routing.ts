@@ -113,7 +113,7 @@ function wireReporting(
     usage: () => admission.usage(),
     endpoints: (server) => upstreams.endpoints(server),
   })
-  registerRoutingMetrics(metrics.registry, {
+  registerRoutingMetrics(metrics, {
     states,
     usage: () => admission.usage(),
     calls: () => calls.counters,

@@ -1,4 +1,3 @@
-import { Gauge } from 'prom-client'
 import { secretRotate, secretStatus } from '../features/security/tls/operations.ts'
 import { SecretRotation } from '../features/security/tls/rotation.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -44,12 +43,11 @@ export function startSecretRotation(
     // The next start should not begin from a snapshot that only the old secret can unseal.
     consensus.snapshots.request()
   })
-  const gauge: Gauge = new Gauge({
-    name: 'quorate_secret_rotation_pending_nodes',
-    help: 'Nodes that have not finished the latest rotation of the cluster secret',
-    registers: [metrics.registry],
-    collect: () => gauge.set(rotation.status().nodes.filter(({ state }) => state !== 'current').length),
-  })
+  metrics.gauge(
+    'quorate_secret_rotation_pending_nodes',
+    'Nodes that have not finished the latest rotation of the cluster secret.',
+    () => rotation.status().nodes.filter(({ state }) => state !== 'current').length,
+  )
 }
 
 /** The secret for a new join token. During a rotation, a token would hand out a secret that is about to be retired. */

@@ -150,7 +150,7 @@ function serveOperations(
     placement,
     views: () => queries.views(),
     publish: (kind, data) => events.publish(kind, data),
-    metrics: parts.metrics.registry,
+    metrics: parts.metrics,
   })
 }
 

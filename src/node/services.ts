@@ -1,6 +1,6 @@
 import type { OperatingError } from '../model/operating-error.ts'
 import { OperationRegistry } from '../operations/registry.ts'
-import { Metrics } from '../features/observability/metrics/metrics.ts'
+import { Metrics } from '../std/metrics.ts'
 import { makeCallIds } from '../mcp/calls/call-ids.ts'
 import { CatchUp } from '../state/catch-up.ts'
 import { ClientSessions } from '../features/clients/sessions/client-sessions.ts'
@@ -86,7 +86,6 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const events = new ClusterEvents(() => clock.now())
   stops.add('events', () => events.stop())
   const metrics = new Metrics()
-  stops.add('metrics', () => metrics.stop())
   const tracer = await startTracing({ config, node, generation, version, metrics, stops, clock, random, log })
   const base: NodeBase = {
     config,

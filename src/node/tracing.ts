@@ -12,7 +12,7 @@ export async function startTracing(parts: Parts<'metrics'>): Promise<Tracer> {
     cluster,
     node,
     version,
-    registry: metrics.registry,
+    metrics,
     log,
   })
   stops.add('tracing', stop)

@@ -1,4 +1,3 @@
-import { Gauge } from 'prom-client'
 import { registerUpgradeOperations } from '../features/cluster/upgrades/handlers.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import { sealedByAnotherSecret } from '../state/sealer.ts'
@@ -21,16 +20,8 @@ export function startUpgrades({
     () => consensus.sealer.isLocked && log.error('secrets-locked', { error: sealedByAnotherSecret() }),
   )
   registerUpgradeOperations(operations, levels, () => cluster.state.members())
-  const gauge = new Gauge({
-    name: 'quorate_feature_level',
-    help: 'Feature level of the cluster',
-    registers: [metrics.registry],
-  })
-  gauge.set(levels.current)
-  levels.onRaised((level) => {
-    gauge.set(level)
-    events.publish('feature-level', { level })
-  })
+  metrics.gauge('quorate_feature_level', 'Feature level of the cluster.', () => levels.current)
+  levels.onRaised((level) => events.publish('feature-level', { level }))
 }
 
 /** Shown by `quorate status`. */

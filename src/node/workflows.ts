@@ -31,7 +31,7 @@ export function wireWorkflows(
 ): void {
   const { cluster, operations, peers, metrics, events, stops, clock, log } = parts
   const state = cluster.module(workflowState)
-  const committed = workflowMetrics(metrics.registry, state.tables, clock)
+  const committed = workflowMetrics(metrics, state.tables, clock)
   let loading: Promise<WorkflowServices> | undefined
   let stopEngine: (() => void) | undefined
   const load = (): Promise<WorkflowServices> =>

@@ -1,5 +1,5 @@
 /** Metrics and events of workflows. */
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
+import type { MetricRow, Metrics } from '../../std/metrics.ts'
 import type { Clock } from '../../std/clock.ts'
 import type { Log } from '../../std/log/log.ts'
 import { publicStatus } from './core/values.ts'
@@ -9,39 +9,26 @@ import type { WorkflowState } from './state/module.ts'
 import type { WorkflowTables } from './state/records.ts'
 
 /** Counters grow on the owner of a run, so their sum over the nodes counts each run once. */
-export function workflowMetrics(registry: Registry, tables: WorkflowTables, clock: Clock): RuntimeOptions['committed'] {
-  const registers = [registry]
-  const labelNames = ['workflow', 'status']
-  const runs = new Counter({
-    name: 'quorate_workflow_runs_total',
-    help: 'Runs that ended on this node.',
-    labelNames,
-    registers,
-  })
-  const steps = new Counter({
-    name: 'quorate_workflow_steps_total',
-    help: 'Steps, items and compensations that ended in runs of this node.',
-    labelNames,
-    registers,
-  })
-  const duration = new Histogram({
-    name: 'quorate_workflow_run_duration_seconds',
-    help: 'Time from the start of a run to its end.',
-    labelNames: ['workflow'],
-    buckets: [0.05, 0.25, 1, 5, 30, 120, 600, 3600, 86_400],
-    registers,
-  })
-  const unfinished = new Gauge({
-    name: 'quorate_workflow_runs_unfinished',
-    help: 'Unfinished runs in the whole cluster.',
-    labelNames: ['status'],
-    registers,
-    collect() {
-      for (const status of ['queued', 'running', 'waiting', 'paused', 'compensating']) unfinished.set({ status }, 0)
-      for (const id of tables.unfinished.keys())
-        unfinished.inc({ status: tables.runs.get(id)?.progress.status ?? 'queued' })
-    },
-  })
+export function workflowMetrics(metrics: Metrics, tables: WorkflowTables, clock: Clock): RuntimeOptions['committed'] {
+  const runs = metrics.eventCounter('quorate_workflow_runs_total', 'Runs that ended on this node.', [
+    'workflow',
+    'status',
+  ])
+  const steps = metrics.eventCounter(
+    'quorate_workflow_steps_total',
+    'Steps, items and compensations that ended in runs of this node.',
+    ['workflow', 'status'],
+  )
+  const duration = metrics.histogram(
+    'quorate_workflow_run_duration_seconds',
+    'Time from the start of a run to its end.',
+    ['workflow'],
+    [0.05, 0.25, 1, 5, 30, 120, 600, 3600, 86_400],
+  )
+  metrics.gauge('quorate_workflow_runs_unfinished', 'Unfinished runs in the whole cluster.', ['status'], () => [
+    ...['queued', 'running', 'waiting', 'paused', 'compensating'].map((status): MetricRow => [status, 0]),
+    ...tables.unfinished.keys().map((id): MetricRow => [tables.runs.get(id)?.progress.status ?? 'queued', 1]),
+  ])
   return ({ workflow, createdAt }, { tasks, progress }) => {
     for (const [, { status, finishedAt }] of tasks) if (finishedAt !== undefined) steps.inc({ workflow, status })
     if (progress.phase !== 'done') return

@@ -6,7 +6,7 @@ import { InvariantError } from '../../../src/std/assert.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
-import { sampleOfOne, startAdmin } from './scripted.ts'
+import { startAdmin } from './scripted.ts'
 import type { Running, Scripted } from './scripted.ts'
 
 let admin: Running | undefined
@@ -103,7 +103,6 @@ const views: Scripted = {
   prompts: () => [item('files__sum', '{"name":"files__sum"}')],
   sessions: () => [{ ...session, clientInfo: '{"name":"inspector","version":"1.0"}', openedAt: 1, usedAt: 2 }],
   readiness: () => ({ ready: true, reasons: [] }),
-  sample: () => sampleOfOne,
 }
 
 describe('the views', () => {

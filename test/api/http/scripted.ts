@@ -3,8 +3,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import { makeAdmin } from '../../../src/api/http/admin.ts'
 import type { AdminOptions } from '../../../src/api/http/admin.ts'
 import { OperationRegistry } from '../../../src/operations/registry.ts'
-import { Metrics } from '../../../src/features/observability/metrics/metrics.ts'
-import type { MetricsSample } from '../../../src/features/observability/metrics/metrics-sample.ts'
+import { Metrics } from '../../../src/std/metrics.ts'
 import { handleBackup } from '../../../src/features/cluster/backup/handlers.ts'
 import { handleKv } from '../../../src/features/kv/handlers.ts'
 import { handleMembership } from '../../../src/features/cluster/membership/handlers.ts'
@@ -66,7 +65,6 @@ export async function startAdmin(
     send: (ask) => send(port, ask),
     async stop() {
       await http.close(0)
-      metrics.stop()
     },
   }
 }
@@ -82,7 +80,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
     alerts: { firing: [] },
     views: scripted,
     events: { open: scripted.events },
-    scrape: () => metrics.text(scripted.sample()),
+    scrape: () => metrics.scrape(),
   })
   handleMembership(operations, {
     views: scripted,
@@ -178,107 +176,4 @@ export function kvInMemory(): Omit<KvStore, 'watch'> & { readonly asked: unknown
       return { revision }
     },
   }
-}
-
-export const sampleOfOne: MetricsSample = {
-  node: 'n1',
-  version: '0.1.0',
-  raft: {
-    role: 'leader',
-    hasLeader: true,
-    term: 3,
-    commitIndex: 12,
-    appliedIndex: 11,
-    lastIndex: 13,
-    snapshotIndex: 10,
-    logBytes: 4096,
-    voters: 3,
-    learners: 1,
-    isChanging: true,
-  },
-  cluster: {
-    reads: 20,
-    readsFailed: 2,
-    readRequests: 5,
-    snapshotsTaken: 3,
-    snapshotsRestored: 1,
-    snapshotMs: 250,
-    snapshotBytesLast: 1234,
-    snapshotSliceMsLongest: 4,
-    transfers: 6,
-    changes: 7,
-    idempotencyKeysNow: 8,
-    kvWatchesNow: 9,
-    stateCheckedIndexNow: 8192,
-    stateDivergedNow: 1,
-  },
-  consensus: {
-    elections: 2,
-    proposals: 9,
-    refusals: 1,
-    appendedEntries: 13,
-    persistBatches: 7,
-    persistSyncs: 6,
-    persistMs: 1500,
-    oldestWriteMsNow: 250,
-    syncP99MsNow: 40,
-    stalls: 4,
-    stallHandovers: 1,
-    snapshotsSaved: 11,
-    snapshotBytesSaved: 1100,
-    snapshotsSent: 12,
-    snapshotBytesSent: 1200,
-    snapshotsReceived: 14,
-    snapshotBytesReceived: 1400,
-    scrubbedBytes: 5000,
-    scrubRounds: 5,
-    damageFound: 3,
-    damageMended: 2,
-    diskFreeBytesNow: 123_456,
-    isDiskFullNow: true,
-    isQuarantinedNow: true,
-    framesIn: 100,
-    framesOut: 200,
-    framesRejected: 3,
-    connectedPeersNow: 2,
-    loopDelayMsNow: 20,
-  },
-  gossip: {
-    membersNow: { alive: 2, suspect: 1, dead: 0, left: 3 },
-    localHealthNow: 1,
-    lanesNow: 4,
-    probes: 50,
-    probesFailed: 2,
-    indirectProbes: 6,
-    refutations: 1,
-    messagesIn: 70,
-    messagesOut: 80,
-    messagesRefused: 9,
-    bytesIn: 7000,
-    bytesOut: 8000,
-  },
-  autopilot: {
-    isActiveNow: true,
-    voterTargetNow: 5,
-    failureToleranceNow: 2,
-    holdsNow: 3,
-    promotions: 4,
-    removals: 6,
-    refusals: 7,
-  },
-  tokens: { statusNow: { usable: 2, expired: 3, 'used-up': 4, revoked: 5 }, usesNow: 6 },
-  peers: { framesIn: 10, framesOut: 20, framesRejected: 4, notificationsDropped: 5, peersBehind: 6 },
-  kept: {
-    calls: { unattendedNow: 1, endedNow: 2, bytesNow: 300, resumed: 4, givenUp: 5, eventsLost: 6 },
-    mail: { mailsNow: 7, bytesNow: 800, lost: 9 },
-  },
-  life: { phase: 'closing', inFlightNow: 7 },
-  sessions: { now: 4, opened: 6, seeks: 2, touched: 9 },
-  upstreams: {
-    servers: [
-      { server: 'files', status: 'ready', sessionsNow: 8 },
-      { server: 'sql', status: 'failed', sessionsNow: 0 },
-    ],
-    questionsNow: 3,
-  },
 }

@@ -1,11 +1,12 @@
 import { setMaxListeners } from 'node:events'
 import pLimit from 'p-limit'
-import { Counter, Histogram, type Registry } from 'prom-client'
+import type { Counter, Histogram } from 'prom-client'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Operation, OperationContext } from '../../../operations/operation.ts'
 import type { Resolution } from './core/entities.ts'
 import type { Gathered } from './gather.ts'
+import type { Metrics } from '../../../std/metrics.ts'
 
 /** Limits, measures and logs the gathers, resolves and queries of a node, and ends them when it stops. */
 export class Activity {
@@ -18,19 +19,17 @@ export class Activity {
 
   constructor(options: ActivityOptions) {
     this.#options = options
-    const registers = [options.metrics]
-    this.#durations = new Histogram({
-      name: 'quorate_query_duration_seconds',
-      help: 'Duration of gathers, resolves and queries, by outcome (ok or an error code).',
-      labelNames: ['operation', 'outcome'],
-      buckets: [0.025, 0.1, 0.5, 1, 5, 15, 60, 300],
-      registers,
-    })
-    this.#conflicts = new Counter({
-      name: 'quorate_entity_conflicts_total',
-      help: 'Resolved entities that more than one server defined.',
-      registers,
-    })
+    const { metrics } = options
+    this.#durations = metrics.histogram(
+      'quorate_query_duration_seconds',
+      'Duration of gathers, resolves and queries, by outcome (ok or an error code).',
+      ['operation', 'outcome'],
+      [0.025, 0.1, 0.5, 1, 5, 15, 60, 300],
+    )
+    this.#conflicts = metrics.eventCounter(
+      'quorate_entity_conflicts_total',
+      'Resolved entities that more than one server defined.',
+    )
   }
 
   async run<Value>(
@@ -77,7 +76,7 @@ export class Activity {
 
 type ActivityOptions = {
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
-  readonly metrics: Registry
+  readonly metrics: Metrics
   readonly log: Log
 }
 

@@ -1,24 +1,12 @@
-import type { MetricsSample } from '../../observability/metrics/metrics-sample.ts'
 import type { AutopilotView } from './schemas.ts'
 import type { Verdict } from '../../../cluster/autopilot/observation.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
-import type { AutopilotDriver } from './autopilot.ts'
 
 /** What operators see of autopilot. */
 export function autopilotView(verdict: Verdict | null): AutopilotView | null {
   if (verdict === null) return null
   const { voterTarget, failureTolerance, decision, holds } = verdict
   return { voterTarget, failureTolerance, next: decision, holds: holds.map(({ why }) => why) }
-}
-
-export function autopilotSample({ verdict, counters }: AutopilotDriver): MetricsSample['autopilot'] {
-  return {
-    ...counters,
-    isActiveNow: verdict !== null,
-    voterTargetNow: verdict?.voterTarget ?? 0,
-    failureToleranceNow: verdict?.failureTolerance ?? 0,
-    holdsNow: verdict?.holds.length ?? 0,
-  }
 }
 
 /** What an operator should mend in who votes. */

@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import type { Metrics } from '../../../std/metrics.ts'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -19,7 +19,7 @@ export class Alerts {
   constructor(options: AlertsOptions) {
     this.#options = options
     this.#startedMs = options.clock.monotonic()
-    const count = registerMetrics(options.registry, () => this.firing)
+    const count = registerMetrics(options.metrics, () => this.firing)
     this.#notifier = new Notifier({ ...options, count, settings: () => options.settings().webhook })
     this.#timer = this.#schedule()
     options.operations.register(alertList, ({ state, rule }) => ({
@@ -91,29 +91,20 @@ export type AlertsOptions = Omit<NotifierOptions, 'settings' | 'count'> & {
   readonly isSender: () => boolean
   readonly publish: (kind: string, alert: Alert) => void
   readonly operations: OperationRegistry
-  readonly registry: Registry
+  readonly metrics: Metrics
 }
 
 const warmUpMs = 30_000
 
-function registerMetrics(registry: Registry, firing: () => readonly Alert[]): NotifierOptions['count'] {
-  const registers = [registry]
-  const gauge = new Gauge({
-    name: 'quorate_alerts_firing',
-    help: 'Firing alerts in the cluster, as this node sees them.',
-    labelNames: ['rule'],
-    registers,
-    collect() {
-      for (const rule of alertSchema.shape.rule.options) gauge.set({ rule }, 0)
-      for (const { rule } of firing()) gauge.inc({ rule })
-    },
-  })
-  const notifications = new Counter({
-    name: 'quorate_alert_notifications_total',
-    help: 'Webhook notifications that were delivered, failed and will be retried, or were dropped.',
-    labelNames: ['result'],
-    registers,
-  })
+function registerMetrics(metrics: Metrics, firing: () => readonly Alert[]): NotifierOptions['count'] {
+  metrics.gauge('quorate_alerts_firing', 'Firing alerts in the cluster, as this node sees them.', ['rule'], () =>
+    alertSchema.shape.rule.options.map((rule) => [rule, firing().filter((alert) => alert.rule === rule).length]),
+  )
+  const notifications = metrics.eventCounter(
+    'quorate_alert_notifications_total',
+    'Webhook notifications that were delivered, failed and will be retried, or were dropped.',
+    ['result'],
+  )
   for (const result of ['delivered', 'failed', 'dropped']) notifications.inc({ result }, 0)
   return (result, amount) => notifications.inc({ result }, amount)
 }

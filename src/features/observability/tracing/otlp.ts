@@ -4,7 +4,7 @@ import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto'
 import { resourceFromAttributes } from '@opentelemetry/resources'
 import { BatchSpanProcessor, TracerProvider, type SpanExporter } from '@opentelemetry/sdk-trace'
-import { Counter, type Registry } from 'prom-client'
+import type { Metrics } from '../../../std/metrics.ts'
 import type { TracingConfig } from '../../../config/sections/tracing.ts'
 import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -47,7 +47,7 @@ export type OtlpOptions = {
   readonly cluster: string
   readonly node: string
   readonly version: string
-  readonly registry: Registry
+  readonly metrics: Metrics
   readonly log: Log
 }
 
@@ -55,17 +55,16 @@ const kinds = { server: SpanKind.SERVER, client: SpanKind.CLIENT, internal: Span
 /** It also bounds how long an unreachable collector delays a shutdown. */
 const timeoutMillis = 3000
 
-function makeExporter({ config: { otlp }, registry, log }: OtlpOptions): SpanExporter {
+function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExporter {
   const url = new URL(otlp.url ?? '')
   if (url.pathname === '/') url.pathname = '/v1/traces'
   const Exporter = otlp.protocol === 'http/json' ? JsonExporter : ProtobufExporter
   const exporter = new Exporter({ url: url.href, headers: otlp.headers, timeoutMillis })
-  const counter = new Counter({
-    name: 'quorate_trace_spans_total',
-    help: 'Spans that the OTLP collector accepted, or whose export failed.',
-    labelNames: ['result'],
-    registers: [registry],
-  })
+  const counter = metrics.eventCounter(
+    'quorate_trace_spans_total',
+    'Spans that the OTLP collector accepted, or whose export failed.',
+    ['result'],
+  )
   let isFailing = false
   return {
     export: (spans, done) =>

@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry as MetricsRegistry } from 'prom-client'
+import type { Metrics } from '../../../std/metrics.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { placementState } from '../placement/state.ts'
@@ -7,27 +7,19 @@ import type { EntryChange, Registry } from './registry.ts'
 
 /** Publishes registry and placement changes as events and metrics. Every node reports all of them. */
 export function reportServers({ registry, placement, views, publish, metrics }: ReportingParts): void {
-  const gauge = (name: string, help: string, valueOf: (view: ServerView) => number | null): Gauge =>
-    new Gauge({
-      name,
-      help,
-      labelNames: ['server'],
-      registers: [metrics],
-      collect() {
-        this.reset()
-        for (const view of views()) {
-          const value = view.disabled ? null : valueOf(view)
-          if (value !== null) this.set({ server: view.name }, value)
-        }
-      },
-    })
-  gauge('quorate_placement_desired_replicas', 'Configured placement.replicas', (view) => view.desiredReplicas)
-  gauge('quorate_placement_pending_replicas', 'Replicas that no node runs yet', (view) => view.pending?.count ?? 0)
-  const assigned = new Counter({
-    name: 'quorate_placement_assignments_total',
-    help: 'Assignments of a replica to a node that this process has seen',
-    registers: [metrics],
-  })
+  const enabled = metrics.oncePerScrape(() => views().filter(({ disabled }) => !disabled))
+  metrics.gauge('quorate_placement_desired_replicas', 'Configured placement.replicas.', ['server'], () =>
+    enabled().flatMap(({ name, desiredReplicas }) =>
+      desiredReplicas === null ? [] : [[name, desiredReplicas] as const],
+    ),
+  )
+  metrics.gauge('quorate_placement_pending_replicas', 'Replicas that no node runs yet.', ['server'], () =>
+    enabled().map(({ name, pending }) => [name, pending?.count ?? 0]),
+  )
+  const assigned = metrics.eventCounter(
+    'quorate_placement_assignments_total',
+    'Assignments of a replica to a node that this process has seen.',
+  )
 
   registry.onChange((changes) => {
     for (const change of changes) {
@@ -62,7 +54,7 @@ export type ReportingParts = {
   readonly placement: ModuleHandle<typeof placementState>
   readonly views: () => readonly ServerView[]
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
-  readonly metrics: MetricsRegistry
+  readonly metrics: Metrics
 }
 
 function eventOf({ before, after }: EntryChange): string | null {

@@ -2,11 +2,7 @@ import { describe, expect, it } from 'vitest'
 import type { MemberView } from '../../../../src/cluster/gossip/effects.ts'
 import { AutopilotDriver } from '../../../../src/features/cluster/membership/autopilot.ts'
 import type { AutopilotDriverOptions } from '../../../../src/features/cluster/membership/autopilot.ts'
-import {
-  autopilotSample,
-  autopilotView,
-  voterWarnings,
-} from '../../../../src/features/cluster/membership/autopilot-views.ts'
+import { autopilotView, voterWarnings } from '../../../../src/features/cluster/membership/autopilot-views.ts'
 import { ClusterEvents } from '../../../../src/features/observability/events/cluster-events.ts'
 import type { ConfigurationChange } from '../../../../src/cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../../src/cluster/raft/effects.ts'
@@ -160,7 +156,7 @@ describe("autopilot's driver", () => {
       'autopilot-decides promote 5',
       'autopilot-changed promote 5',
     ])
-    expect(autopilotSample(leader.driver)).toMatchObject({ isActiveNow: true, promotions: 2, voterTargetNow: 5 })
+    expect(leader.driver).toMatchObject({ counters: { promotions: 2 }, verdict: { voterTarget: 5 } })
   })
 
   it('replaces a dead voter, and says of both events why', async () => {

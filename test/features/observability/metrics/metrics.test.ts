@@ -1,20 +1,120 @@
-import { afterEach, describe, expect, it } from 'vitest'
-import { Metrics } from '../../../../src/features/observability/metrics/metrics.ts'
-import { sampleOfOne, startAdmin } from '../../../api/http/scripted.ts'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { addCallMetrics } from '../../../../src/features/observability/metrics/call-metrics.ts'
+import { addConsensusMetrics } from '../../../../src/features/observability/metrics/consensus-metrics.ts'
+import { addMcpMetrics } from '../../../../src/features/observability/metrics/mcp-metrics.ts'
+import { addMembershipMetrics } from '../../../../src/features/observability/metrics/membership-metrics.ts'
+import { addProcessMetrics } from '../../../../src/features/observability/metrics/process-metrics.ts'
+import { addStateMetrics } from '../../../../src/features/observability/metrics/state-metrics.ts'
+import { Metrics } from '../../../../src/std/metrics.ts'
+import { startAdmin } from '../../../api/http/scripted.ts'
 
-const made: Metrics[] = []
-afterEach(() => {
-  for (const metrics of made.splice(0)) metrics.stop()
-})
-function make(): Metrics {
-  const metrics = new Metrics()
-  made.push(metrics)
-  return metrics
+const configuration = { voters: ['n1', 'n2', 'n3'], learners: ['n4'], votersOutgoing: [] }
+const leading = {
+  role: 'leader',
+  leader: 'n1',
+  term: 3,
+  commitIndex: 12,
+  lastIndex: 13,
+  snapshotIndex: 10,
+  logBytes: 4096,
+  configuration,
+  isConfigurationCommitted: false,
+}
+const counters = {
+  elections: 2,
+  proposals: 9,
+  refusals: 1,
+  appendedEntries: 13,
+  persistBatches: 7,
+  persistSyncs: 6,
+  persistMs: 1500,
+  oldestWriteMs: 250,
+  syncP99Ms: 40,
+  stalls: 4,
+  stallHandovers: 1,
+  snapshotsSaved: 11,
+  snapshotBytesSaved: 1100,
+  snapshotsSent: 12,
+  snapshotBytesSent: 1200,
+  snapshotsReceived: 14,
+  snapshotBytesReceived: 1400,
+  scrubbedBytes: 5000,
+  scrubRounds: 5,
+  damageFound: 3,
+  damageMended: 2,
+  diskFreeBytes: 123_456,
+  framesIn: 100,
+  framesOut: 200,
+  framesRejected: 3,
+  loopDelayMs: 20,
 }
 
+function nodeMetrics(raft = leading) {
+  const metrics = new Metrics()
+  const statuses = new Map([
+    ['files', { status: 'ready' }],
+    ['sql', { status: 'failed' }],
+  ])
+  onTestFinished(addProcessMetrics(metrics))
+  addConsensusMetrics(metrics, () => ({
+    raft,
+    counters,
+    connected: ['n2', 'n3'],
+    isDiskFull: true,
+    quarantine: { isOver: false },
+  }))
+  addStateMetrics(metrics, {
+    cluster: {
+      state: { appliedIndex: 11 },
+      figures: { reads: 20, readsFailed: 2, readRequests: 5, restores: 1, changes: 7, answers: 8, kvWatches: 9 },
+    },
+    snapshots: { figures: { taken: 3, takenMs: 250, lastBytes: 1234, longestSliceMs: 4 } },
+    checks: { outcome: { index: 8192, diverged: ['n3'] } },
+  })
+  addMembershipMetrics(metrics, {
+    node: 'n1',
+    version: '0.1.0',
+    gossip: {
+      status: () => ({ members: { alive: 2, suspect: 1, dead: 0, left: 3 }, health: 1 }),
+      counters: {
+        openNow: 4,
+        probes: 50,
+        probesFailed: 2,
+        indirectProbes: 6,
+        refutations: 1,
+        messagesIn: 70,
+        messagesOut: 80,
+        messagesRefused: 9,
+        bytesIn: 7000,
+        bytesOut: 8000,
+      },
+    },
+    autopilot: {
+      verdict: { voterTarget: 5, failureTolerance: 2, holds: [{}, {}, {}] },
+      counters: { promotions: 4, removals: 6, refusals: 7 },
+    },
+    leadership: { transfers: 6 },
+    tokens: { sample: () => ({ statusNow: { usable: 2, expired: 3, 'used-up': 4, revoked: 5 }, usesNow: 6 }) },
+    draining: { phase: 'closing' },
+    traffic: { active: 7 },
+  })
+  addMcpMetrics(metrics, {
+    sessions: { count: 4, figures: { opened: 6, seeks: 2, touched: 9 } },
+    upstreams: { statuses: () => statuses, figures: () => ({ own: new Map([['files', 8]]), questions: 3 }) },
+    resumableCalls: { counters: { unattended: 1, ended: 2, bytes: 300, resumed: 4, givenUp: 5, eventsLost: 6 } },
+    notificationQueues: { counters: { notifications: 7, bytes: 800, lost: 9 } },
+    peers: {
+      figures: () => ({ framesIn: 10, framesOut: 20, framesRejected: 4, notificationsDropped: 5, peersBehind: 6 }),
+    },
+  })
+  return { metrics, statuses }
+}
+
+const ended = (server, kind, seconds) => ({ call: { server }, outcome: { kind }, durationMs: seconds * 1000 })
+
 describe('the metrics', () => {
-  it('show the sample under names of ours, and the process under the usual ones', async () => {
-    const text = await make().text(sampleOfOne)
+  it('report each source under its released name', async () => {
+    const text = await nodeMetrics().metrics.scrape()
     for (const line of [
       'quorate_node{node="n1",version="0.1.0"} 1',
       'quorate_raft_role{role="leader"} 1',
@@ -129,27 +229,29 @@ describe('the metrics', () => {
     expect(text).toMatch(/^nodejs_eventloop_lag_p99_seconds [0-9.e-]+$/m)
   })
 
-  it('show the counts of the sample, not their sum, when they are read twice', async () => {
-    const metrics = make()
-    await metrics.text(sampleOfOne)
-    const text = await metrics.text({ ...sampleOfOne, upstreams: { servers: [], questionsNow: 0 } })
+  it('report current values on a second scrape', async () => {
+    const { metrics, statuses } = nodeMetrics()
+    await metrics.scrape()
+    statuses.clear()
+    const text = await metrics.scrape()
     expect(text).toContain('\nquorate_raft_elections_total 2\n')
     expect(text).not.toContain('server="files"')
   })
 
-  it('show zeros and no role before the cluster has formed', async () => {
-    const text = await make().text({ ...sampleOfOne, raft: null })
+  it('show zeros and no role before bootstrap', async () => {
+    const text = await nodeMetrics(null).metrics.scrape()
     expect(text).toContain('\nquorate_raft_term 0\n')
     expect(text).not.toMatch(/quorate_raft_role\{role="[a-z-]+"\} 1/)
     for (const name of ['has_leader', 'configuration_changing']) expect(text).toContain(`\nquorate_raft_${name} 0\n`)
   })
 
   it('count calls by server and outcome, and time them', async () => {
-    const metrics = make()
-    metrics.callEnded({ server: 'files', outcome: 'result', seconds: 0.02 })
-    metrics.callEnded({ server: 'files', outcome: 'result', seconds: 2 })
-    metrics.callEnded({ server: 'files', outcome: 'unknown', seconds: 100 })
-    const text = await metrics.text(sampleOfOne)
+    const metrics = new Metrics()
+    const count = addCallMetrics(metrics)
+    count(ended('files', 'result', 0.02))
+    count(ended('files', 'result', 2))
+    count(ended('files', 'unknown', 100))
+    const text = await metrics.scrape()
     expect(text).toContain('quorate_calls_total{server="files",outcome="result"} 2\n')
     expect(text).toContain('quorate_calls_total{server="files",outcome="unknown"} 1\n')
     expect(text).toContain('quorate_call_duration_seconds_bucket{le="0.025",server="files"} 1\n')
@@ -157,18 +259,19 @@ describe('the metrics', () => {
   })
 
   it('give at most 256 servers a label of their own', async () => {
-    const metrics = make()
-    for (let at = 0; at < 300; at += 1) metrics.callEnded({ server: `s${at}`, outcome: 'result', seconds: 0 })
-    metrics.callEnded({ server: 's0', outcome: 'result', seconds: 0 })
-    const text = await metrics.text(sampleOfOne)
+    const metrics = new Metrics()
+    const count = addCallMetrics(metrics)
+    for (let at = 0; at < 300; at += 1) count(ended(`s${at}`, 'result', 0))
+    count(ended('s0', 'result', 0))
+    const text = await metrics.scrape()
     expect(text.match(/^quorate_calls_total\{/gm)).toHaveLength(257)
     expect(text).toContain('quorate_calls_total{server="other",outcome="result"} 44\n')
     expect(text).toContain('quorate_calls_total{server="s0",outcome="result"} 2\n')
   })
 
   it('are served at /metrics as Prometheus text', async () => {
-    const running = await startAdmin({ sample: () => sampleOfOne })
-    running.metrics.callEnded({ server: 'files', outcome: 'error', seconds: 1 })
+    const running = await startAdmin()
+    addCallMetrics(running.metrics)(ended('files', 'error', 1))
     const { status, headers, text } = await running.send({ path: '/metrics' })
     await running.stop()
     expect(status).toBe(200)

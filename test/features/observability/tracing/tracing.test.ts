@@ -1,4 +1,4 @@
-import { Registry } from 'prom-client'
+import { Metrics } from '../../../../src/std/metrics.ts'
 import { expect, it, onTestFinished } from 'vitest'
 import { tracingSection } from '../../../../src/config/sections/tracing.ts'
 import { traceAttempts } from '../../../../src/features/observability/tracing/call-spans.ts'
@@ -63,7 +63,7 @@ it('exports sampled spans as protobuf, without arguments, before it stops', asyn
   const collector = await startReceiver()
   onTestFinished(collector.stop)
   const config = tracingSection.parse({ otlp: { url: collector.url, headers: { 'x-tenant': 'one' } } })
-  const otlp = startOtlp({ config, cluster: 'c', node: 'n1', version: '1', registry: new Registry(), log: silentLog })
+  const otlp = startOtlp({ config, cluster: 'c', node: 'n1', version: '1', metrics: new Metrics(), log: silentLog })
   const ports = portsOf(true, otlp.exportSpan)
   await paramsSent(ports, { params: '{"name":"shown","arguments":{"text":"hidden"}}' })
   await paramsSent(ports, { params: '{"name":"hidden"}', context: { traceparent: traceparent.replace(/01$/, '00') } })
