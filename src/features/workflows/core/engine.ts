@@ -2,7 +2,7 @@
  * The pure engine of one run. A turn takes the committed record and new events, and returns one update with the effects to
  * perform once it is committed. A result and the attempts that it unblocks therefore share a commit.
  */
-import { ValueError } from '../definition/value.ts'
+import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
 import type { Control, Progress, Run, RunStatus, RunUpdate } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'

@@ -1,5 +1,5 @@
 /** Evaluates a template in a run. Only the values that it mentions are read. */
-import { Budget, ValueError } from '../definition/value.ts'
+import { Budget, ValueError } from '../../../expressions/budget.ts'
 import type { Template } from '../definition/template.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'

@@ -1,6 +1,6 @@
 /** Moves one task as far as it can go now. Calling this again without news changes nothing. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'

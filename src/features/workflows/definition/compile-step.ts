@@ -1,6 +1,6 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { amount } from '../../../config/keys.ts'
-import { ValueError } from './value.ts'
 import { suggest, type Path, type Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
 import { compileTemplate, type Template } from './template.ts'

@@ -2,7 +2,7 @@
 import { Ajv, type ErrorObject, type Options } from 'ajv'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { RE2JS } from 're2js'
-import { ValueError } from './value.ts'
+import { ValueError } from '../../../expressions/budget.ts'
 
 /** Returns a copy with defaults. Throws ValueError. */
 export type InputsCheck = (inputs: unknown) => unknown

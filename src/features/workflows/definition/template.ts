@@ -1,9 +1,10 @@
 /** JSON values with `${{ }}` expressions. Only the definition is scanned, so text in inputs and results stays text. */
+import { Budget, ValueError } from '../../../expressions/budget.ts'
+import { toText } from '../../../expressions/value.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../limits.ts'
 import { parseExpression, type Expression, type Variables } from './expression.ts'
 import type { Path } from './problems.ts'
-import { Budget, toText, ValueError } from './value.ts'
 
 export type Template = {
   readonly steps: ReadonlySet<string>

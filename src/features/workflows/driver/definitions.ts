@@ -1,8 +1,8 @@
 /** Compiled forms of the stored definitions, and the specs of new runs. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
-import { ValueError } from '../definition/value.ts'
 import { requirementsAmong, type Requirements } from '../definition/graph.ts'
 import { DefinitionError } from '../definition/problems.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'

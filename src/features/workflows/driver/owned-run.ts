@@ -1,4 +1,5 @@
 /** Drives the engine of one run for one epoch: take a turn, commit its update, perform its effects. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { LightSignal } from '../../../std/signal.ts'
@@ -7,7 +8,6 @@ import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine } from '../core/engine.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
-import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
 import { isFinished, tasksOf, type NewRun, type Run, type RunSpec, type WorkflowTables } from '../state/records.ts'
 import type { Attempts } from './attempts.ts'

@@ -1,8 +1,8 @@
 /** Gives the synchronous engine access to the values of one run, and makes new large values durable before a commit. */
+import { ValueError } from '../../../expressions/budget.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { BlobKey } from '../../../blobs/keys.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
-import { ValueError } from '../definition/value.ts'
 import { limits } from '../limits.ts'
 import { blobKey, blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
 import type { ValueCache } from './value-cache.ts'

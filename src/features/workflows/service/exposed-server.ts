@@ -1,4 +1,5 @@
 /** The in-process MCP server whose tools are the workflows with `expose: true`. */
+import { toText } from '../../../expressions/value.ts'
 import type { Call } from '../../../mcp/calls/call.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, objectAt, supportsTasks, taskMethods, tasksExtension } from '../../../mcp/protocol/modern.ts'
@@ -9,7 +10,6 @@ import { isObject } from '../../../std/is-object.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { operationContext } from '../../../operations/registry.ts'
-import { toText } from '../definition/value.ts'
 import type { WorkflowServices } from './index.ts'
 import { McpTasks, type Approver } from './mcp-tasks.ts'
 

@@ -1,9 +1,9 @@
 /** A run as the API shows it. */
+import { toText } from '../../../expressions/value.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { outputOf, publicStatus } from '../core/values.ts'
 import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
-import { toText } from '../definition/value.ts'
 import { limits } from '../limits.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'

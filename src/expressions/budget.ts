@@ -1,0 +1,43 @@
+/** The cost model of expressions. One operation stands for about 200 ns of work or 50 bytes of memory. */
+
+/** An expression is invalid, or a value is unusable. The message is meant for the expression's author. */
+export class ValueError extends Error {}
+
+export const costMax = 2_000_000
+
+/** Copying or comparing is much cheaper than evaluating a node, so it is charged in fractions of an operation. */
+export const costPerCharacter = 1 / 64
+export const costPerElement = 1 / 4
+
+/** The work that one or several expressions may still do. */
+export class Budget {
+  readonly #max: number
+  #left: number
+  #paid: Map<unknown, unknown> | undefined
+
+  constructor(max = costMax) {
+    this.#max = max
+    this.#left = max
+  }
+
+  get spent(): number {
+    return this.#max - Math.max(0, this.#left)
+  }
+
+  get isExhausted(): boolean {
+    return this.#left < 0
+  }
+
+  /** Call it before the work. Throws ValueError. */
+  charge(cost: number): void {
+    this.#left -= cost
+    if (this.#left < 0) throw new ValueError(`exceeded the cost limit of ${this.#max} operations`)
+  }
+
+  /** Runs `build`, which charges for itself, once per key. A loop thus pays once for a pattern or a time zone. */
+  once<Value>(key: unknown, build: () => Value): Value {
+    const paid = (this.#paid ??= new Map())
+    if (!paid.has(key)) paid.set(key, build())
+    return paid.get(key) as Value
+  }
+}

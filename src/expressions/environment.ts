@@ -1,0 +1,121 @@
+/** The CEL environment: JSON-friendly typing, Quorate's functions and the metered evaluator. */
+import { Environment, type ASTNode } from '@marcbachmann/cel-js'
+import { ValueError } from './budget.ts'
+import { instrument, meter, testedField, usedAsOptional, type Evaluator } from './evaluator.ts'
+import { sortByKeys } from './functions/collections.ts'
+import { Namespace, namespaces, overloads } from './functions/table.ts'
+
+type Type = { readonly name: string }
+type Scope = {
+  forkWithVariable(name: string, type: Type): Scope
+  reuse(parent: unknown): Scope
+  setIterValue(value: unknown, evaluator: Evaluator): Scope
+}
+type Checker = Record<'dynType' | 'intType' | 'doubleType' | 'listType', Type> & {
+  check(node: ASTNode, context: unknown): Type
+}
+
+const optionalMethods = new Set(['hasValue', 'value', 'or', 'orValue'])
+/** The name of a type can double with each level of an expression, and the library keeps every type for good. */
+const typeNameMax = 32
+
+/** JSON has one kind of number, and `condition ? "text" : null` is normal for it. Such types are checked at run time. */
+function relaxTypes(checker: Checker): void {
+  const check = checker.check.bind(checker)
+  const branches = new WeakSet<ASTNode>()
+  checker.check = (node, context) => {
+    const tested = testedField(node)
+    if (node.op === '?:') branches.add(node.args[1]).add(node.args[2])
+    if (node.op === '.?' || node.op === '[?]') usedAsOptional.add(node.args[0])
+    if (node.op === 'rcall' && optionalMethods.has(node.args[0])) usedAsOptional.add(node.args[1])
+    if (node.op === 'rcall' && node.args[0] === 'or') for (const other of node.args[2]) usedAsOptional.add(other)
+    const type = check(tested?.[0] ?? node, context)
+    const isNumber = type === checker.intType || type === checker.doubleType
+    return tested !== null || branches.has(node) || isNumber || type.name.length > typeNameMax ? checker.dynType : type
+  }
+}
+
+/** JSON numbers are CEL doubles, while `1` is an int. These operators let the two mix. */
+const arithmetic: Record<string, (left: number, right: number) => number> = {
+  '+': (left, right) => left + right,
+  '-': (left, right) => left - right,
+  '*': (left, right) => left * right,
+  '/': (left, right) => left / right,
+  '%': (left, right) => left % right,
+}
+
+const libraryTypes: Record<string, string> = {
+  timestamp: 'google.protobuf.Timestamp',
+  duration: 'google.protobuf.Duration',
+  ...Object.fromEntries(namespaces.map((name) => [name, 'Namespace'])),
+}
+
+/** Tells the checker about the functions that the library lacks. The evaluator calls them, and gets here only on a mismatch. */
+function declareFunctions(target: Environment): void {
+  const keyOf = (signature: string): string => signature.replaceAll(/<[^>]*>|: .*$/g, '')
+  const known = new Set(target.getDefinitions().functions.map(({ signature }) => keyOf(signature)))
+  const typeOf = (type: string): string => libraryTypes[type] ?? type
+  for (const { name, receiver, parameters, result, signature: own } of overloads) {
+    const prefix = receiver === undefined ? '' : `${typeOf(receiver)}.`
+    const signature = `${prefix}${name}(${parameters.map(typeOf).join(', ')}): ${typeOf(result)}`
+    if (known.has(keyOf(signature))) continue
+    target.registerFunction(signature, () => {
+      throw new ValueError(`found no matching overload; expected ${own}`)
+    })
+  }
+}
+
+/** `list.sortBy(element, key)`. */
+function sortBy({ receiver, args: [variable, key] }: { receiver: ASTNode; args: [ASTNode, ASTNode] }): object {
+  if (variable.op !== 'id') throw new ValueError('sortBy() takes a variable and a key, as in sortBy(row, row.name)')
+  let scope: Scope
+  return {
+    async: false,
+    typeCheck(checker: Checker, _: unknown, context: Scope) {
+      checker.check(receiver, context)
+      scope = context.forkWithVariable(variable.args, checker.dynType)
+      checker.check(key, scope)
+      return checker.listType
+    },
+    evaluate(evaluator: Evaluator, _: unknown, context: unknown) {
+      const list = evaluator.run(receiver, context)
+      if (!Array.isArray(list)) throw new ValueError('sortBy() takes a list')
+      const keys = list.map((element) => evaluator.run(key, scope.reuse(context).setIterValue(element, evaluator)))
+      return sortByKeys(meter.budget, 'sortBy', list, keys)
+    },
+  }
+}
+
+function createEnvironment(): Environment {
+  const created = new Environment({
+    unlistedVariablesAreDyn: true,
+    homogeneousAggregateLiterals: false,
+    enableOptionalTypes: true,
+  })
+  for (const [operator, apply] of Object.entries(arithmetic))
+    for (const signature of [`int ${operator} double: double`, `double ${operator} int: double`])
+      created.registerOperator(signature, (left, right) => apply(Number(left), Number(right)))
+  created.registerOperator('double % double', (left: number, right: number) => left % right)
+  created.registerType('Namespace', Namespace)
+  for (const name of namespaces) created.registerConstant(name, 'Namespace', new Namespace(name))
+  declareFunctions(created)
+  created.registerFunction('list.sortBy(ast, ast): list', sortBy)
+  // A macro is the library's public way to reach its checker and evaluator.
+  const adapted = new Set<object>()
+  const once = <Part extends object>(part: Part, adapt: (part: Part) => void): void => {
+    if (!adapted.has(part)) adapt(part)
+    adapted.add(part)
+  }
+  created.registerFunction('_adapt(ast): dyn', () => ({
+    typeCheck(checker: Checker) {
+      once(checker, relaxTypes)
+      return checker.dynType
+    },
+    evaluate: (evaluator: Evaluator) => once(evaluator, instrument),
+  }))
+  created.check('_adapt(0)')
+  created.evaluate('_adapt(0)')
+  return created
+}
+
+export const environment = createEnvironment()

@@ -1,0 +1,88 @@
+/** Compiles a CEL expression. This is the entry point for features; docs/expressions.md describes the language. */
+import type { ASTNode } from '@marcbachmann/cel-js'
+import { isObject } from '../std/is-object.ts'
+import { Budget, ValueError } from './budget.ts'
+import { environment } from './environment.ts'
+import { meter } from './evaluator.ts'
+import { namespaces } from './functions/table.ts'
+import { toJson } from './value.ts'
+
+export type Variables = Readonly<Record<string, unknown>>
+
+export type Expression = {
+  /** The variables that it reads. The caller checks that they exist. */
+  readonly variables: ReadonlySet<string>
+  /** Returns a JSON value, which may share parts with the variables. Throws ValueError. */
+  evaluate(variables: Variables, budget?: Budget): unknown
+}
+
+/**
+ * Sees each use of a variable with the constant keys that follow it: `steps.a["b"][index]` is `steps`, `['a', 'b']`. It may throw
+ * ValueError to refuse the expression.
+ */
+export type ReferenceCheck = (variable: string, keys: readonly string[]) => void
+
+const sourceLengthMax = 8192
+const summaryLengthMax = 500
+
+/** Throws ValueError. */
+export function compileExpression(source: string, checkReference?: ReferenceCheck): Expression {
+  if (source.length > sourceLengthMax)
+    throw new ValueError(`the expression is longer than the limit of ${sourceLengthMax} characters`)
+  const variables = new Set<string>()
+  try {
+    visitReferences(environment.parse(source).ast, [], [], (variable, keys) => {
+      variables.add(variable)
+      checkReference?.(variable, keys)
+    })
+    // The wrapper sends the root node through the metered `run` too.
+    const program = environment.parse(`dyn(${source}\n)`)
+    const { error } = program.check()
+    if (error !== undefined) throw error
+    return {
+      variables,
+      evaluate(given, budget = new Budget()) {
+        const outer = meter.budget
+        meter.budget = budget
+        try {
+          return toJson(program(given), budget)
+        } catch (cause) {
+          throw new ValueError(`cannot evaluate ${quote(source)}: ${summaryOf(cause)}`)
+        } finally {
+          meter.budget = outer
+        }
+      },
+    }
+  } catch (cause) {
+    throw new ValueError(`invalid expression ${quote(source)}: ${summaryOf(cause)}`)
+  }
+}
+
+const quote = (source: string): string => `"${source.trim().slice(0, 200)}"`
+const summaryOf = (error: unknown): string =>
+  ((error as { summary?: string }).summary ?? (error as Error).message).slice(0, summaryLengthMax)
+
+const bindingMacros = new Set(['map', 'filter', 'all', 'exists', 'exists_one', 'sortBy', 'bind'])
+const builtinNames = new Set([
+  ...'cel optional google int uint double string bool bytes list map type null_type'.split(' '),
+  ...namespaces,
+])
+
+function visitReferences(tree: unknown, keys: string[], bound: readonly string[], visit: ReferenceCheck): void {
+  if (Array.isArray(tree)) return tree.forEach((child) => visitReferences(child, [], bound, visit))
+  if (!isObject(tree)) return
+  const node = tree as unknown as ASTNode
+  if (node.op === 'value') return
+  if (node.op === 'id') return bound.includes(node.args) || builtinNames.has(node.args) ? undefined : visit(node.args, keys)
+  if (node.op === '.' || node.op === '.?' || node.op === '[]' || node.op === '[?]') {
+    const [target, key] = node.args
+    const name = typeof key === 'string' ? key : key.op === 'value' ? key.args : null
+    if (typeof name === 'string') return visitReferences(target, [name, ...keys], bound, visit)
+  }
+  if (node.op === 'rcall' && bindingMacros.has(node.args[0])) {
+    const [macro, receiver, [variable, ...body]] = node.args
+    visitReferences(macro === 'bind' ? body.shift() : receiver, [], bound, visit)
+    return visitReferences(body, [], variable?.op === 'id' ? [...bound, variable.args] : bound, visit)
+  }
+  visitReferences(node.args, [], bound, visit)
+}

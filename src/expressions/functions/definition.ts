@@ -1,0 +1,26 @@
+/** How a CEL function is declared. To add one, list it in a file of this folder and describe it in docs/expressions.md. */
+import type { Budget } from '../budget.ts'
+
+export type CelFunction = {
+  /**
+   * `name(TYPES): TYPE`, `TYPE.name(TYPES): TYPE` or `namespace.name(TYPES): TYPE`. The types are `string`, `bytes`, `bool`,
+   * `int`, `uint`, `double`, `list`, `map`, `timestamp`, `duration` and `dyn`. JSON has one kind of number, so `int` and `double`
+   * both accept a bigint or a number. A function replaces the library's function of the same signature.
+   */
+  readonly signature: string
+  /** The operations to charge before it runs. The operands start with the receiver, unless that is a namespace. */
+  readonly cost: (...operands: never[]) => number
+  /** Work that depends on more than the size of the operands is charged to the budget as it is done. */
+  readonly run: (budget: Budget, ...operands: never[]) => unknown
+}
+
+export type Numeric = number | bigint
+
+export function define<Operands extends unknown[]>(
+  signatures: string | readonly string[],
+  cost: number | ((...operands: NoInfer<Operands>) => number),
+  run: (budget: Budget, ...operands: Operands) => unknown,
+): CelFunction[] {
+  const costOf = typeof cost === 'number' ? () => cost : cost
+  return [signatures].flat().map((signature) => ({ signature, cost: costOf, run }) as unknown as CelFunction)
+}

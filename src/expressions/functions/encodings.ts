@@ -1,0 +1,39 @@
+/** JSON and base64. */
+import { measureJson, stringifyJson } from '../../std/json-budget.ts'
+import { costPerCharacter, ValueError, type Budget } from '../budget.ts'
+import { checkLength, toJson, withinBudget } from '../value.ts'
+import { define } from './definition.ts'
+
+function fromJson(budget: Budget, text: string): unknown {
+  budget.charge(1.25 * withinBudget(() => measureJson(text)))
+  return JSON.parse(text)
+}
+
+function encode(_: Budget, data: string | Uint8Array): string {
+  checkLength((Buffer.byteLength(data) * 4) / 3)
+  return Buffer.from(data).toString('base64')
+}
+
+/** Accepts both alphabets, line breaks and missing padding. Buffer.from alone would skip any other character. */
+function decode(_: Budget, text: string): Uint8Array {
+  const padding = text.indexOf('=')
+  if (/[^\w+/=\r\n-]/.test(text) || (padding !== -1 && !/^==?\r?\n?$/.test(text.slice(padding))))
+    throw new ValueError('base64.decode(): the text is not base64')
+  return Buffer.from(text, 'base64')
+}
+
+const reading = (data: string | Uint8Array): number => 4 + 2 * data.length * costPerCharacter
+
+export const encodingFunctions = [
+  define('fromJson(string): dyn', reading, fromJson),
+  define('bytes.json(): map', reading, (budget, data: Uint8Array) => fromJson(budget, Buffer.from(data).toString())),
+  define('toJson(dyn): string', 8, (budget, value: unknown) => {
+    const before = budget.spent
+    const json = toJson(value, budget)
+    // Checking, printing and measuring walk the value three more times.
+    budget.charge(2 * (budget.spent - before))
+    return withinBudget(() => stringifyJson(json))
+  }),
+  define(['base64.encode(bytes): string', 'base64.encode(string): string'], reading, encode),
+  define('base64.decode(string): bytes', reading, decode),
+].flat()

@@ -1,0 +1,79 @@
+/** Every function that an expression can call, with its cost. A test checks that none of the library's is missing. */
+import { costPerCharacter } from '../budget.ts'
+import { isNumber, kindOf } from '../value.ts'
+import { collectionFunctions } from './collections.ts'
+import type { CelFunction } from './definition.ts'
+import { encodingFunctions } from './encodings.ts'
+import { formatFunctions } from './format.ts'
+import { mathFunctions } from './math.ts'
+import { stringFunctions } from './strings.ts'
+import { timeFunctions } from './time.ts'
+
+/** The library's functions that stay, all linear, with their cost per character or byte of a string or bytes operand. */
+export const libraryCosts: ReadonlyMap<string, number> = new Map([
+  ...rate(0, 'dyn type size at of none hasValue value getHours getMinutes getSeconds getMilliseconds'),
+  ...rate(costPerCharacter, 'startsWith endsWith bool int uint'),
+  ...rate(2 * costPerCharacter, 'string bytes trim base64'),
+  ...rate(4 * costPerCharacter, 'double hex lowerAscii upperAscii'),
+])
+
+function rate(cost: number, names: string): [string, number][] {
+  return names.split(' ').map((name) => [name, cost])
+}
+
+/** The value of a name such as `math`. */
+export class Namespace {
+  readonly name: string
+
+  constructor(name: string) {
+    this.name = name
+  }
+}
+
+export const namespaces = ['math', 'lists', 'base64']
+
+export type Overload = CelFunction & {
+  readonly name: string
+  /** A type, a namespace, or undefined for a global function. */
+  readonly receiver: string | undefined
+  readonly parameters: readonly string[]
+  readonly result: string
+}
+
+export const overloads: readonly Overload[] = [
+  ...stringFunctions,
+  ...formatFunctions,
+  ...encodingFunctions,
+  ...collectionFunctions,
+  ...mathFunctions,
+  ...timeFunctions,
+].map((definition) => {
+  const [, receiver, name = '', list = '', result = ''] =
+    /^(?:(\w+)\.)?(\w+)\((.*)\): (\w+)$/.exec(definition.signature) ?? []
+  return { ...definition, name, receiver, parameters: list === '' ? [] : list.split(', '), result }
+})
+
+const byName = new Map<string, { overload: Overload; types: readonly string[] }[]>()
+for (const overload of overloads) {
+  const { name, receiver, parameters } = overload
+  const types = receiver === undefined ? parameters : [receiver, ...parameters]
+  byName.set(name, [...(byName.get(name) ?? []), { overload, types }])
+}
+
+function isOfType(value: unknown, type: string): boolean {
+  if (type === 'dyn') return true
+  if (type === 'int' || type === 'double') return isNumber(value)
+  return (value instanceof Namespace ? value.name : kindOf(value)) === type
+}
+
+/** The operands of a method start with its receiver. */
+export function findOverload(name: string, isMethod: boolean, operands: readonly unknown[]): Overload | undefined {
+  return byName
+    .get(name)
+    ?.find(
+      ({ overload, types }) =>
+        (overload.receiver !== undefined) === isMethod &&
+        types.length === operands.length &&
+        types.every((type, index) => isOfType(operands[index], type)),
+    )?.overload
+}

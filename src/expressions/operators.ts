@@ -1,0 +1,44 @@
+/** The binary operators whose work depends on their operands, or that the library gets wrong. */
+import { Duration } from '@marcbachmann/cel-js/evaluator'
+import { costPerCharacter, costPerElement, type Budget } from './budget.ts'
+import { durationOf, millisecond, nanosOf } from './duration.ts'
+import { checkKey, checkLength, equals, isMap, isNumber, valueAt } from './value.ts'
+
+const lengthOf = (value: unknown): number =>
+  typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
+
+/** The keys of a map are strings, as in JSON. */
+export const keyIn = (target: unknown, key: unknown): unknown =>
+  target instanceof Map && typeof key !== 'string' ? String(key) : key
+
+/** Charges for the operator. Returns undefined if the library is to apply it. */
+export function applyOperator(op: string, left: unknown, right: unknown, budget: Budget): unknown {
+  if (isNumber(left) && isNumber(right)) return undefined
+  if (op === 'in') {
+    if (Array.isArray(right)) return right.some((element) => equals(left, element, budget))
+    checkKey(left, budget)
+    return isMap(right) ? valueAt(right, keyIn(right, left)) !== undefined : undefined
+  }
+  const areLists = Array.isArray(left) && Array.isArray(right)
+  if ((op === '==' || op === '!=') && (areLists || (isMap(left) && isMap(right)) || left instanceof Uint8Array))
+    return equals(left, right, budget) === (op === '==')
+  if (op === '+' && areLists) {
+    budget.charge((left.length + right.length) * costPerElement)
+    return left.concat(right)
+  }
+  if (left instanceof Date || left instanceof Duration) return applyToTimes(op, left, right, budget)
+  const length = lengthOf(left) + lengthOf(right)
+  if (op === '+') checkLength(length)
+  budget.charge(length * costPerCharacter)
+  return undefined
+}
+
+function applyToTimes(op: string, left: Date | Duration, right: unknown, budget: Budget): unknown {
+  budget.charge(3)
+  if (left instanceof Date)
+    return op === '-' && right instanceof Date
+      ? durationOf(BigInt(left.getTime() - right.getTime()) * millisecond)
+      : undefined
+  if (!(right instanceof Duration) || (op !== '+' && op !== '-')) return undefined
+  return durationOf(nanosOf(left) + (op === '+' ? nanosOf(right) : -nanosOf(right)))
+}
