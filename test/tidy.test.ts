@@ -12,12 +12,13 @@ const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'con
   (name) => `cluster/${name}`,
 )
 const mcp = ['protocol', 'routing', 'calls', 'forwarding', 'upstream', 'gateway'].map((name) => `mcp/${name}`)
-const belowFeatures = [...base, 'config', ...net, ...cluster, 'state', 'blobs', ...mcp]
+const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp]
 const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },
   'std/log': { imports: ['std', 'model'], packages: ['pino'] },
   config: { imports: base },
+  expressions: { imports: base, packages: ['@marcbachmann/cel-js', 're2js', 'ajv'] },
   'net/wire': { imports: base, packages: ['msgpackr', 'zod'] },
   'net/identity': { imports: base },
   'net/transport': { imports: [...base, 'net/wire', 'net/identity'], packages: ['ws'] },

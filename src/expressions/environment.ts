@@ -5,7 +5,7 @@ import { instrument, meter, testedField, usedAsOptional, type Evaluator } from '
 import { sortByKeys } from './functions/collections.ts'
 import { Namespace, namespaces, overloads } from './functions/table.ts'
 
-type Type = { readonly name: string }
+type Type = { readonly name: string; readonly kind: string }
 type Scope = {
   forkWithVariable(name: string, type: Type): Scope
   reuse(parent: unknown): Scope
@@ -31,7 +31,8 @@ function relaxTypes(checker: Checker): void {
     if (node.op === 'rcall' && node.args[0] === 'or') for (const other of node.args[2]) usedAsOptional.add(other)
     const type = check(tested?.[0] ?? node, context)
     const isNumber = type === checker.intType || type === checker.doubleType
-    return tested !== null || branches.has(node) || isNumber || type.name.length > typeNameMax ? checker.dynType : type
+    const isVague = type.kind === 'param' || type.name.length > typeNameMax
+    return tested !== null || branches.has(node) || isNumber || isVague ? checker.dynType : type
   }
 }
 

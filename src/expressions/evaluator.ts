@@ -35,11 +35,20 @@ export function testedField(node: ASTNode): readonly [ASTNode, string] | null {
 /** Nodes whose value is used as an optional, as in `list.last().orValue(0)`. Elsewhere `first()` and `last()` give the element. */
 export const usedAsOptional = new WeakSet<ASTNode>()
 
-const binaryOperators = new Set(['==', '!=', 'in', '+', '-', '*', '/', '%', '<', '<=', '>', '>='])
+const binaryOperators = new Set(['==', '!=', 'in', '+', '-', '*', '/', '%', '<', '<=', '>', '>=', '[]', '[?]'])
 
 /** The library detects types through `constructor`, which JSON data may use as a key. */
 const hidesType = (value: unknown): value is Record<string, unknown> =>
   isObject(value) && Object.hasOwn(value, 'constructor')
+
+function asMap(object: Record<string, unknown>, budget: Budget): unknown {
+  return budget.once(object, () =>
+    newMap(
+      keysOf(object, budget).map((key) => [key, valueAt(object, key)]),
+      budget,
+    ),
+  )
+}
 
 export function instrument(evaluator: Evaluator): void {
   const run = evaluator.run.bind(evaluator)
@@ -72,50 +81,53 @@ export function instrument(evaluator: Evaluator): void {
     return value
   }
 
-  function evaluateNode(node: ASTNode, context: unknown): unknown {
-    if (node.op === 'value' || node.op === 'id' || node.op === '.') return run(node, context)
-    const { budget } = meter
+  function evaluateCall(node: ASTNode & { op: 'call' | 'rcall' }, context: unknown): unknown {
     const { handle, meta } = node as unknown as Internals
-    const evaluate = (operand: ASTNode): unknown => evaluator.run(operand, context)
     const tested = testedField(node)
     if (tested !== null) {
-      const target = evaluate(tested[0])
+      const target = evaluator.run(tested[0], context)
       return target instanceof Map ? target.has(tested[1]) : isObject(target) && Object.hasOwn(target, tested[1])
     }
-    if (node.op === 'map')
-      return newMap(
-        node.args.map(([key, value]) => [evaluate(key), evaluate(value)]),
-        budget,
-      )
-    if (node.op === 'list') budget.charge(1)
-    if (meta.alternate?.handle !== undefined) {
-      const loop = meta.alternate
-      const range = evaluate(loop.args.iterable)
+    const loop = meta.alternate
+    if (loop?.handle !== undefined) {
+      const range = evaluator.run(loop.args.iterable, context)
       if (!Array.isArray(range) && !isMap(range)) throw new ValueError('only a list or a map can be iterated')
-      return loop.handle?.(Array.isArray(range) ? range : keysOf(range, budget), loop.args, evaluator, context)
+      return loop.handle(Array.isArray(range) ? range : keysOf(range, meter.budget), loop.args, evaluator, context)
     }
     if (handle === undefined) return run(node, context)
-    if (node.op === 'call') return call(node, node.args[0], node.args[1].map(evaluate))
-    if (node.op === 'rcall') return call(node, node.args[0], [node.args[1], ...node.args[2]].map(evaluate))
-    const isIndex = node.op === '[]' || node.op === '[?]'
-    if (!isIndex && !binaryOperators.has(node.op)) return run(node, context)
-    const [left, right] = (node.args as ASTNode[]).map(evaluate)
-    if (!isIndex) return applyOperator(node.op, left, right, budget) ?? handle(left, right, node, evaluator)
-    checkKey(right, budget)
+    const operands = node.op === 'call' ? [] : [evaluator.run(node.args[1], context)]
+    for (const operand of node.op === 'call' ? node.args[1] : node.args[2])
+      operands.push(evaluator.run(operand, context))
+    return call(node, node.args[0], operands)
+  }
+
+  function evaluateBinary(node: ASTNode, context: unknown): unknown {
+    const { handle, args } = node as unknown as Required<Internals> & { args: [ASTNode, ASTNode] }
+    const left = evaluator.run(args[0], context)
+    const right = evaluator.run(args[1], context)
+    if (node.op !== '[]' && node.op !== '[?]')
+      return applyOperator(node.op, left, right, meter.budget) ?? handle(left, right, node, evaluator)
+    checkKey(right, meter.budget)
     return handle(left, keyIn(left, right), node, evaluator)
+  }
+
+  function evaluateMap(entries: readonly (readonly [ASTNode, ASTNode])[], context: unknown): unknown {
+    const values = entries.map(([key, value]) => [evaluator.run(key, context), evaluator.run(value, context)] as const)
+    return newMap(values, meter.budget)
+  }
+
+  function evaluateNode(node: ASTNode, context: unknown): unknown {
+    if (node.op === 'call' || node.op === 'rcall') return evaluateCall(node, context)
+    if (node.op === 'map') return evaluateMap(node.args, context)
+    if (node.op === 'list') meter.budget.charge(2)
+    return binaryOperators.has(node.op) ? evaluateBinary(node, context) : run(node, context)
   }
 
   evaluator.run = (node, context) => {
     const { budget } = meter
     budget.charge(1)
     const value = evaluateNode(node, context)
-    if (!hidesType(value)) return value
-    return budget.once(value, () =>
-      newMap(
-        keysOf(value, budget).map((key) => [key, valueAt(value, key)]),
-        budget,
-      ),
-    )
+    return hidesType(value) ? asMap(value, budget) : value
   }
 
   // `||`, `&&`, `all` and `exists` go on after an error, but not after the budget has run out.

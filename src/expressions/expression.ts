@@ -12,6 +12,8 @@ export type Variables = Readonly<Record<string, unknown>>
 export type Expression = {
   /** The variables that it reads. The caller checks that they exist. */
   readonly variables: ReadonlySet<string>
+  /** The names of the functions that it calls. A conversion of a known type is also listed with it, as in `int(uint)`. */
+  readonly calls: ReadonlySet<string>
   /** Returns a JSON value, which may share parts with the variables. Throws ValueError. */
   evaluate(variables: Variables, budget?: Budget): unknown
 }
@@ -41,6 +43,7 @@ export function compileExpression(source: string, checkReference?: ReferenceChec
     if (error !== undefined) throw error
     return {
       variables,
+      calls: callsOf(program.ast, new Set()),
       evaluate(given, budget = new Budget()) {
         const outer = meter.budget
         meter.budget = budget
@@ -62,6 +65,16 @@ const quote = (source: string): string => `"${source.trim().slice(0, 200)}"`
 const summaryOf = (error: unknown): string =>
   ((error as { summary?: string }).summary ?? (error as Error).message).slice(0, summaryLengthMax)
 
+function callsOf(tree: unknown, calls: Set<string>): Set<string> {
+  if (Array.isArray(tree)) for (const child of tree) callsOf(child, calls)
+  if (!isObject(tree)) return calls
+  const node = tree as unknown as ASTNode
+  if (node.op === 'call' || node.op === 'rcall') calls.add(node.args[0])
+  const operand = node.op === 'call' ? (node.args[1][0] as { checkedType?: { name: string } } | undefined) : undefined
+  if (node.op === 'call' && operand?.checkedType) calls.add(`${node.args[0]}(${operand.checkedType.name})`)
+  return node.op === 'value' ? calls : callsOf(node.args, calls)
+}
+
 const bindingMacros = new Set(['map', 'filter', 'all', 'exists', 'exists_one', 'sortBy', 'bind'])
 const builtinNames = new Set([
   ...'cel optional google int uint double string bool bytes list map type null_type'.split(' '),
@@ -73,7 +86,8 @@ function visitReferences(tree: unknown, keys: string[], bound: readonly string[]
   if (!isObject(tree)) return
   const node = tree as unknown as ASTNode
   if (node.op === 'value') return
-  if (node.op === 'id') return bound.includes(node.args) || builtinNames.has(node.args) ? undefined : visit(node.args, keys)
+  if (node.op === 'id')
+    return bound.includes(node.args) || builtinNames.has(node.args) ? undefined : visit(node.args, keys)
   if (node.op === '.' || node.op === '.?' || node.op === '[]' || node.op === '[?]') {
     const [target, key] = node.args
     const name = typeof key === 'string' ? key : key.op === 'value' ? key.args : null

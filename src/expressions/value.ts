@@ -51,9 +51,9 @@ export function checkKey(key: unknown, budget: Budget): void {
     throw new ValueError(`a key must be a string, a number or a bool, but is a ${kindOf(key)}`)
 }
 
-/** A new sequence of keys makes V8 build a new object layout, which is slow and large. */
+/** A Map, because each new sequence of keys in an object makes V8 build a layout, which is slow and large. */
 export function newMap(entries: readonly (readonly [unknown, unknown])[], budget: Budget): CelMap {
-  budget.charge(1 + entries.length * 2)
+  budget.charge(4 + entries.length * (entries.length < 128 ? 1 / 2 : 2))
   const map = new Map<unknown, unknown>()
   for (const [key, value] of entries) {
     checkKey(key, budget)

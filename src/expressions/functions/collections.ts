@@ -24,7 +24,8 @@ function comparable(name: string, values: readonly unknown[]): Ordered[] {
   return values.map((value) => {
     const ordered = orderedOf(value)
     if (ordered === null) throw new ValueError(`${name}() cannot order a ${kindOf(value)}`)
-    if (orderKind(value) !== expected) throw new ValueError(`${name}() cannot order a ${expected} and a ${kindOf(value)}`)
+    if (orderKind(value) !== expected)
+      throw new ValueError(`${name}() cannot order a ${expected} and a ${kindOf(value)}`)
     return ordered
   })
 }
@@ -35,7 +36,12 @@ function compare(budget: Budget, left: Ordered, right: Ordered): number {
 }
 
 /** The elements in the order of their keys. Equal keys keep their order. */
-export function sortByKeys(budget: Budget, name: string, list: readonly unknown[], keys: readonly unknown[]): unknown[] {
+export function sortByKeys(
+  budget: Budget,
+  name: string,
+  list: readonly unknown[],
+  keys: readonly unknown[],
+): unknown[] {
   budget.charge(list.length)
   const ordered = comparable(name, keys)
   return Array.from(list.keys())
@@ -45,7 +51,7 @@ export function sortByKeys(budget: Budget, name: string, list: readonly unknown[
 
 export function extreme(budget: Budget, name: string, sign: 1 | -1, list: readonly unknown[]): unknown {
   if (list.length === 0) throw new ValueError(`${name}() of an empty list has no value; check size() first`)
-  budget.charge(list.length * costPerElement)
+  budget.charge(list.length / 2)
   const ordered = comparable(name, list)
   let best = 0
   for (let index = 1; index < list.length; index++)
@@ -126,7 +132,7 @@ export const collectionFunctions = [
   define('list.max(): dyn', 1, (budget, list: unknown[]) => extreme(budget, 'max', 1, list)),
   define('list.sort(): list', 1, (budget, list: unknown[]) => sortByKeys(budget, 'sort', list, list)),
   define('list.reverse(): list', copying, (_, list: unknown[]) => list.toReversed()),
-  define('list.distinct(): list', (list) => 1 + list.length, distinct),
+  define('list.distinct(): list', (list: unknown[]) => 1 + 4 * list.length, distinct),
   define(['list.flatten(): list', 'list.flatten(int): list'], 1, flatten),
   define(['list.slice(int): list', 'list.slice(int, int): list'], 1, slice),
   define('list.first(): dyn', 0, (_, list: unknown[]) => Optional.of(list[0])),

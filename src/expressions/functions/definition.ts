@@ -16,11 +16,11 @@ export type CelFunction = {
 
 export type Numeric = number | bigint
 
-export function define<Operands extends unknown[]>(
+export function define(
   signatures: string | readonly string[],
-  cost: number | ((...operands: NoInfer<Operands>) => number),
-  run: (budget: Budget, ...operands: Operands) => unknown,
+  cost: number | CelFunction['cost'],
+  run: CelFunction['run'],
 ): CelFunction[] {
   const costOf = typeof cost === 'number' ? () => cost : cost
-  return [signatures].flat().map((signature) => ({ signature, cost: costOf, run }) as unknown as CelFunction)
+  return [signatures].flat().map((signature) => ({ signature, cost: costOf, run }))
 }

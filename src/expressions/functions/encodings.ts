@@ -30,9 +30,12 @@ export const encodingFunctions = [
   define('toJson(dyn): string', 8, (budget, value: unknown) => {
     const before = budget.spent
     const json = toJson(value, budget)
-    // Checking, printing and measuring walk the value three more times.
-    budget.charge(2 * (budget.spent - before))
-    return withinBudget(() => stringifyJson(json))
+    // Checking and measuring walk the value twice more, and printing is slow for numbers.
+    const walk = budget.spent - before
+    budget.charge(2 * walk)
+    const text = withinBudget(() => stringifyJson(json))
+    budget.charge(typeof json === 'string' ? 0 : Math.min(text.length / 16, 2 * walk))
+    return text
   }),
   define(['base64.encode(bytes): string', 'base64.encode(string): string'], reading, encode),
   define('base64.decode(string): bytes', reading, decode),

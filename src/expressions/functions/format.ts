@@ -45,4 +45,4 @@ function format(budget: Budget, template: string, values: unknown[]): string {
   return joinText(budget, [...parts, template.slice(position)])
 }
 
-export const formatFunctions = define('string.format(list): string', (template) => template.length / 32, format)
+export const formatFunctions = define('string.format(list): string', (template: string) => template.length / 32, format)

@@ -30,22 +30,25 @@ function offsetOf(text: string, position: Numeric): number {
  */
 function scan(text: string, part: string, from: number, found: (offset: number) => boolean): void {
   if (part.length > text.length - from) return
-  const fallback = part.length < 16 ? Array<number>(part.length).fill(0) : new Int32Array(part.length)
-  const advance = (matched: number, code: number): number => {
-    let length = matched
-    while (length > 0 && part.charCodeAt(length) !== code) length = fallback[length - 1] ?? 0
-    return part.charCodeAt(length) === code ? length + 1 : 0
-  }
-  for (let at = 1; at < part.length; at++) fallback[at] = advance(fallback[at - 1] ?? 0, part.charCodeAt(at))
+  const fallback = new Int32Array(part.length)
+  for (let at = 1; at < part.length; at++)
+    fallback[at] = advance(part, fallback, fallback[at - 1] ?? 0, part.charCodeAt(at))
   const first = part.charCodeAt(0)
   for (let at = from, matched = 0; at < text.length; at++) {
     const code = text.charCodeAt(at)
     if (matched === 0 && code !== first) continue
-    matched = advance(matched, code)
+    matched = advance(part, fallback, matched, code)
     if (matched < part.length) continue
     if (!found(at + 1 - matched)) return
     matched = fallback[matched - 1] ?? 0
   }
+}
+
+/** How much of the part matches after one more character. */
+function advance(part: string, fallback: Int32Array, matched: number, code: number): number {
+  let length = matched
+  while (length > 0 && part.charCodeAt(length) !== code) length = fallback[length - 1] ?? 0
+  return part.charCodeAt(length) === code ? length + 1 : 0
 }
 
 function firstOffset(text: string, part: string, from: number): number {
@@ -93,15 +96,15 @@ export function joinText(budget: Budget, parts: readonly string[], separator = '
 export function textOf(budget: Budget, value: unknown): string {
   if (typeof value === 'string') return value
   const json = toJson(value, budget)
+  budget.charge(1)
   if (typeof json !== 'object') return String(json)
   const text = toText(json)
   budget.charge(4 + text.length / 8)
   return text
 }
 
-const reading = (text: string, ..._: unknown[]): number => text.length * costPerCharacter
-const searching = (text: string, part: string, ..._: unknown[]): number =>
-  1 + (text.length + 2 * part.length) * 2 * costPerCharacter
+const reading = (text: string): number => text.length * costPerCharacter
+const searching = (text: string, part: string): number => 1 + (text.length + 2 * part.length) * 2 * costPerCharacter
 
 export const stringFunctions = [
   define(['size(string): int', 'string.size(): int'], reading, (_, text: string) => toPosition(text, text.length)),
@@ -122,7 +125,7 @@ export const stringFunctions = [
   ),
   define(
     ['string.substring(int): string', 'string.substring(int, int): string'],
-    (text) => 2 * reading(text),
+    (text: string) => 2 * reading(text),
     (_, text: string, start: Numeric, end: Numeric = Infinity) =>
       text.slice(offsetOf(text, start), offsetOf(text, end)),
   ),
@@ -134,7 +137,7 @@ export const stringFunctions = [
   define('string.matches(string): bool', 0, (budget, text: string, pattern: string) => matches(text, pattern, budget)),
   define(
     ['list.join(): string', 'list.join(string): string'],
-    (list) => list.length * costPerElement,
+    (list: unknown[]) => list.length * costPerElement,
     (budget, list: unknown[], separator: string = '') =>
       joinText(
         budget,

@@ -56,7 +56,8 @@ function zoneFormat(budget: Budget, zone: string): Intl.DateTimeFormat {
   return budget.once(`zone ${name}`, () => {
     budget.charge(2000)
     try {
-      const format = zoneFormats.get(name) ?? new Intl.DateTimeFormat('en', { timeZone: zone, timeZoneName: 'longOffset' })
+      const format =
+        zoneFormats.get(name) ?? new Intl.DateTimeFormat('en', { timeZone: zone, timeZoneName: 'longOffset' })
       zoneFormats.set(name, format)
       return format
     } catch {
@@ -104,7 +105,7 @@ export const timeFunctions = [
   define('int(timestamp): int', 1, (_, time: Date) => BigInt(Math.floor(time.getTime() / 1000))),
   define(
     'duration(string): duration',
-    (text) => 5 + Math.min(200, 2 * text.length),
+    (text: string) => 5 + Math.min(200, 2 * text.length),
     (_, text: string) => parseDuration(text),
   ),
   define('duration(duration): duration', 0, (_, duration: Duration) => duration),

@@ -1,4 +1,6 @@
 /** Fixed limits of the workflow engine. docs/workflows.md lists them. */
+import { jsonBudget } from '../../std/json-budget.ts'
+
 const KiB = 1024
 const MiB = 1024 * KiB
 
@@ -15,12 +17,9 @@ export const limits = {
   unfinishedRuns: 50_000,
   /** Control requests that a run's owner has not processed yet. */
   pendingControls: 256,
-  expressionLength: 8192,
-  /** Operations that the expressions of one field may perform. */
-  expressionCost: 2_000_000,
-  valueDepth: 128,
+  valueDepth: jsonBudget.depth,
   /** Inputs, arguments, a result or outputs. */
-  valueBytes: 32 * MiB,
+  valueBytes: jsonBudget.bytes,
   /** A larger value is stored as a blob instead of in the Raft log. */
   inlineBytes: 4 * KiB,
   /** Blob data that one response about a run includes. */

@@ -77,10 +77,22 @@ describe('expressions', () => {
   it.each([
     ['nested loops', 'inputs.list.all(a, inputs.list.all(b, inputs.list.all(c, true))) || true'],
     ['replacements', doubling((name) => `${name}.replace("a", ${name} + "a")`, 'size(v40)')],
-    ['growing text', doubling((name) => `${name} + ${name}`, 'size(v40)')],
     ['shared lists', doubling((name) => `dyn([${name}, ${name}])`, 'v40')],
   ])('stops %s at the cost limit', (_, source) => {
     expect(() => render(`\${{ ${source} }}`, { text: 'abc', list: Array(1000).fill(0) })).toThrow(/cost limit/)
+  })
+
+  it('stops growing text at the size limit, however it is put together', () => {
+    const limit = /exceeds the limit of 33554432 bytes/
+    expect(() => render(`\${{ ${doubling((name) => `${name} + ${name}`, 'size(v40)')} }}`)).toThrow(limit)
+    expect(() => render('${{ inputs }}${{ inputs }}', 'a'.repeat(20_000_000))).toThrow(limit)
+  })
+
+  it('needs feature level 3 for a function that 0.2.0 lacks', () => {
+    const uses = (when) => [...compileWorkflow({ name: 'w', steps: { a: { tool: 't', when } } }).level3Uses]
+    expect(uses('inputs.sum() > 1')).toEqual(['the function "sum"'])
+    expect(uses('int(timestamp(inputs)) > 1')).toHaveLength(1)
+    expect(uses('int(inputs) > size(string(timestamp(inputs)).split("-"))')).toEqual([])
   })
 
   it('matches without backtracking and hides prototypes', () => {

@@ -1,6 +1,7 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { amount } from '../../../config/keys.ts'
+import { level3Calls } from './expression.ts'
 import { suggest, type Path, type Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
 import { compileTemplate, type Template } from './template.ts'
@@ -47,7 +48,12 @@ const optionsByKind = {
   workflow: ['inputs', 'arguments', 'retry'],
 }
 
-type StepContext = { readonly isFinally: boolean; readonly visible: ReadonlySet<string>; readonly report: Report }
+type StepContext = {
+  readonly isFinally: boolean
+  readonly visible: ReadonlySet<string>
+  readonly report: Report
+  readonly level3Uses: Set<string>
+}
 
 export function compileStep(
   name: string,
@@ -64,7 +70,7 @@ export function compileStep(
     else reportHere(['dependsOn'], unknownStep(other, visible))
   }
 
-  const compile = templateCompiler(visible, reportHere)
+  const compile = templateCompiler(visible, reportHere, context.level3Uses)
   function template(value: unknown, path: Path): Template {
     const hasItem = source.forEach !== undefined && path[0] !== 'forEach'
     const hasResult = path[0] === 'compensate' || path[0] === 'until'
@@ -125,6 +131,7 @@ export function compileStep(
 export function templateCompiler(
   visible: ReadonlySet<string>,
   report: Report,
+  level3Uses: Set<string>,
 ): (value: unknown, path: Path, extraVariables: readonly string[]) => Template {
   return (value, path, extraVariables) => {
     const known = ['inputs', 'steps', 'run', ...extraVariables]
@@ -133,7 +140,8 @@ export function templateCompiler(
     return compileTemplate(source, path, {
       stepNames: visible,
       report,
-      check({ steps, variables }) {
+      check({ steps, variables, calls }) {
+        for (const call of calls) if (level3Calls.has(call)) level3Uses.add(`the function "${call}"`)
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))
         for (const variable of variables)
           if (!known.includes(variable))

@@ -21,6 +21,8 @@ export type CompiledWorkflow = {
   readonly isReversible: boolean
   readonly outputs: Template
   readonly checkInputs: InputsCheck
+  /** What the definition uses that needs feature level 3, such as `the function "sum"`. */
+  readonly level3Uses: ReadonlySet<string>
 }
 
 /** Throws DefinitionError. */
@@ -37,13 +39,19 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       { path: ['steps'], message: `expected 1 to ${limits.steps} steps, found ${allNames.size}` },
     ])
 
+  const level3Uses = new Set<string>()
   const steps = new Map<string, Step>()
   const edges = { steps: new Map<string, string[]>(), finally: new Map<string, string[]>() }
   for (const section of sections)
     for (const [name, source] of Object.entries(definition[section] ?? {})) {
       if (steps.has(name)) report([section, name], 'this name is already used under "steps"')
       const visible = section === 'steps' ? mainNames : allNames
-      const { step, dependencies } = compileStep(name, source, { isFinally: section === 'finally', visible, report })
+      const { step, dependencies } = compileStep(name, source, {
+        isFinally: section === 'finally',
+        visible,
+        report,
+        level3Uses,
+      })
       steps.set(name, step)
       edges[section].set(
         name,
@@ -51,14 +59,14 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       )
     }
 
-  const outputs = templateCompiler(mainNames, report)(definition.outputs ?? {}, ['outputs'], [])
+  const outputs = templateCompiler(mainNames, report, level3Uses)(definition.outputs ?? {}, ['outputs'], [])
   const checkInputs = compileTriggers(definition, report)
   problems.push(...cycleProblems(edges, 'dependency cycle'))
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]
   const tools = new Set(all.flatMap(({ action }) => (action.kind === 'tool' ? [action.tool] : [])))
   const isReversible = all.some(({ compensate, action }) => compensate !== null || action.kind === 'workflow')
-  return { definition, steps, edges, tools, isReversible, outputs, checkInputs }
+  return { definition, steps, edges, tools, isReversible, outputs, checkInputs, level3Uses }
 }
 
 /** Adds the order that tools' `requires` demand. Throws DefinitionError. */

@@ -1,9 +1,10 @@
 /** JSON values with `${{ }}` expressions. Only the definition is scanned, so text in inputs and results stays text. */
 import { Budget, ValueError } from '../../../expressions/budget.ts'
-import { toText } from '../../../expressions/value.ts'
+import type { Variables } from '../../../expressions/expression.ts'
+import { joinText, textOf } from '../../../expressions/functions/strings.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../limits.ts'
-import { parseExpression, type Expression, type Variables } from './expression.ts'
+import { parseExpression, type Expression } from './expression.ts'
 import type { Path } from './problems.ts'
 
 export type Template = {
@@ -37,8 +38,11 @@ export function compileTemplate(root: unknown, rootPath: Path, checks: TemplateC
     const [first] = expressions
     if (first === undefined) return () => text
     if (!isInterpolated(text)) return (...scope) => first.evaluate(...scope)
-    return (...scope) =>
-      parts.map((part) => (typeof part === 'string' ? part : toText(part.evaluate(...scope)))).join('')
+    return (given, budget) =>
+      joinText(
+        budget,
+        parts.map((part) => (typeof part === 'string' ? part : textOf(budget, part.evaluate(given, budget)))),
+      )
   }
 
   function compile(value: unknown, path: Path): Render {

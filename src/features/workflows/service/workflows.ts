@@ -28,6 +28,8 @@ export class WorkflowService {
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state, tools } = this.#runtime.options
     const compiled = parseWorkflow(source, { name, requires: (tool) => tools.requires(tool) })
+    const [newest] = compiled.level3Uses
+    if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition
     const text = JSON.stringify(compiled.definition)
     const workflow = { name, digest: hashOf(text), description, steps: compiled.steps.size, concurrencyMax, expose }
