@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { Budget, ValueError } from '../../src/expressions/budget.ts'
 import { environment } from '../../src/expressions/environment.ts'
@@ -115,8 +115,8 @@ describe('properties of expressions', () => {
             const value = expression.evaluate({ a, b }, budget)
             expect(sameValue(value, JSON.parse(JSON.stringify(value)))).toBe(true)
           } catch (error) {
-            if (!(error instanceof ValueError)) throw error
-            expect(error.message).not.toMatch(/is not a function|Cannot read|is not iterable/)
+            const isInternal = /is not a function|Cannot read|is not iterable/.test(error.message)
+            if (isInternal || !(error instanceof ValueError)) throw error
           }
           return budget.spent
         })
