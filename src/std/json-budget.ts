@@ -193,7 +193,7 @@ const longEscape = /[\0-\x07\x0b\x0e-\x1f\ud800-\udfff]/
 function quotedLength(text: string): number {
   let length = text.length + 2
   const first = text.search(longEscape)
-  for (let at = first; first !== -1 && at < text.length; at++) {
+  for (let at = first === -1 ? text.length : first; at < text.length; at++) {
     const code = text.codePointAt(at) ?? 0
     if (code > 0xffff) at++
     else if (code < 8 || code === 0x0b || (code >= 0x0e && code < 0x20) || (code >= 0xd800 && code <= 0xdfff))
