@@ -8,12 +8,12 @@ import { deadLearnerMs, votersLeftMin } from './limits.ts'
 import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Verdict } from './observation.ts'
 
 /**
- * The leader's rules about who votes. Told what the leader sees, it says what to do next and why it does nothing more; it
- * demotes nobody who lives. Of what it decides holds, whatever it was told:
- * - at most one change at a time, and none before the last one is settled;
- * - a majority of the voters that the change makes, and of those before it, has been sound for some time;
- * - it takes out nobody whom an operator has drained: who does that means to start the node again;
- * - promotion alone does not end with an even number of voters: where two are needed, both are ready before the first goes.
+ * The leader's policy for promoting and removing members. Given an observation, it returns the next change and the
+ * reasons for holding back others. It never demotes a live voter. For any input:
+ * - It makes one change at a time, and only after the previous one is committed.
+ * - A majority of both the old and the new voters has been healthy for the stabilization time.
+ * - It never removes a drained node, because the operator intends to restart it.
+ * - Promotions never end at an even number of voters. If two are needed, both must be ready first.
  */
 export class Autopilot {
   readonly #options: AutopilotOptions
@@ -27,20 +27,20 @@ export class Autopilot {
     return new Deliberation(this.#options, observation, this.#health.look(observation)).verdict()
   }
 
-  /** This node does not lead: whatever it saw is void. */
+  /** Discards the health history, because this node is not the leader. */
   rest(): void {
     this.#health.forget()
   }
 }
 
-/** One observation, thought through. */
+/** The evaluation of one observation. */
 class Deliberation {
   readonly #options: AutopilotOptions
   readonly #observation: Observation
   readonly #healths: ReadonlyMap<NodeId, Health>
   readonly #configuration: Configuration
   readonly #holds: Hold[] = []
-  /** What it promotes for. */
+  /** The number of voters that promotions aim for. */
   readonly #target: number
 
   constructor(options: AutopilotOptions, observation: Observation, healths: ReadonlyMap<NodeId, Health>) {
@@ -58,12 +58,12 @@ class Deliberation {
     const { voters } = this.#configuration
     const sound = voters.filter((voter) => this.#of(voter).trouble === null).length
     const failureTolerance = Math.max(0, sound - majorityOf(voters.length))
-    // It demotes nobody, so it never wants fewer than there are.
+    // Autopilot never demotes, so the target is never below the current count.
     const voterTarget = Math.max(this.#target, oddUpTo(voters.length))
     return { voterTarget, failureTolerance, decision, holds: this.#holds }
   }
 
-  /** Whether there is anything to decide for this node now. */
+  /** Whether this node may make a change now. */
   #isFree(): boolean {
     const { raft } = this.#observation
     if (isJoint(this.#configuration) || !raft.isConfigurationCommitted) {
@@ -77,8 +77,8 @@ class Deliberation {
   }
 
   /**
-   * A dead voter is replaced in two steps: from an odd number to an even one by the promotion, and back by the removal. So with
-   * the dead among them an even number shrinks first, and an odd one grows first.
+   * Replacing a dead voter takes a promotion and a removal. An even voter count (including the dead) shrinks first, and
+   * an odd one grows first.
    */
   #decide(): Decision | null {
     const isEven = this.#configuration.voters.length % 2 === 0
@@ -148,7 +148,7 @@ class Deliberation {
     return this.#safe({ kind: 'remove', node, why: `the learner has been dead for ${seconds(deadLearnerMs)}` })
   }
 
-  /** Null, held: a majority of who would vote then, or of who votes now, can not be relied upon. */
+  /** Returns null and records a hold unless both the old and the new voters have a stable majority. */
   #safe(decision: Decision): Decision | null {
     const changed = changeConfiguration(this.#configuration, decision)
     const votes = new Map<NodeId, boolean>()

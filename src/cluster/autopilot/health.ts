@@ -4,19 +4,19 @@ import type { Configuration } from '../raft/configuration.ts'
 import { blindMs, lagEntriesMax } from './limits.ts'
 import type { Observation } from './observation.ts'
 
-/** How a member is now, and for how long it has been seen so without a break. Most that are not sound are not dead either. */
+/** A member's health, and how long it has lasted without interruption. An unhealthy member is not necessarily dead. */
 export type Health = {
-  /** Why it is not to be relied upon, the rest of a sentence that begins with its id; null: it is sound. */
+  /** Why it is unhealthy, as the rest of a sentence that starts with its id. Null if healthy. */
   readonly trouble: string | null
   readonly soundMs: number
-  /** Gossip does not see it live, and Raft's leader hears nothing from it. */
+  /** Gossip does not consider it live, and the Raft leader does not hear from it. */
   readonly isDead: boolean
   readonly deadMs: number
 }
 
 /**
- * Remembers since when each member is sound, or dead. What another leader saw, or this one in an earlier term or before a
- * pause, counts for nothing: who has just come to lead, or was blind, knows little.
+ * Tracks how long each member has been healthy or dead. The history resets on a new term or after a pause, because this
+ * node did not observe what happened in between.
  */
 export class HealthRecord {
   readonly #soundSinceMs = new Map<NodeId, number>()
@@ -24,7 +24,7 @@ export class HealthRecord {
   #term: Term = 0
   #lookedAtMs = -Infinity
 
-  /** Of every member of the configuration, this node included. */
+  /** Returns the health of every member, including this node. */
   look(observation: Observation): ReadonlyMap<NodeId, Health> {
     const { nowMs, raft } = observation
     if (raft.term !== this.#term || nowMs - this.#lookedAtMs > blindMs) this.forget()
@@ -89,7 +89,7 @@ function troubleOf(node: NodeId, { raft, gossip, draining }: Observation): strin
 
 const recovering = 'is recovering after data loss or a join'
 
-/** Of the leader's view: gossip does not see it live, and Raft hears nothing from it. */
+/** Whether gossip does not consider the node live and the Raft leader does not hear from it either. */
 export function isDeadToBoth(node: NodeId, { raft, gossip }: Pick<Observation, 'raft' | 'gossip'>): boolean {
   if (node === raft.id) return false
   const status = gossip.get(node)

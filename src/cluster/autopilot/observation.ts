@@ -2,73 +2,73 @@ import type { MemberStatus } from '../gossip/messages.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 import type { NodeId } from '../../model/ids.ts'
 
-/** What a leader sees of its cluster at one moment. */
+/** The leader's view of the cluster at one moment. */
 export type Observation = {
-  /** Monotonic ms. */
+  /** Monotonic time. */
   readonly nowMs: number
   readonly raft: RaftStatus
-  /** Gossip's word on each other node; it has not heard of who is missing. */
+  /** The gossip status of each other node. A node that gossip does not know is absent. */
   readonly gossip: ReadonlyMap<NodeId, MemberStatus>
   /**
-   * Nodes that take nothing new. `leave`: they go for good; `drain`: they come back, also those that are down, or say of
-   * themselves that they are stopping.
+   * Nodes that accept no new work. `leave` is permanent. `drain` nodes are expected back, including those that are down
+   * or have announced that they are stopping.
    */
   readonly draining: ReadonlyMap<NodeId, 'drain' | 'leave'>
 }
 
-/** What autopilot thinks of an observation. */
+/** Autopilot's conclusion from one observation. */
 export type Verdict = {
-  /** How many voters it wants: odd, and no more than there are nodes to vote, unless more vote already. */
+  /** The desired number of voters: odd, and at most the eligible nodes unless more already vote. */
   readonly voterTarget: number
-  /** How many of the voters that are sound now may fail until no majority is left. */
+  /** How many more healthy voters may fail without losing the quorum. */
   readonly failureTolerance: number
-  /** The one thing to do now; null: nothing. */
+  /** The change to make now, if any. */
   readonly decision: Decision | null
-  /** Why it does not do what one might expect of it. A hold's text is the same for as long as its reason lasts. */
+  /** Why expected changes are not being made. A hold's text stays the same while its reason lasts. */
   readonly holds: readonly Hold[]
 }
 
 export type Decision = {
   readonly kind: 'promote' | 'remove'
   readonly node: NodeId
-  /** The rest of a sentence that begins with what is done. */
+  /** The reason, as the rest of a sentence that starts with the action. */
   readonly why: string
 }
 
 export type Hold = {
   readonly kind: HoldKind
-  /** About whom; null: about the cluster. */
+  /** Null if it concerns the whole cluster. */
   readonly node: NodeId | null
   /** A sentence. */
   readonly why: string
 }
 
 export type HoldKind =
-  /** A change of the configuration is under way. */
+  /** A membership change is in progress. */
   | 'changing'
-  /** This node drains, or counts for nothing: another is to decide. */
+  /** This node is draining or recovering, so it defers to the next leader. */
   | 'not-fit'
-  /** A learner that could not vote well now. */
+  /** A learner is unhealthy. */
   | 'not-sound'
-  /** A learner that has not been sound for long enough. */
+  /** A learner has not been healthy for long enough. */
   | 'not-steady'
-  /** There are learners, and enough voters without them. */
+  /** There are learners, but enough voters already. */
   | 'enough-voters'
-  /** A learner that would make the number of voters even. */
+  /** Promoting a single learner would make the voter count even. */
   | 'alone'
-  /** A voter that is dead, but not for long enough. */
+  /** A voter has not been dead for long enough. */
   | 'not-long-dead'
-  /** A dead voter that an operator has drained. */
+  /** A dead voter was drained by an operator. */
   | 'awaited'
-  /** A dead voter without which too few would be left. */
+  /** Removing a dead voter would leave too few. */
   | 'too-few-left'
-  /** A change after which a majority would not surely answer. */
+  /** The change would not have a stable majority. */
   | 'no-sure-majority'
 
 export type AutopilotOptions = {
   readonly votersMax: number
-  /** A voter that has been dead for so long is replaced or removed. */
+  /** A voter that has been dead for this long is replaced or removed. */
   readonly deadVoterMs: number
-  /** Who has been sound for so long is relied upon. */
+  /** A member counts as stable after being healthy for this long. */
   readonly stabilizationMs: number
 }

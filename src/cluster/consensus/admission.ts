@@ -5,20 +5,20 @@ import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
- * Who may connect to the raft listener, beyond what the transport checks of everyone: members of the configuration, of which
- * only a learner may come without data, since a voter without would vote twice. A node that does not hear a leader may lag
- * behind the configuration, so it also lets in who is of its cluster: the present leader may be among them.
+ * Admission to the Raft listener, after the transport's own checks. Members of the configuration may connect, but only
+ * a learner may have an empty data directory, because a wiped voter could vote twice. A node without a leader may have
+ * a stale configuration, so it also admits any node of its cluster: the current leader may be one of them.
  */
 export function admitPeer(options: {
   readonly hello: PeerHello
   /** Null while this node has no log. */
   readonly configuration: Configuration | null
-  /** The cluster that this node joins, while it has no log. */
+  /** The cluster that this node is joining, while it has no log. */
   readonly joined: ClusterId | null
-  /** This node has no `cluster.bootstrapExpect`: nobody may count it as a founder. */
+  /** This node has no `cluster.bootstrapExpect`, so no peer may count it as an initial voter. */
   readonly neverForms: boolean
   readonly leader: NodeId | null
-  /** The configuration is committed: until then nobody is told that it was removed. */
+  /** Whether the configuration is committed. Until then, no peer is told that it was removed. */
   readonly isCommitted: boolean
   readonly clusterName: string
 }): OperatingError | null {
@@ -45,7 +45,7 @@ export function admitPeer(options: {
   )
 }
 
-/** As a node that has no log yet. */
+/** Admission by a node that has no log yet. */
 function admitToNobody({
   hello,
   joined,

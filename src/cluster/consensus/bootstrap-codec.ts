@@ -6,7 +6,7 @@ import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { cutText, isText, pack, unpack } from '../../net/wire/pack.ts'
 
-/** The forming messages as bytes. What decodes is well-formed: voters are sorted ids without doubles, texts are bounded. */
+/** Encodes bootstrap messages. Decoding guarantees that voters are sorted and unique, and that texts are bounded. */
 export function encodeFormingMessage(message: FormingMessage): { type: number; payload: Uint8Array } {
   const type = frameTypes[message.kind]
   switch (message.kind) {
@@ -45,7 +45,7 @@ export function decodeFormingMessage(type: number, payload: Uint8Array): Forming
 }
 
 const whyCharsMax = 1000
-/** More founding nodes than any cluster has voters. */
+/** Exceeds the number of voters in any cluster. */
 const votersMax = 64
 const clusterIdPattern = /^[0-9a-f-]{1,64}$/
 

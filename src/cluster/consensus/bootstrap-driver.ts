@@ -11,9 +11,9 @@ import type { LogWriter } from './log-writer.ts'
 import type { Recovered } from './recovery.ts'
 
 /**
- * The driver of forming: says and writes what that core wants, and starts Raft once this node belongs to a cluster, be it
- * that it formed one or that it joined one. A node that has lost its log proposes no cluster: it may have formed one. What it
- * promised and what it joined it still knows, and goes on with.
+ * Performs the effects of the bootstrap core, and starts Raft once this node has bootstrapped or joined a cluster. A
+ * node that lost its log proposes no cluster, because it may have bootstrapped one already. It still honors its stored
+ * promise or join.
  */
 export class Founding {
   readonly #options: FoundingOptions
@@ -21,7 +21,7 @@ export class Founding {
   #formed: Configuration | null
   #waitingFor: string | null = null
 
-  /** Error `storage-failed` when the log and what the data directory is bound to do not belong together. */
+  /** Throws `storage-failed` if the log belongs to a different cluster than the data directory. */
   constructor(options: FoundingOptions) {
     const { stored, recovered, bootstrapExpect, newClusterId } = options
     this.#options = options
@@ -37,7 +37,7 @@ export class Founding {
     })
   }
 
-  /** What the log began with, once there is one. */
+  /** The configuration at the start of the log, or null while there is no log. */
   get formed(): Configuration | null {
     return this.#formed
   }
@@ -50,7 +50,7 @@ export class Founding {
     return this.#forming.joined
   }
 
-  /** A sentence, while this node has no log. */
+  /** What this node is waiting for while it has no log, as a sentence. */
   get waitingFor(): string | null {
     return this.#waitingFor
   }
@@ -66,7 +66,7 @@ export class Founding {
     this.#perform()
   }
 
-  /** This node has a log now, or something else has changed that it may wait for. */
+  /** Recomputes `waitingFor`, and reports it if it changed. */
   showWaiting(): void {
     const { hasLog, log, changed } = this.#options
     const waitingFor = this.joined !== null && hasLog() ? null : this.#forming.waitingFor()
@@ -116,7 +116,7 @@ export class Founding {
   }
 }
 
-/** Entry 1 is alike on all; what a node that has lost its log knows of its terms and votes is not undone by it. */
+/** Entry 1 is identical on all nodes, but writing it must not reset the term and vote of a node that lost its log. */
 function formingHardState(first: HardState, { term, vote, isRecovering }: HardState): HardState {
   return isRecovering ? { ...first, term: Math.max(first.term, term), vote, isRecovering } : first
 }

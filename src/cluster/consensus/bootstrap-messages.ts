@@ -1,8 +1,8 @@
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 
 /**
- * What nodes say to each other until their cluster has formed (decided by consensus/forming). The lowest id proposes, each
- * voter answers once its promise is durable, and `formed` tells that all have: entry 1 may be written.
+ * The bootstrap protocol (see bootstrap.ts). The lowest id proposes, and each voter responds once its promise is
+ * durable. `formed` announces that all have promised, so entry 1 may be written.
  */
 export type FormingMessage =
   | { readonly kind: 'form-propose'; readonly clusterId: ClusterId; readonly voters: readonly NodeId[] }

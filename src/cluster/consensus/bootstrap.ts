@@ -7,20 +7,24 @@ import type { ClusterId, NodeId, ProposalId } from '../../model/ids.ts'
 import type { FormingMessage } from './bootstrap-messages.ts'
 
 /**
- * The core that brings a cluster into being: all founders must be there, the lowest id proposes, each founder promises once
- * in its life, and only when all have is entry 1 written, alike by everyone. So no two clusters can come out of one set of
- * founders, whenever any of them crashes. A node that is bound to no cluster joins, once in its life, the first formed one
- * that lets it in; once one has turned it away, it founds no other beside that: founders whose data is gone would make an empty
- * cluster beside what is left of theirs. It waits for nobody itself: events come in, effects go out.
+ * The bootstrap core, which creates a cluster. It does no I/O: events go in, and effects come out.
+ *
+ * All initial voters must be connected. The lowest id proposes, and each voter makes at most one durable promise in its
+ * lifetime. Only when all have promised does each write the same entry 1. One set of initial voters can therefore never
+ * produce two clusters, whenever any of them crashes.
+ *
+ * A node that is bound to no cluster joins the first existing cluster that admits it, also at most once. After an
+ * existing cluster has refused it, it bootstraps no other. Otherwise wiped voters could create an empty cluster next to
+ * the remains of their old one.
  */
 export class Forming {
   readonly #options: FormingOptions
   readonly #peers = new Map<NodeId, FormingPeer>()
-  /** Peers of this connection's life that said that their promise is durable; the proposer counts them. */
+  /** Peers that confirmed a durable promise on their current connection. The proposer counts them. */
   readonly #answered = new Set<NodeId>()
-  /** A formed cluster of this name, and who of it turned this node away. */
+  /** An existing cluster with this name, and its member that refused this node. */
   #other: { readonly peer: NodeId; readonly clusterId: ClusterId } | null = null
-  /** Durable in the states `promised` and after; never changed once set. */
+  /** Durable from the state `promised` on. Never changes once set. */
   #promise: FormingPromise | null
   #joined: ClusterId | null
   #state: 'alone' | 'promising' | 'promised' | 'forming' | 'formed' | 'joining' | 'joined'
@@ -39,14 +43,14 @@ export class Forming {
     this.#advance()
   }
 
-  /** The cluster id that this node is bound to, once that is durable. */
+  /** The promised cluster id, once the promise is durable. */
   get promised(): ClusterId | null {
     return this.#state === 'promised' || this.#state === 'forming' || this.#state === 'formed'
       ? this.#clusterId()
       : null
   }
 
-  /** The cluster that this node joins or has joined. */
+  /** The cluster that this node is joining or has joined. */
   get joined(): ClusterId | null {
     return this.#joined
   }
@@ -89,7 +93,7 @@ export class Forming {
     return effects
   }
 
-  /** Who is missing, as a sentence; null once formed. */
+  /** What bootstrap is waiting for, as a sentence. Null once the cluster exists. */
   waitingFor(): string | null {
     if (this.#state === 'formed') return null
     if (this.#joined !== null)
@@ -132,7 +136,7 @@ export class Forming {
       return
     }
     this.#peers.set(peer, { clusterId, promised, why: null })
-    // It was emptied since: its cluster is given up.
+    // That member has been wiped since, so its cluster was abandoned.
     if (this.#other?.peer === peer && clusterId === null && promised === null) this.#other = null
     if (this.#state === 'promised' && clusterId === this.#clusterId()) this.#form()
     else if (this.#state === 'alone' && clusterId !== null) this.#join(clusterId)
@@ -140,14 +144,14 @@ export class Forming {
     else this.#speakTo(peer)
   }
 
-  /** A formed cluster has let this node in, which it does only with nodes that its configuration lists. */
+  /** An existing cluster has admitted this node, which implies that its configuration lists it. */
   #join(clusterId: ClusterId): void {
     this.#joined = clusterId
     this.#state = 'joining'
     this.#effects.persistJoined = clusterId
   }
 
-  /** Makes the promise once all founders are here and this node's id is the lowest of them. */
+  /** Makes the promise once all initial voters are connected, if this node has the lowest id. */
   #advance(): void {
     const { self, bootstrapExpect, isLogLost, newClusterId } = this.#options
     if (this.#state !== 'alone' || bootstrapExpect === null || isLogLost || this.#other !== null) return
@@ -156,7 +160,7 @@ export class Forming {
     this.#makePromise({ clusterId: newClusterId, voters: founders.slice(0, bootstrapExpect) })
   }
 
-  /** Everyone here, this node included, who is not bound to a cluster; the lowest id first. */
+  /** This node and the connected peers that are bound to no cluster, sorted by id. */
   #founders(): NodeId[] {
     const free = [...this.#peers].filter(([, { clusterId, promised }]) => clusterId === null && promised === null)
     return [this.#options.self, ...free.map(([id]) => id)].sort(compareIds)
@@ -203,7 +207,7 @@ export class Forming {
     }
   }
 
-  /** Why this node can not promise what is proposed; null when it can, or has. */
+  /** Why this node cannot promise the proposal. Null if it can, or already has. */
   #objection(from: NodeId, { clusterId, voters }: FormingPromise): string | null {
     const { self, bootstrapExpect, isLogLost, formed } = this.#options
     const promise = this.#promise
@@ -228,7 +232,7 @@ export class Forming {
     const { self } = this.#options
     const promise = this.#promise
     if (this.#state !== 'promised' || promise === null || !this.#isProposer(promise)) return
-    // Alone it can not tell whether it has formed before.
+    // A sole voter that lost its log cannot tell whether it has bootstrapped before.
     if (this.#options.isLogLost && promise.voters.length === 1) return
     if (promise.voters.every((id) => id === self || this.#answered.has(id))) this.#form()
   }
@@ -239,7 +243,7 @@ export class Forming {
     this.#effects.form = firstOf(this.#promise)
   }
 
-  /** Says to every peer what stands; also what was said before, since it may be lost. */
+  /** Sends the current state to every peer. Messages are repeated because they may be lost. */
   #speak(): void {
     this.#formWhenAllAnswered()
     for (const peer of this.#peers.keys()) this.#speakTo(peer)
@@ -263,7 +267,7 @@ export class Forming {
     } else if (!this.#isProposer(promise)) {
       this.#send(to, { kind: 'form-promised', clusterId: promise.clusterId })
     } else if (!this.#answered.has(to) && !this.#options.isLogLost) {
-      // Whoever has forgotten that it promised this would do it again, and count.
+      // Never re-propose after losing the log: a wiped peer would promise again and be counted.
       this.#send(to, { kind: 'form-propose', clusterId: promise.clusterId, voters: promise.voters })
     }
     assert(to !== self, 'a node is no peer of itself')
@@ -290,16 +294,16 @@ export class Forming {
 
 export type FormingOptions = {
   readonly self: NodeId
-  /** How many nodes found the cluster; null: this one never does. */
+  /** The number of initial voters. Null: this node never bootstraps. */
   readonly bootstrapExpect: number | null
-  /** There was a log, and its damage left nothing of it: this node proposes no cluster, since it may have formed one. */
+  /** Corruption destroyed the whole log. This node proposes no cluster, because it may have bootstrapped one. */
   readonly isLogLost: boolean
-  /** What the data directory holds. */
+  /** `promise` and `joined` come from the data directory. */
   readonly promise: FormingPromise | null
   readonly joined: ClusterId | null
-  /** The cluster of the log, when that is there already. */
+  /** The cluster of the existing log, if any. */
   readonly formed: ClusterId | null
-  /** Used if this node comes to propose. */
+  /** Used if this node becomes the proposer. */
   readonly newClusterId: ClusterId
 }
 
@@ -307,22 +311,22 @@ export type FormingEvent =
   | {
       readonly kind: 'peer-opened'
       readonly peer: NodeId
-      /** As its handshake said. */
+      /** From the peer's handshake. */
       readonly clusterId: ClusterId | null
       readonly promised: ClusterId | null
     }
   | { readonly kind: 'peer-closed'; readonly peer: NodeId }
-  /** The peer, which is of that formed cluster, does not let this node in. */
+  /** The peer, a member of that existing cluster, refused this node. */
   | { readonly kind: 'denied'; readonly peer: NodeId; readonly clusterId: ClusterId }
   | { readonly kind: 'message'; readonly from: NodeId; readonly message: FormingMessage }
-  /** The write of `persistPromise`, of `form`, of `persistJoined` is durable. */
+  /** These confirm the writes of `persistPromise`, `form` and `persistJoined`. */
   | { readonly kind: 'promise-durable' }
   | { readonly kind: 'formed-durable' }
   | { readonly kind: 'joined-durable' }
-  /** Now and then, so that what was lost is said again. */
+  /** Periodic, to resend lost messages. */
   | { readonly kind: 'tick' }
 
-/** At most one of the three writes is asked for at a time, and the next only after its event. */
+/** At most one of the three writes is requested at a time. The next follows only after its confirmation. */
 export type FormingEffects = {
   readonly persistPromise: FormingPromise | null
   readonly form: FormedLog | null
@@ -331,19 +335,19 @@ export type FormingEffects = {
   readonly notices: readonly FormingNotice[]
 }
 
-/** Worth a warning in the log. */
+/** A warning for the log. */
 export type FormingNotice = { readonly event: string; readonly fields: Readonly<Record<string, unknown>> }
 
-/** What every founder writes, byte for byte alike. */
+/** What every initial voter writes, identical to the byte. */
 export type FormedLog = { readonly hardState: HardState; readonly entry: Entry }
 
-/** More peers than any cluster has founders; beyond it a peer is ignored with a notice. */
+/** Exceeds the number of initial voters in any cluster. Further peers are ignored with a notice. */
 const formingPeersMax = 64
 
 type FormingPeer = {
   readonly clusterId: ClusterId | null
   readonly promised: ClusterId | null
-  /** The sentence with which it refused; null: it has not. */
+  /** Its reason for refusing, if it has refused. */
   why: string | null
 }
 

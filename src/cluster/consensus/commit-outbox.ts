@@ -4,13 +4,13 @@ import type { NodeId } from '../../model/ids.ts'
 import { committedHoldMs, heldEntriesMax } from './limits.ts'
 
 /**
- * Committed entries on their way to the main thread. One that this node proposed goes at once with all before it, since
- * somebody waits there; what others proposed gathers for a moment, so that a follower is not woken for each write of the
- * cluster. `flush` comes before whatever else the main thread is told of the log.
+ * Batches committed entries for the main thread. An entry that this node proposed flushes the batch at once, because a
+ * caller is waiting for it. Other entries are held briefly, so that a follower does not wake for every write in the
+ * cluster. Call `flush` before posting any other message that depends on the log.
  */
 export class CommitOutbox {
   readonly #options: CommitOutboxOptions
-  /** Of the ids that this node gives; until it is known who that is nothing is held. */
+  /** The prefix of this node's proposal ids. Nothing is held until it is known. */
   #ownPrefix = ''
   #held: Entry[] = []
   #timer: Timer | undefined
@@ -39,7 +39,7 @@ export class CommitOutbox {
     this.#options.post(entries)
   }
 
-  /** What is held is not said any more. */
+  /** Discards held entries. */
   end(): void {
     this.#timer?.cancel()
     this.#held = []

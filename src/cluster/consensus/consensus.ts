@@ -8,25 +8,28 @@ import type { Quarantine } from '../storage/log-store.ts'
 import type { Secrets } from '../../model/handshake.ts'
 
 /**
- * What the rest of a node sees of consensus: one asynchronous port, implemented by the thread (consensus/thread) and, for
- * tests in one process, by the loop itself (consensus/start).
+ * The asynchronous interface between consensus and the rest of a node. thread.ts implements it with a worker thread.
+ * Single-process tests use the loop directly, through start.ts.
  */
 export type Consensus = {
-  /** Hands a proposal in. Exactly one of `committed` (an entry with this id) or `refused` follows, or neither: unknown. */
+  /**
+   * Submits a proposal. At most one of `committed` (with this id) and `refused` follows. Otherwise the outcome is
+   * unknown.
+   */
   propose(id: ProposalId, content: ProposalContent): void
-  /** Asks for a linearizable read; `readable` or `readRefused` follows with the id, which is unique in the process's life. */
+  /** Requests a read index. `readable` or `readRefused` follows with the id, which must be unique in this process. */
   read(id: number): void
-  /** Of the leader: hands leadership to the node, or to the voter that is furthest (null). Elsewhere it does nothing. */
+  /** Transfers leadership to the node, or with null to the most up-to-date voter. Ignored unless this node leads. */
   transfer(to: NodeId | null): void
-  /** Tells where a peer's raft listener is; idempotent, the last address counts. */
+  /** Sets the address of a peer's Raft listener. Idempotent; the last address wins. */
   learnPeer(node: NodeId, raftAddress: string): void
-  /** Up to where the state machine has applied what was committed. */
+  /** Reports the state machine's applied index. */
   applied(index: Index): void
-  /** The answer to `snapshotWanted`: the state machine's bytes after it applied `index`. */
+  /** The response to `snapshotWanted`: the encoded state after applying `index`. */
   saveSnapshot(snapshot: { readonly index: Index; readonly bytes: Uint8Array }): void
   /**
-   * This node's state is another than the cluster's: makes durable that nothing here is to be trusted at the next start, then
-   * fails with `state-diverged`. `why` is a sentence for the operator.
+   * This node's state has diverged. Durably marks its data as untrusted for the next start, then fails with
+   * `state-diverged`. `why` is a sentence for the operator.
    */
   condemn(why: string): void
   /** Disconnects and refuses peers that do not support this feature level. */
@@ -37,41 +40,43 @@ export type Consensus = {
 }
 
 export type ConsensusEvents = {
-  /** At start and when this node fell too far behind: the state machine begins anew from these bytes, before what follows. */
+  /** Replaces the state with a snapshot, at startup or after falling too far behind. Later entries follow it. */
   restore(snapshot: SnapshotMeta & { readonly bytes: Uint8Array }): void
-  /** In index order, each exactly once, at every start from behind the restored snapshot on (from 1 without one). */
+  /** In index order, each exactly once per process, starting after the restored snapshot or at index 1. */
   committed(entries: readonly Entry[]): void
   refused(id: ProposalId, why: RefusalReason): void
-  /** The read sees everything once `index` is applied. */
+  /** The read may proceed once `index` is applied. */
   readable(id: number, index: Index): void
   readRefused(id: number): void
-  /** The log has grown: `saveSnapshot` is asked for, once; asked again only after it came. */
+  /** Requests a call of `saveSnapshot` because the log has grown. Not repeated until that call. */
   snapshotWanted(): void
   status(status: ConsensusStatus): void
-  /** Something worth a log line: `event` is a fixed kebab-case name. */
+  /** `event` is a fixed kebab-case name. */
   log(level: 'debug' | 'info' | 'warn' | 'error', event: string, fields: Record<string, unknown>): void
-  /** The node must stop: storage failed, an invariant broke, the node is wiped or a duplicate. Said at most once. */
+  /**
+   * The node must stop: storage failed, an invariant was violated, or it is wiped or a duplicate. Called at most once.
+   */
   failed(error: OperatingError): void
 }
 
 export type ConsensusOptions = {
-  /** Null: the one stored in the data directory, or a new one. */
+  /** Null uses the id in the data directory, or generates one. */
   readonly nodeId: NodeId | null
   readonly dataDir: string
   readonly clusterName: string
   readonly secret: string
   readonly nextSecret?: string | undefined
   readonly listen: Address
-  /** HOST:PORT of the raft listener for others; null: the bound address. */
+  /** The advertised `HOST:PORT` of the Raft listener. Null uses the bound address. */
   readonly advertiseRaft: string | null
-  /** How many nodes form the cluster together; 1: alone; null: never forms, only joins. */
+  /** The number of initial voters. Null: this node never bootstraps and can only join. */
   readonly bootstrapExpect: number | null
   readonly heartbeatMs: number
   readonly electionTimeoutMs: number
   readonly logBytesMax: number
-  /** A snapshot is asked for when this many entries, or half of `logBytesMax`, were committed since the last one. */
+  /** A snapshot is requested after this many committed entries, or after half of `logBytesMax`. */
   readonly snapshotEntries: number
-  /** Free space on the disk of the data directory below which no more is taken in; 0: never. */
+  /** Writes are refused when the data directory's disk has less free space than this. 0 disables the check. */
   readonly reserveBytes: number
   readonly votersMax: number
   readonly leaseReads: boolean
@@ -86,66 +91,66 @@ export type ConsensusStarted = {
   readonly raftAddress: string
 }
 
-/** Raft's status once formed, else what forming waits for; plus counters for /metrics. */
+/** The bootstrap or Raft status, and counters for /metrics. */
 export type ConsensusStatus = {
   readonly clusterId: ClusterId | null
   readonly promised: ClusterId | null
-  /** Null until the cluster has formed. */
+  /** Null until this node has bootstrapped or joined a cluster. */
   readonly raft: RaftStatus | null
-  /** Sentence for /readyz and the log, while not formed. */
+  /** What bootstrap is waiting for, as a sentence for /readyz and the log. */
   readonly waitingFor: string | null
-  /** Peers whose lanes are all open. */
+  /** Peers with all lanes open. */
   readonly connected: readonly NodeId[]
-  /** Peers any of whose lanes is open: their processes live. */
+  /** Peers with at least one open lane, whose processes are therefore alive. */
   readonly reached: readonly NodeId[]
-  /** What became of the damage of this node's log, since this process started or earlier while it lasts; null: none. */
+  /** A quarantine that is in progress or ended during this process, if any. */
   readonly quarantine: QuarantineStatus | null
-  /** The disk has no room left but the reserve. */
+  /** Free disk space is down to the reserve. */
   readonly isDiskFull: boolean
   readonly counters: ConsensusCounters
 }
 
-/** `isOver`: it counts again; until then this node neither votes nor acknowledges for a majority. */
+/** Until `isOver`, this node does not vote, and its acknowledgements count toward no quorum. */
 export type QuarantineStatus = Quarantine & { readonly isOver: boolean }
 
-/** Monotone since the start of the process, except the gauges that say so. */
+/** Counters since process start, except for the fields marked as gauges. */
 export type ConsensusCounters = {
   readonly elections: number
   readonly proposals: number
   readonly refusals: number
   readonly appendedEntries: number
   readonly persistBatches: number
-  /** Of the batches, those that were synced. */
+  /** Batches that were synced. */
   readonly persistSyncs: number
-  /** Sum of the durations of synced writes, ms. */
+  /** Total duration of synced writes. */
   readonly persistMs: number
-  /** Times that a write took longer than half an election timeout. */
+  /** Disk stalls: times that a write took longer than half an election timeout. */
   readonly stalls: number
-  /** Of these, those in which this node ceased to lead. */
+  /** Stalls during which this node gave up leadership. */
   readonly stallHandovers: number
-  /** Of the state machine here: made durable. */
+  /** Snapshots of this node's state that became durable. */
   readonly snapshotsSaved: number
   readonly snapshotBytesSaved: number
-  /** To other nodes, and from them: delivered whole. */
+  /** Completed transfers to and from peers. */
   readonly snapshotsSent: number
   readonly snapshotBytesSent: number
   readonly snapshotsReceived: number
   readonly snapshotBytesReceived: number
-  /** Read once more from the disk and verified while the node runs; a round is all of log and snapshot. */
+  /** Bytes that the background scrub verified. A round covers the whole log and the snapshot. */
   readonly scrubbedBytes: number
   readonly scrubRounds: number
   readonly damageFound: number
   readonly damageMended: number
   readonly framesIn: number
   readonly framesOut: number
-  /** Of all kinds: no frame, out of order, not to be decoded, no room for it. */
+  /** Frames dropped for any reason: malformed, out of order, undecodable or over a limit. */
   readonly framesRejected: number
-  /** Gauge: by how much a tick came late at most since the last status, ms: the event loop delay of the consensus thread. */
+  /** Gauge: the longest tick delay since the last status, which is the consensus thread's event loop delay. */
   readonly loopDelayMs: number
-  /** Gauge: for how long the oldest write that has not ended waits, ms; 0: none does. */
+  /** Gauge: the age of the oldest unfinished write, or 0. */
   readonly oldestWriteMs: number
-  /** Gauge: of the synced writes of the last 5 s, the newest 1024 at most, 99 of 100 took no longer, ms; 0: there were none. */
+  /** Gauge: the p99 duration of the last 1024 synced writes within 5 s, or 0. */
   readonly syncP99Ms: number
-  /** Gauge: what is free on the disk of the data directory; null: not known. */
+  /** Gauge: free space on the data directory's disk, or null if unknown. */
   readonly diskFreeBytes: number | null
 }

@@ -3,16 +3,17 @@ import type { ConsensusEvents } from './consensus.ts'
 import { freeSpaceIntervalMs, freeSpaceSlack, spareShare, untouchedShare } from './limits.ts'
 
 /**
- * Whether the disk has room for more than what this node keeps for itself: to merge its files, to write a snapshot that lets
- * the log go. Full is below the reserve, and it stays so until a quarter more is free: it does not flap. Then a part of the
- * reserve may go to entries, once each time and while enough of it is free: it is for a quorum that is about to end all writes.
- * A disk that does not tell what is free counts for what it last told.
+ * Monitors free disk space against the reserve, which is kept for LevelDB compactions and for the snapshot that lets
+ * the log shrink. The disk is full below the reserve, and stays full until 25% more is free, to avoid flapping.
+ *
+ * Each time the disk fills, part of the reserve may still go to log entries while enough of it is free, so that a
+ * quorum can commit the writes in flight. If a measurement fails, the last one stays in effect.
  */
 export class DiskSpace {
   readonly #options: DiskSpaceOptions
   #free: number | null = null
   #isFull = false
-  /** While full: what was last told. */
+  /** The last reported allowance, while the disk is full. */
   #spareBytes = 0
   #writtenBytes = 0
   #timer: Timer | undefined
@@ -28,12 +29,12 @@ export class DiskSpace {
     return this.#isFull
   }
 
-  /** While full: bytes that entries may still take, counted from when it became full, or from when that fell. */
+  /** While full, the bytes that entries may still use, counted from when the disk filled or the allowance shrank. */
   get spareBytes(): number {
     return this.#spareBytes
   }
 
-  /** Null: not known yet. */
+  /** Null before the first measurement. */
   get freeBytes(): number | null {
     return this.#free
   }
@@ -42,14 +43,14 @@ export class DiskSpace {
     this.#ask()
   }
 
-  /** So many bytes went to the disk, about. */
+  /** Records approximately how many bytes were written. */
   wrote(bytes: number): void {
     const { reserveBytes } = this.#options
     this.#writtenBytes += bytes
     if (reserveBytes > 0 && this.#writtenBytes * 4 > reserveBytes) this.#ask()
   }
 
-  /** Whether a file of that length leaves at least half of the reserve free. */
+  /** Whether a file of this size leaves at least half of the reserve free. */
   hasRoomFor(bytes: number): boolean {
     const { reserveBytes } = this.#options
     return reserveBytes === 0 || this.#free === null || this.#free - bytes >= reserveBytes * untouchedShare
@@ -107,7 +108,7 @@ export type DiskSpaceOptions = {
   readonly freeBytes: () => Promise<number>
   /** 0: the disk never counts as full. */
   readonly reserveBytes: number
-  /** Whether it is full, or less of it is left to entries. */
+  /** Called when `isFull` changes or `spareBytes` shrinks. */
   readonly changed: () => void
   readonly log: ConsensusEvents['log']
 }

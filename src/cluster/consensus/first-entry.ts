@@ -5,7 +5,7 @@ import type { StoredNode } from '../storage/log-store.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
- * Which cluster this node's log belongs to: its snapshot or its first entry says. Error `storage-failed` when neither does, or
+ * Determines the log's cluster from its snapshot or first entry. Throws `storage-failed` if neither names one, or if
  * the data directory is bound to another cluster.
  */
 

@@ -3,7 +3,7 @@ import { deferred } from '../../std/deferred.ts'
 import type { Deferred } from '../../std/deferred.ts'
 import type { RaftStatus } from '../raft/effects.ts'
 
-/** The wait of a leader that stops for another to lead in its place: over when one does, or after a while. */
+/** A stopping leader's wait for its successor. It ends when another node leads, or on timeout. */
 export class Handover {
   readonly #options: { readonly clock: Clock; readonly timeoutMs: number }
   #waiting: { readonly over: Deferred<void>; readonly timer: Timer } | null = null

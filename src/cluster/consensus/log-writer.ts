@@ -7,18 +7,17 @@ import type { MutableCounters } from './status-report.ts'
 import { SyncTimes } from './sync-times.ts'
 
 /**
- * The one writer of the log (R4). While a batch is on its way to the disk the next ones gather and become one: the group
- * commit. Other writes go between two batches. After a failed write it never writes again (R11). What gathers is bounded by
- * what Raft lets into its log.
+ * The log's only writer (R4). Batches that arrive during a write are merged into the next one (group commit). Other
+ * writes run between batches. After a failed write it never writes again (R10). Raft's log limits bound the queue.
  */
 export class LogWriter {
   readonly #options: LogWriterOptions
   readonly #syncTimes: SyncTimes
   #gathered: Persist[] = []
-  /** Few: each of those who ask waits for the end of one before the next. */
+  /** Stays short, because each caller waits for one write before it queues another. */
   readonly #others: OtherWrite[] = []
   #underWay: Promise<void> | undefined
-  /** When the oldest write that has not ended was asked for, monotonic ms; and the oldest of what gathers. */
+  /** Monotonic times at which the running write, and the oldest queued batch, were requested. */
   #underWaySinceMs: number | null = null
   #gatheredSinceMs: number | null = null
   #ended = false
@@ -28,17 +27,17 @@ export class LogWriter {
     this.#syncTimes = new SyncTimes(options.clock)
   }
 
-  /** Something waits for the end of the write under way; a commit hint does not. */
+  /** Whether writes are queued. Commit hints do not count. */
   get hasWaiting(): boolean {
     return this.#mustWrite || this.#others.length > 0
   }
 
-  /** For how long the oldest write that has not ended waits; 0: none does. */
+  /** The age of the oldest unfinished write, or 0. */
   get oldestMs(): number {
     return this.#underWaySinceMs === null ? 0 : this.#options.clock.monotonic() - this.#underWaySinceMs
   }
 
-  /** Of the synced writes that ended lately: 99 of 100 took no longer; 0: there were none. */
+  /** The p99 duration of recent synced writes, or 0. */
   get syncP99Ms(): number {
     return this.#syncTimes.p99Ms
   }
@@ -49,18 +48,18 @@ export class LogWriter {
     if (persist.mustSync && this.#underWay === undefined) this.#begin(() => this.#writeGathered())
   }
 
-  /** A commit hint waits for the next batch that has to be written, and no longer than until this is called. */
+  /** Writes queued commit hints, which otherwise wait for the next synced batch. */
   writeHints(): void {
     if (this.#gathered.length > 0 && this.#underWay === undefined) this.#begin(() => this.#writeGathered())
   }
 
-  /** Another write: before what has gathered. */
+  /** Queues a write other than a batch. It runs before the queued batches. */
   perform(write: OtherWrite['write'], done: OtherWrite['done']): void {
     this.#others.push({ write, done })
     if (this.#underWay === undefined) this.#goOn()
   }
 
-  /** Whether entries up to there are on the disk as Raft has them: nothing that has gathered begins, ends or changes there. */
+  /** Whether no queued batch affects the entries up to this index, so that the disk matches Raft's log there. */
   isSettled(upTo: Index): boolean {
     return this.#gathered.every(({ install, compact, truncateFrom, entries }) => {
       const from = truncateFrom ?? entries[0]?.index ?? Infinity
@@ -68,7 +67,7 @@ export class LogWriter {
     })
   }
 
-  /** Starts no further write; resolves when the last one has ended. */
+  /** Starts no further write, and resolves when the running one has finished. */
   async end(): Promise<void> {
     this.#ended = true
     await this.#underWay
@@ -84,7 +83,7 @@ export class LogWriter {
       this.#underWay = undefined
       this.#underWaySinceMs = null
       if (!this.#ended) done()
-      // What came between the last look and now.
+      // Start any write that was queued meanwhile.
       if (this.#underWay === undefined) this.#goOn()
     } catch (error) {
       if (this.#ended) return
@@ -134,13 +133,13 @@ export type LogWriterOptions = {
   readonly store: LogStore
   readonly clock: Clock
   readonly counters: MutableCounters
-  /** In the order of their seq, each once. */
+  /** Called once for each batch, in `seq` order. */
   readonly durable: (persists: readonly Persist[]) => void
-  /** Said once; nothing is durable after it. */
+  /** Called at most once. Nothing becomes durable afterwards. */
   readonly failed: (error: unknown) => void
 }
 
-/** One batch that leaves the log as all of them in turn would. */
+/** Merges batches into one with the same effect on the log. */
 export function mergePersists(persists: readonly Omit<Persist, 'then'>[]): LogBatch {
   const last = persists.at(-1)
   assert(last !== undefined, 'a batch is made of something')

@@ -27,9 +27,8 @@ import { Ticker } from './ticker.ts'
 import { refuseOutdated, supportedFeatureLevel } from '../../model/feature-level.ts'
 
 /**
- * Consensus of one node, put together: forming until there is a log, then Raft, over one disk and one network. What comes in
- * goes to the part that it is for. After a failed write, a broken invariant or a fatal refusal nothing leaves any more and the
- * node is told to stop (R11).
+ * Wires up consensus for one node: bootstrap until there is a log, then Raft, over one store and one transport. After a
+ * failed write, an invariant violation or a fatal refusal, it sends nothing more and tells the node to stop (R10).
  */
 export class ConsensusLoop implements Consensus {
   readonly #options: ConsensusOptions
@@ -56,7 +55,7 @@ export class ConsensusLoop implements Consensus {
   #featureLevel = 1
   #stopping: Promise<void> | undefined
   #condemning: Promise<void> | undefined
-  /** Set once: by `stop`, or by what made the node fail. Nothing is sent, written or told after that. */
+  /** Set once, by `stop` or a failure. Nothing is sent, written or emitted afterwards. */
   #ending: Promise<void> | undefined
 
   constructor(parts: {
@@ -136,7 +135,7 @@ export class ConsensusLoop implements Consensus {
     this.#handover = new Handover({ clock, timeoutMs: handoverMs })
   }
 
-  /** Resolves to the address that others reach the listener at. */
+  /** Resolves to the listener's advertised address. */
   async start(): Promise<string> {
     try {
       const bound = await this.#transport.open(this.#links)
@@ -199,7 +198,7 @@ export class ConsensusLoop implements Consensus {
     return this.#stopping
   }
 
-  // What comes in
+  // Input
 
   #laneOpened(peer: PeerHello, lane: string): void {
     this.#report.changed()
@@ -209,7 +208,7 @@ export class ConsensusLoop implements Consensus {
     if (lane === 'ctl') this.#founding.step({ kind: 'peer-opened', peer: node, clusterId, promised })
     if (lane === 'ctl') this.#raft?.tell({ kind: 'peer-connected' })
     if (lane === 'bulk') this.#raft?.snapshots.laneOpened(node)
-    // Lanes to two clusters may have been opened before this node joined one of them.
+    // Lanes to two clusters may have opened before this node joined one of them.
     const own = this.#configuration()?.clusterId ?? this.#founding.joined
     if (own !== null) for (const stranger of this.#links.strangersTo(own)) this.#transport.disconnect(stranger)
     this.#dropOutdated()
@@ -222,7 +221,7 @@ export class ConsensusLoop implements Consensus {
   #laneClosed(peer: NodeId, lane: string): void {
     this.#report.changed()
     if (lane === 'ctl') this.#founding.step({ kind: 'peer-closed', peer })
-    // How a snapshot fares on its own lane, Raft need not know.
+    // Snapshot transfers handle the loss of their lane themselves.
     if (lane !== 'bulk') this.#raft?.tell({ kind: 'unreachable', peer })
   }
 
@@ -252,7 +251,9 @@ export class ConsensusLoop implements Consensus {
     this.#report.changed()
   }
 
-  /** It ends as after a failed write: what others have of this node by then was said by a log, not by a state. */
+  /**
+   * Stops as after a failed write. Peers are unaffected, because all they received came from the log, not the state.
+   */
   async #condemn(why: string): Promise<void> {
     const { nodeId } = this.#stored
     const error = new OperatingError(
@@ -307,7 +308,7 @@ export class ConsensusLoop implements Consensus {
     this.#raft.start()
   }
 
-  // What others see
+  // Status and identity
 
   /** Null while this node has no log. */
   #configuration(): Configuration | null {
@@ -323,9 +324,9 @@ export class ConsensusLoop implements Consensus {
       boot: this.#ports.boot,
       clusterName,
       clusterId: this.#configuration()?.clusterId ?? null,
-      // A node whose log is lost, or not there yet, is bound all the same: that tells it from one that was wiped.
+      // A node whose log is lost or not yet received is still bound, which distinguishes it from a wiped node.
       promised: this.#founding.promised ?? this.#founding.joined,
-      // The other listeners are the main thread's, and it says where they are.
+      // The main thread owns and advertises the other listeners.
       addresses: { http: '', peer: '', raft: this.#raftAddress },
       version,
       featureLevel: supportedFeatureLevel,
@@ -367,9 +368,9 @@ export class ConsensusLoop implements Consensus {
     })
   }
 
-  // The end
+  // Shutdown
 
-  /** A bug anywhere below ends the node: to go on with a state that can not be would be worse than to stop. */
+  /** Any exception stops the node, which is safer than continuing with an invalid state. */
   #guard(run: () => void): void {
     if (this.#ending !== undefined) return
     try {
@@ -392,7 +393,7 @@ export class ConsensusLoop implements Consensus {
     this.#events.failed(error)
   }
 
-  /** A leader lets another lead first, if that is done soon: then nobody has to wait out an election timeout. */
+  /** A leader first tries briefly to transfer leadership, so that the cluster need not wait for an election timeout. */
   async #leave(): Promise<void> {
     const self = this.#stored.nodeId
     const isLeader = this.#ending === undefined && this.#raftStatus?.role === 'leader'

@@ -6,8 +6,8 @@ import { decideRecovery } from './recovery.ts'
 import type { Recovered, Recovery } from './recovery.ts'
 
 /**
- * Brings the two stores of a node together. What is damaged is said, set aside, and replaced by what is surely true before
- * anything can come to depend on it; after a crash on the way the next start decides alike.
+ * Reconciles the log store with the snapshot store at startup. Corrupt data is logged, set aside and replaced by what
+ * is verified, before anything can depend on it. After a crash midway, the next start reaches the same decision.
  */
 export async function recoverStores(
   stored: StoredNode,
@@ -21,13 +21,13 @@ export async function recoverStores(
     if (lost !== null) log('error', 'snapshot-lost', { why: lost, startsFrom: 'the log, which goes back to entry 1' })
     return { stored, recovered }
   }
-  // A snapshot is taken for whole by its name, whoever made it: one that is condemned must not be found again.
+  // Snapshots are trusted by file name, so a condemned one must be moved out of the way.
   if (stored.damage?.condemned === true) await snapshots.setAside()
   const { snapshot, entries, hardState } = recovery.begin
   return { stored: await store.quarantine(recovery.begin), recovered: { snapshot, entries, hardState } }
 }
 
-/** What is to come of an opened log; the snapshots are opened here. */
+/** Opens the snapshot store, and decides how to recover the opened log. */
 export async function lookAtStores(
   stored: StoredNode,
   snapshots: SnapshotStore,

@@ -18,13 +18,13 @@ import type { MutableCounters } from './status-report.ts'
 import { decodeWatermarks, encodeWatermarks, type WatermarkMessage } from './watermark-codec.ts'
 
 /**
- * The links to the other nodes: which are open, which frame is which message, which message takes which lane. Foreign
- * bytes end here: what does not decode is counted, logged at most once a second, and goes no further.
+ * Tracks the open lanes to peers, encodes and decodes messages, and assigns each message to a lane. A frame that does
+ * not decode is counted, logged at most once a second, and dropped.
  */
 export class PeerLinks implements TransportEvents {
   readonly #options: PeerLinksOptions
   readonly #transport: Transport
-  /** Of whom a lane is open. `clusterId`: as its handshakes said. */
+  /** Peers with an open lane. `clusterId` comes from the handshake. */
   readonly #peers = new Map<
     NodeId,
     { readonly lanes: Set<string>; readonly clusterId: ClusterId | null; readonly level: number }
@@ -39,13 +39,13 @@ export class PeerLinks implements TransportEvents {
     this.#rejections = new Paced(options.clock)
   }
 
-  /** Peers whose every lane is open, sorted. */
+  /** Peers with all lanes open, sorted. */
   connected(): NodeId[] {
     const all = Object.keys(raftLanes).length
     return [...this.#peers].flatMap(([peer, { lanes }]) => (lanes.size === all ? [peer] : [])).sort()
   }
 
-  /** Peers any of whose lanes is open, sorted. */
+  /** Peers with at least one open lane, sorted. */
   reached(): NodeId[] {
     return [...this.#peers.keys()].sort()
   }
@@ -55,12 +55,12 @@ export class PeerLinks implements TransportEvents {
     return [...this.#peers].flatMap(([peer, { level }]) => (level < required ? [peer] : []))
   }
 
-  /** Peers that are of another cluster. */
+  /** Peers that belong to another cluster. */
   strangersTo(own: ClusterId): NodeId[] {
     return [...this.#peers].flatMap(([peer, { clusterId }]) => (clusterId !== null && clusterId !== own ? [peer] : []))
   }
 
-  /** False: the message provably did not leave. */
+  /** False means that the message was certainly not sent. */
   send(message: Message): boolean {
     return this.#send(message.to, laneOf[message.kind], this.#encode(message))
   }
@@ -79,8 +79,8 @@ export class PeerLinks implements TransportEvents {
   }
 
   /**
-   * Dials where the peer is now, and no longer where it was. Of too many the one learned longest ago gives way to whom there
-   * is no link: nodes come and go under ever new ids.
+   * Dials the peer's new address instead of its old one. At the limit, the oldest peer without a link is evicted,
+   * because nodes come and go under new ids.
    */
   learn(peer: NodeId, address: string): void {
     const before = this.#addresses.get(peer)
@@ -150,7 +150,7 @@ export class PeerLinks implements TransportEvents {
     if (fatal) this.#options.fatal(error)
   }
 
-  /** Counts a frame that nobody takes, and logs one of them a second. */
+  /** Counts a dropped frame, and logs at most one per second. */
   #reject(peer: NodeId, why: string): void {
     this.#options.counters.framesRejected += 1
     const count = this.#rejections.count()
@@ -166,12 +166,12 @@ export class PeerLinks implements TransportEvents {
     return true
   }
 
-  /** Unless another peer is there, too. */
+  /** Keeps dialing if another peer has the same address. */
   #undial(address: string): void {
     if (![...this.#addresses.values()].includes(address)) this.#transport.undial(address)
   }
 
-  /** What goes to several members alike is encoded once. */
+  /** Reuses the encoding when the same append request goes to several members. */
   #encode(message: Message): EncodedMessage {
     if (message.kind !== 'append-request') return encodeMessage(message)
     if (this.#lastAppend === null || !isSameAppend(this.#lastAppend.message, message))
@@ -196,20 +196,20 @@ export type PeerLinksOptions = {
   readonly message: (message: Message) => void
   readonly formingMessage: (from: NodeId, message: FormingMessage) => void
   readonly watermarks: (from: NodeId, message: WatermarkMessage) => void
-  /** A chunk's bytes are a view of its frame, which nobody else has. */
+  /** A chunk's bytes are a view of its frame, which nothing else references. */
   readonly snapshotMessage: (from: NodeId, message: SnapshotMessage) => void
-  /** Its process is gone, as its machine says. */
+  /** The peer's host reports that its process has exited. */
   readonly gone: (peer: NodeId) => void
-  /** The peer lets this node in no more, or not yet; `clusterId`: the formed cluster that it is of. */
+  /** The peer refused this node, which was removed or not yet added. `clusterId` is the peer's cluster. */
   readonly denied: (peer: NodeId, clusterId: ClusterId | null) => void
-  /** This node must not go on. */
+  /** This node must stop. */
   readonly fatal: (error: OperatingError) => void
 }
 
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
 type EncodedMessage = ReturnType<typeof encodeMessage>
 
-/** Entries are immutable and follow each other, so the ends tell what is between them. */
+/** Entries are immutable and contiguous, so comparing the first and last is enough. */
 function isSameAppend(a: AppendRequest, b: AppendRequest): boolean {
   return (
     a.term === b.term &&
@@ -222,7 +222,7 @@ function isSameAppend(a: AppendRequest, b: AppendRequest): boolean {
   )
 }
 
-/** What carries entries or proposals must not stand before a heartbeat. */
+/** Entries and proposals use their own lane, so that they cannot delay heartbeats. */
 const laneOf: Record<MessageKind, keyof typeof raftLanes> = {
   'pre-vote-request': 'ctl',
   'pre-vote-response': 'ctl',

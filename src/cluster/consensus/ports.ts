@@ -4,20 +4,20 @@ import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { AdmitPeer, PeerHello, Transport } from '../../net/transport/transport.ts'
 import type { ClusterId } from '../../model/ids.ts'
 
-/** All that the loop does not decide by itself comes in here: disk, network, time, chance. */
+/** The loop's external dependencies: disk, network, time and randomness. */
 export type ConsensusPorts = {
   readonly store: LogStore
   readonly snapshots: SnapshotStore
   readonly makeTransport: (link: { hello: () => PeerHello; admit: AdmitPeer; frameRejected: () => void }) => Transport
   readonly clock: Clock
-  /** Runs after the input that is there has been read: `setImmediate`. */
+  /** Runs the callback after pending I/O has been read, like `setImmediate`. */
   readonly afterIo: (run: () => void) => void
-  /** Of Raft's random numbers. */
+  /** Seeds Raft's random numbers. */
   readonly seed: number
   /** Random id of this process. */
   readonly boot: string
-  /** The new cluster's id, if this node comes to propose one. */
+  /** The cluster id to use if this node proposes the bootstrap. */
   readonly newClusterId: ClusterId
-  /** What is free on the disk of the data directory. */
+  /** Free space on the data directory's disk. */
   readonly freeBytes: () => Promise<number>
 }

@@ -5,16 +5,16 @@ import type { NodeId } from '../../model/ids.ts'
 import type { ConsensusEvents, QuarantineStatus } from './consensus.ts'
 
 /**
- * Says loudly, and once each, what must never pass in silence: that this node lost what it had promised, that it counts again,
- * and, of the leader, that a voter says so of itself.
+ * Logs each quarantine transition once: this node lost acknowledged data, this node has recovered, or (on the leader)
+ * another voter is recovering.
  */
 export class QuarantineReport {
   readonly #store: Pick<LogStore, 'lastQuarantine'>
   readonly #log: ConsensusEvents['log']
   #isRecovering: boolean
-  /** Of a loss that no file shows: Raft found it. */
+  /** A loss that Raft detected and that no file shows. */
   #found: Quarantine | null = null
-  /** Why it does not end by itself, and what to do; null: the others can end it. */
+  /** Why the quarantine cannot end by itself, and what to do. Null if the other voters can end it. */
   #wayOut: string | null = null
   /** The cause of the loss that Raft is about to report. */
   #cause: string | null = null
@@ -39,7 +39,7 @@ export class QuarantineReport {
     if (quarantine !== null && this.#isRecovering) this.#log('error', 'quarantined', { ...quarantine })
   }
 
-  /** This node joins with nothing: it recovers too, and has lost nothing by that. */
+  /** A node that joins with an empty log is also recovering, but has lost nothing. */
   joins(): void {
     this.#isRecovering = true
   }
@@ -73,7 +73,7 @@ export class QuarantineReport {
     this.#log('info', 'quarantine-ended', { why, lostUpTo, verified, term, leader, lastIndex })
   }
 
-  /** Without a majority of others nobody can tell what this node had: be it one voter, or two (raft/recovery.ts). */
+  /** Recovery needs a majority without this node, which one or two voters cannot provide (raft/recovery.ts). */
   #lookForWayOut({ id, configuration }: RaftStatus): void {
     const others = new Map(otherVoters(configuration, id).map((voter) => [voter, true]))
     const isEndless =
@@ -86,7 +86,7 @@ export class QuarantineReport {
       this.#log('error', 'quarantine-lasts', { wayOut: this.#wayOut })
   }
 
-  /** Learners that join recover too, without having lost anything. */
+  /** Ignores learners, because a joining learner recovers without having lost anything. */
   #lookAtPeers({ role, term, configuration, progress }: RaftStatus): void {
     const voters = [...configuration.voters, ...configuration.votersOutgoing]
     const recovering = progress.flatMap(({ node, isRecovering }) => (isRecovering ? [node] : []))

@@ -11,10 +11,10 @@ import { copyBytes, isIndex, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
 
 /**
- * Raft's messages as bytes: one frame type a kind, the payload `[term, ...fields]`. Sender and receiver are the
- * connection's and do not travel; neither do the indexes of entries, which follow the previous index without a gap. What
- * decodes is well-formed (R14): safe integers, terms that never fall, none above the sender's. Data is copied,
- * each entry's by itself: what lives on in a log must not keep a whole frame alive.
+ * Encodes Raft messages, with one frame type per kind and the payload `[term, ...fields]`. The connection implies the
+ * sender and receiver, and `prevIndex` implies the entry indexes. Decoded messages are well-formed (R13): integers are
+ * safe, and entry terms never decrease or exceed the sender's. Entry data is copied, so that the log does not keep
+ * whole frames alive.
  */
 export function encodeMessage(message: Message): { type: number; payload: Uint8Array } {
   return { type: frameTypes[message.kind], payload: pack([message.term, ...fieldsOf(message)]) }
@@ -75,7 +75,7 @@ function fieldsOf(message: Message): readonly PackedValue[] {
   }
 }
 
-/** Null: malformed. Fields behind those that are read here belong to newer versions. */
+/** Returns null if malformed. Trailing fields come from newer versions and are ignored. */
 function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBody | null {
   const [, a, b, c, d] = fields
   switch (type) {
@@ -101,7 +101,7 @@ function bodyOf(type: number, term: Term, fields: readonly unknown[]): MessageBo
     case frameTypes['heartbeat-request']:
       return isIndex(a) && isIndex(b) && isIndex(c) ? { kind: 'heartbeat-request', commit: a, read: b, match: c } : null
     case frameTypes['heartbeat-response']:
-      // Who does not speak of its disk has room.
+      // A missing disk flag means that the disk has room.
       if (!isIndex(a) || !(b === undefined || typeof b === 'boolean')) return null
       return { kind: 'heartbeat-response', read: a, isDiskFull: b ?? false, ...(c === true && { honorsLease: true }) }
     case frameTypes.propose: {
@@ -161,7 +161,10 @@ function unpackEntries(append: {
   return entries
 }
 
-/** One piece of memory for all that came together: it leaves the log about together, and each piece costs as much as an entry. */
+/**
+ * Entries of one request share a buffer: they leave the log at about the same time, and a buffer costs as much as an
+ * entry.
+ */
 function dataBytes(packed: readonly unknown[]): number {
   let bytes = 0
   for (const item of packed) if (Array.isArray(item) && item[4] instanceof Uint8Array) bytes += item[4].length
@@ -201,8 +204,8 @@ const refusalReasons: Record<RefusalReason, true> = {
 }
 
 /**
- * Only a proposal that entered no log is answered with a refusal, so that much is true whatever a newer version has against
- * it; and later it may have nothing against it.
+ * An unknown reason from a newer node becomes `overloaded`. That is safe, because a refused proposal entered no log and
+ * may succeed later.
  */
 function refusalReason(text: string): RefusalReason {
   return isRefusalReason(text) ? text : 'overloaded'
@@ -218,7 +221,7 @@ function isProposalId(value: unknown): value is ProposalId {
   return typeof value === 'string' && idPattern.test(value)
 }
 
-/** Entries that nobody waits for have the empty id. */
+/** Entries that no proposer awaits have an empty id. */
 function isEntryId(value: unknown): value is ProposalId {
   return value === '' || isProposalId(value)
 }

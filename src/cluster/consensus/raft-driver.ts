@@ -17,8 +17,9 @@ import type { MutableCounters } from './status-report.ts'
 import type { Ticker } from './ticker.ts'
 
 /**
- * Raft, once there is a log: it is told what comes in as it comes, and when all that was there has been read, what it wants is
- * done, in a fixed order. Requests leave at once, beside the write; what promises something leaves when that is durable (R1, R2).
+ * Drives the Raft core. Events are stepped as they arrive, and once pending I/O has been read, the effects are
+ * performed in a fixed order. Requests are sent in parallel with the disk write. Responses that promise something are
+ * sent only once it is durable (R1, R2).
  */
 export class RaftDriver {
   readonly snapshots: Snapshots
@@ -97,7 +98,7 @@ export class RaftDriver {
     }
   }
 
-  /** These are on the disk. */
+  /** Called when these batches are durable. */
   durable(persists: readonly Persist[]): void {
     for (const { seq, then } of persists) {
       this.tell({ kind: 'persisted', seq })
@@ -111,7 +112,7 @@ export class RaftDriver {
     this.tell({ kind: 'disk-full', isFull, spareBytes })
   }
 
-  /** Resolves when nothing is read or written any more, but by the writer. */
+  /** Resolves when all I/O has finished, except for the log writer's. */
   async end(): Promise<void> {
     await Promise.all([this.snapshots.end(), this.#scrub.end()])
   }
@@ -122,7 +123,7 @@ export class RaftDriver {
     this.#perform()
   }
 
-  /** Before anything that may rest on a lease. */
+  /** Must run before anything that may rely on a lease. */
   #noticeMissedTicks(): void {
     if (this.#options.ticker.takeMissed()) this.#raft.step({ kind: 'ticks-missed' })
   }
@@ -130,7 +131,7 @@ export class RaftDriver {
   #perform(): void {
     const { events, counters, changed, moved } = this.#options
     const { persist, send, sendSnapshot, restore, apply, reads, readsRefused, refused, status } = this.#raft.take()
-    // What leaves at once goes first: it has the longer way to a disk.
+    // Send first, because these messages have the longer path to a disk.
     for (const message of send) this.#send(message)
     if (persist !== null) this.#write(persist)
     for (const { peer, ...what } of sendSnapshot) this.snapshots.send(peer, what)
@@ -172,14 +173,14 @@ export type RaftDriverOptions = {
   readonly disk: DiskSpace
   readonly counters: MutableCounters
   readonly events: ConsensusEvents
-  /** Raft's status is another. */
+  /** Raft's status changed. */
   readonly changed: (status: RaftStatus) => void
   readonly rolledBack: (why: string) => void
-  /** Its log got on. */
+  /** The log advanced. */
   readonly moved: () => void
-  /** Runs it; what goes wrong in it ends the node. */
+  /** Runs the callback, and fails the node if it throws. */
   readonly guard: (run: () => void) => void
-  /** Nothing is said, sent or written any more. */
+  /** True once nothing may be sent, written or emitted. */
   readonly isEnding: () => boolean
   readonly failed: (error: unknown) => void
 }

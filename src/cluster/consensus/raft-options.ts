@@ -4,7 +4,9 @@ import type { ConsensusOptions } from './consensus.ts'
 import * as limits from './limits.ts'
 import type { Recovered } from './recovery.ts'
 
-/** How this node's Raft is made: what was recovered, the operator's settings in ticks, and the limits. */
+/**
+ * Builds the Raft core's options from the recovered state, the operator's settings (converted to ticks) and the limits.
+ */
 export function raftOptions(given: {
   readonly id: NodeId
   readonly seed: number

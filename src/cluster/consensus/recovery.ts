@@ -2,14 +2,14 @@ import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry, HardState } from '../raft/entry.ts'
 import type { QuarantinedLog, StoredNode } from '../storage/log-store.ts'
 
-/** What Raft starts from: the log, and a snapshot that is there and stands for what the log does not hold. */
+/** Raft's initial state: the log, and an existing snapshot that covers the entries before it. */
 export type Recovered = {
   readonly snapshot: SnapshotMeta | null
   readonly entries: readonly Entry[]
   readonly hardState: HardState
 }
 
-/** What the snapshot store found. `hasNamed`: the one that the log names is there and sound. */
+/** What the snapshot store found. `hasNamed`: the snapshot that the log refers to exists and is intact. */
 export type FoundSnapshots = {
   readonly newest: SnapshotMeta | null
   readonly damaged: readonly string[]
@@ -17,18 +17,22 @@ export type FoundSnapshots = {
 }
 
 /**
- * `start`: from what is stored; `lost` is a sentence when a snapshot was lost that the log can do without.
- * `quarantine`: something that this node promised may be lost, and it begins with what is surely true.
+ * `start`: use the stored state. `lost` describes a lost snapshot that the log does not need.
+ * `quarantine`: acknowledged data may be lost, so the node starts from what is verified.
  */
 export type Recovery =
   | { readonly kind: 'start'; readonly recovered: Recovered; readonly lost: string | null }
   | { readonly kind: 'quarantine'; readonly begin: QuarantinedLog }
 
 /**
- * Brings log and snapshots together after a start (R6). A snapshot becomes durable before the log hears of it, so a crash in
- * between leaves one that is newer than the log says: one that the log contains stands for its part of the log from now on;
- * one that the log does not reach was a leader's and was not installed, and will be offered again. Every other disagreement is
- * damage. Then surely true is what a sound snapshot stands for, since it was committed, and the sound entries that follow it.
+ * Reconciles the log with the snapshots at startup (R6).
+ *
+ * A snapshot becomes durable before the log refers to it, so a crash can leave a newer snapshot than the log names. If
+ * the log contains that snapshot's last entry, the snapshot is adopted. Otherwise it came from a leader, was never
+ * installed, and will be offered again.
+ *
+ * Any other mismatch is corruption. The node then keeps only an intact snapshot, whose contents were committed, and the
+ * intact entries that follow it.
  */
 export function decideRecovery(stored: StoredNode, found: FoundSnapshots): Recovery {
   const { entries, hardState, damage, snapshot: named } = stored
@@ -45,7 +49,7 @@ export function decideRecovery(stored: StoredNode, found: FoundSnapshots): Recov
 }
 
 function start({ snapshot, entries, hardState }: Recovered, lost: string | null = null): Recovery {
-  // The stored commit index is a hint and may lag; what a snapshot holds was committed.
+  // The stored commit index is a hint that may lag. Everything in a snapshot was committed.
   const commit = Math.max(hardState.commit, snapshot?.index ?? 0)
   return { kind: 'start', recovered: { snapshot, entries, hardState: { ...hardState, commit } }, lost }
 }
@@ -64,7 +68,7 @@ function quarantine(stored: StoredNode, snapshot: SnapshotMeta | null, why: stri
   }
 }
 
-/** The entries that come after the snapshot, if they are of the log that it stands for; without one, those from entry 1 on. */
+/** The entries that continue the snapshot's log. Without a snapshot, the entries must start at index 1. */
 function following(entries: readonly Entry[], snapshot: SnapshotMeta | null): readonly Entry[] {
   const first = entries[0]?.index
   if (snapshot === null) return first === 1 ? entries : []
@@ -72,7 +76,7 @@ function following(entries: readonly Entry[], snapshot: SnapshotMeta | null): re
   return isNext || isIn(entries, snapshot) ? entries.filter(({ index }) => index > snapshot.index) : []
 }
 
-/** A node that joins with nothing may have had its id before, and be counted on for what it has forgotten. */
+/** A node that joins with an empty log may have used its id before, and have forgotten what it acknowledged. */
 function ofJoiner({ joined, entries, hardState }: StoredNode): HardState {
   return joined !== null && entries.length === 0 ? { ...hardState, isRecovering: true } : hardState
 }

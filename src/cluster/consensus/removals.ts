@@ -5,10 +5,10 @@ import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ConsensusEvents } from './consensus.ts'
 
-/** Who was removed hears it: its lanes end once that is committed, and when it dials again it is told why. */
+/** Disconnects a member once its removal is committed. When it redials, the refusal tells it why. */
 export class Removals {
   readonly #options: RemovalsOptions
-  /** Of the last committed configuration, and of this process. */
+  /** The last committed configuration that this process has seen. */
   #members: Configuration | null = null
 
   constructor(options: RemovalsOptions) {
@@ -28,15 +28,17 @@ export class Removals {
 }
 
 /**
- * Whether this node was removed: since it heard a leader last, so many voters of the last configuration that it knows to be
- * committed have denied it that no majority of them can know it. Some may deny it because they lag behind its coming; but
- * those that have the entry by which it came are a majority, so among so many there is one that has gone beyond it.
+ * Detects that this node was removed. That is the case when, since it last heard from a leader, so many voters of its
+ * last known committed configuration have denied it that the rest are no majority.
+ *
+ * A lagging voter may deny it because it has not seen the node being added. But a majority has that entry, so at least
+ * one of the denying voters has a later configuration.
  */
 export class Denials {
   readonly #removed: () => void
   readonly #by = new Set<NodeId>()
   #status: RaftStatus | null = null
-  /** The last that this process knew to be committed. */
+  /** The last configuration that this process knew to be committed. */
   #members: Configuration | null = null
 
   constructor(removed: () => void) {
@@ -48,7 +50,7 @@ export class Denials {
     if (this.#status === null || members === null) return
     const { id, configuration, leader, isRecovering } = this.#status
     if (isRecovering || leader !== null) return
-    // Who joins knows of no configuration that it is in, or not that one is committed: it waits to be let in.
+    // A joining node is in no committed configuration that it knows of, and keeps waiting for admission.
     if (members.voters.length === 0 || (isMember(configuration, id) && !isMember(members, id))) return
     this.#by.add(peer)
     const denials = new Map([...this.#by].map((voter) => [voter, false]))
@@ -66,7 +68,6 @@ export class Denials {
   }
 }
 
-/** Says how to come back. */
 export function removedError(node: NodeId): OperatingError {
   return new OperatingError(
     'removed',

@@ -12,9 +12,11 @@ import type { Snapshots } from './snapshots.ts'
 import type { MutableCounters } from './status-report.ts'
 
 /**
- * Reads log and snapshot once more while the node runs, slice by slice and never while writes wait, so that damage is found
- * while the others are sound. A damaged entry is written again as Raft has it in memory; a damaged snapshot is replaced by a
- * new one. What can not be mended, or is damaged again and again, ends the node: its next start repairs it.
+ * Verifies the log and snapshot in the background, so that corruption is found while the other nodes are intact. It
+ * works in slices, and never while writes are waiting.
+ *
+ * A corrupt entry is rewritten from Raft's in-memory log, and a corrupt snapshot is replaced by a new one. Corruption
+ * that is unrepairable or keeps recurring stops the node, which then repairs itself at its next start.
  */
 export class Scrub {
   readonly #options: ScrubOptions
@@ -22,15 +24,15 @@ export class Scrub {
   #reading: Promise<unknown> | undefined
   #wakeUp = (): void => undefined
   #roundBytes = 0
-  /** Of the last whole round; 0: there was none. */
+  /** Size of the last complete round, or 0. */
   #lastRoundBytes = 0
-  /** Ends of rounds until there is a rest again: after damage one round is read whole at once. */
+  /** Round ends left before pacing resumes. After corruption, one whole round runs at full speed. */
   #hurriedEnds = 0
   #mended: Range[] = []
   #isResting = false
-  /** The snapshot is read before the next slice. */
+  /** Verify the snapshot before the next slice. */
   #isSnapshotNext = false
-  /** Read on suspicion already: what happens to it later, the rounds find. */
+  /** Already verified on suspicion. The regular rounds detect any later corruption. */
   #suspected: SnapshotMeta | null = null
   #ended = false
 
@@ -38,12 +40,12 @@ export class Scrub {
     this.#options = options
   }
 
-  /** The first slice comes later: at the start all was read. */
+  /** Delays the first slice, because startup has just read everything. */
   start(): void {
     this.#rest(scrubRoundMs / 100)
   }
 
-  /** The snapshot could not be sent: it is read now, and not at the end of the round. */
+  /** Verifies the snapshot now rather than at the end of the round, because sending it failed. */
   suspectSnapshot(): void {
     const { current } = this.#options.snapshots
     if (current === null || current === this.#suspected || this.#ended) return
@@ -54,7 +56,7 @@ export class Scrub {
     this.#rest(0)
   }
 
-  /** Resolves when nothing is read any more. */
+  /** Resolves when the read in progress has finished. */
   async end(): Promise<void> {
     this.#ended = true
     this.#timer?.cancel()
@@ -89,7 +91,7 @@ export class Scrub {
   async #read<Answer>(reading: Promise<Answer>): Promise<Answer> {
     this.#reading = reading.catch(() => undefined)
     const answer = await reading
-    // Whoever ended this waits for the disk only; nothing is made of what it said.
+    // After `end`, the result is discarded and the scrub never resumes.
     return this.#ended ? await new Promise<never>(() => undefined) : answer
   }
 
@@ -155,14 +157,14 @@ export class Scrub {
     this.#isSnapshotNext = false
     if (current === null) return
     const verdict = await this.#read(files.verify(current, () => this.#pause()).catch((error: unknown) => ({ error })))
-    // It may have gone while it was read, since there is a newer one.
+    // A newer snapshot may have replaced it during the read.
     if (verdict === null || snapshots.current !== current) return
     if (typeof verdict !== 'string') throw verdict.error
     this.#found(verdict)
     snapshots.replace(current)
   }
 
-  /** Between two pieces of a snapshot. Rejects when there is to be no other. */
+  /** Waits between two pieces of a snapshot. Rejects once the scrub has ended. */
   async #pause(): Promise<void> {
     const { writer, clock } = this.#options
     let hasRested = this.#hurriedEnds > 0
@@ -194,12 +196,12 @@ export type ScrubOptions = {
   readonly log: ConsensusEvents['log']
 }
 
-/** `changed`: Raft has decided otherwise there, so it is to be read again. `gone`: nobody has those entries any more. */
+/** `changed`: a queued write affects the range, so it must be read again. `gone`: the entries were compacted. */
 type Rewritten = 'written' | 'changed' | 'gone'
 
 type Range = { readonly first: Index; readonly last: Index }
 
-/** A range without entries stands for the records that are none. */
+/** An empty range stands for the records other than entries. */
 function overlap(a: Range, b: Range): boolean {
   const areEmpty = a.first > a.last && b.first > b.last
   return areEmpty || (a.first <= b.last && b.first <= a.last)

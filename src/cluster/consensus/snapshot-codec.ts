@@ -8,30 +8,30 @@ import { snapshotBytesMax, snapshotChunkBytesMax } from '../../net/wire/limits.t
 import { copyBytes, cutText, isIndex, isText, pack, unpack } from '../../net/wire/pack.ts'
 
 /**
- * What is said on the `bulk` lane. The receiver pulls: each `snapshot-resume` asks for one chunk, so no more than one is
- * ever on its way, and a transfer whose connection broke goes on where the receiver's disk ends. `transfer` is minted by
- * the sender for each offer and comes back, so that an answer to an earlier offer is known as one.
+ * The snapshot transfer protocol on the `bulk` lane. The receiver pulls: each `snapshot-resume` requests one chunk, so
+ * at most one is in flight, and a broken transfer resumes from what the receiver has stored. The sender assigns a new
+ * `transfer` id to each offer, so that responses to earlier offers can be ignored.
  */
 export type SnapshotMessage =
   | {
       readonly kind: 'snapshot-offer'
       readonly transfer: number
-      /** The leader's. */
+      /** The leader's term. */
       readonly term: Term
       readonly snapshot: SnapshotMeta
-      /** Bytes of the whole as stored. */
+      /** Size of the stored snapshot, in bytes. */
       readonly size: number
     }
-  /** The chunk from this offset on is wanted. */
+  /** Requests the chunk at this offset. */
   | { readonly kind: 'snapshot-resume'; readonly transfer: number; readonly offset: number }
   | {
       readonly kind: 'snapshot-chunk'
       readonly transfer: number
       readonly offset: number
-      /** A view of the received bytes once decoded: copy what is kept. */
+      /** After decoding, a view of the received bytes. Copy it to retain it. */
       readonly bytes: Uint8Array
     }
-  /** Whole, verified and durable at the receiver, or not needed there any more. */
+  /** The receiver has the whole snapshot verified and durable, or no longer needs it. */
   | { readonly kind: 'snapshot-end'; readonly transfer: number }
   | { readonly kind: 'snapshot-refuse'; readonly transfer: number; readonly why: string }
 

@@ -7,13 +7,14 @@ import type { ConsensusEvents } from './consensus.ts'
 import type { MutableCounters } from './status-report.ts'
 
 /**
- * A leader's snapshot on its way to this node: asks for chunk after chunk from where its disk ends, one at a time, and tells
- * Raft when all of it is durable. One is received at a time, the last that was offered; what was there of another is lost.
+ * Receives a leader's snapshot. It requests one chunk at a time, resuming from what is on disk, and notifies Raft once
+ * the whole snapshot is durable. A new offer replaces the transfer in progress, and discards a different partial
+ * snapshot.
  */
 export class SnapshotReceiving {
   readonly #options: SnapshotReceivingOptions
   #inbound: Inbound | null = null
-  /** Came while the store was at work. */
+  /** An offer that arrived while the store was busy. */
   #next: { readonly from: NodeId; readonly offer: Offer } | null = null
   #atWork: Promise<void> | undefined
 
@@ -79,7 +80,7 @@ export class SnapshotReceiving {
     this.#options.send(from, { kind: 'snapshot-resume', transfer: offer.transfer, offset })
   }
 
-  /** It is whole and durable here, or this node has all that it stands for. */
+  /** The snapshot is complete and durable, or this node already has everything that it covers. */
   #complete({ from, offer }: Inbound): void {
     const { send, received, log } = this.#options
     this.#inbound = null
@@ -108,7 +109,7 @@ export type SnapshotReceivingOptions = {
   readonly term: () => Term
   readonly commitIndex: () => Index
   readonly received: (received: { from: NodeId; term: Term; snapshot: SnapshotMeta }) => void
-  /** Whether so many bytes are let onto the disk. */
+  /** Whether the disk has room for this many bytes. */
   readonly hasRoomFor: (bytes: number) => boolean
   readonly failed: (error: unknown) => void
   readonly counters: MutableCounters
@@ -117,5 +118,5 @@ export type SnapshotReceivingOptions = {
 
 type Offer = SnapshotMessage & { readonly kind: 'snapshot-offer' }
 
-/** `offset`: of the chunk that was asked for; -1: none was yet. */
+/** `offset` is that of the requested chunk, or -1 before the first request. */
 type Inbound = { readonly from: NodeId; readonly offer: Offer; offset: number }

@@ -9,23 +9,23 @@ import type { MutableCounters } from './status-report.ts'
 import { snapshotBytesPerSecond, snapshotChunkBytes, snapshotFailTimeouts, snapshotOfferTimeouts } from './limits.ts'
 
 /**
- * Snapshots on their way to other nodes, one a peer. The receiver asks for each chunk, so one is on its way at a time; all
- * together keep to a rate. A lost answer or a broken connection is answered by a new offer, after which the receiver says
- * where to go on. What does not move for long has failed, and Raft is told so.
+ * Sends snapshots, at most one per peer. The receiver requests each chunk, and all transfers share one rate limit.
+ * After a lost response or a broken connection the offer is repeated, and the receiver replies with its offset. A
+ * transfer that stalls for too long is reported to Raft as failed.
  */
 export class SnapshotSending {
   readonly #options: SnapshotSendingOptions
   readonly #outbound = new Map<NodeId, Outbound>()
   #transfers = 0
   #ticks = 0
-  /** When the rate allows the next chunk, monotonic ms. */
+  /** Monotonic time at which the rate limit allows the next chunk. */
   #freeAtMs = -Infinity
 
   constructor(options: SnapshotSendingOptions) {
     this.#options = options
   }
 
-  /** Those that are still being read from. */
+  /** The snapshots that are being sent. */
   get snapshots(): readonly SnapshotMeta[] {
     return [...this.#outbound.values()].map(({ snapshot }) => snapshot)
   }
@@ -72,7 +72,7 @@ export class SnapshotSending {
     }
   }
 
-  /** A connection on which a transfer may go on. */
+  /** Resumes a transfer on the new connection. */
   laneOpened(peer: NodeId): void {
     const outbound = this.#outbound.get(peer)
     if (outbound?.state === 'offered') this.#offerAgain(outbound)
@@ -101,7 +101,7 @@ export class SnapshotSending {
     for (const peer of this.#outbound.keys()) this.#drop(peer)
   }
 
-  /** Not before the disk has said how long it is. */
+  /** Does nothing until the snapshot's size has been read. */
   #offerAgain(outbound: Outbound): void {
     if (outbound.size > 0) this.#offer(outbound)
   }
@@ -126,7 +126,7 @@ export class SnapshotSending {
       void this.#reading(outbound, async () => {
         const { bytes } = await store.readChunk(snapshot, offset, snapshotChunkBytes)
         if (!this.#isCurrent(outbound)) return
-        // If it does not leave, the next offer brings the receiver's answer to where it is.
+        // If the chunk is lost, the receiver's response to the next offer restores the offset.
         outbound.state = 'offered'
         outbound.saidAtTick = this.#ticks
         send(peer, { kind: 'snapshot-chunk', transfer, offset, bytes })
@@ -142,7 +142,7 @@ export class SnapshotSending {
     }
   }
 
-  /** Raft hears of it a while later, since it may begin again at once. */
+  /** Raft is notified after a delay, because it may retry immediately. */
   #fail(outbound: Outbound, why: unknown): void {
     const { peer, snapshot } = outbound
     outbound.timer?.cancel()
@@ -166,7 +166,7 @@ export type SnapshotSendingOptions = {
   readonly clock: Clock
   readonly electionTicks: number
   readonly send: (to: NodeId, message: SnapshotMessage) => void
-  /** While this node leads: what Raft knows of the member. */
+  /** The leader's replication progress for the member. */
   readonly progressOf: (peer: NodeId) => MemberProgress | undefined
   readonly failed: (peer: NodeId) => void
   readonly counters: MutableCounters
@@ -177,13 +177,13 @@ type Outbound = {
   readonly peer: NodeId
   readonly term: Term
   readonly snapshot: SnapshotMeta
-  /** As stored; 0 until that is read. */
+  /** Size of the stored snapshot, or 0 until it has been read. */
   size: number
-  /** Of the newest offer. */
+  /** The id of the latest offer. */
   transfer: number
-  /** 'offered': the receiver's word is awaited, 'delivered': Raft's. 'failed': Raft hears of it soon. */
+  /** `offered` awaits the receiver, and `delivered` awaits Raft. `failed` is about to be reported to Raft. */
   state: 'offered' | 'reading' | 'delivered' | 'failed'
-  /** When it last got ahead, and when something was last said, either way. */
+  /** Ticks of the last progress, and of the last message in either direction. */
   movedAtTick: number
   saidAtTick: number
   timer: Timer | null

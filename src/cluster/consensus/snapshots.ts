@@ -14,28 +14,28 @@ import { StateFeed } from './state-feed.ts'
 import type { MutableCounters } from './status-report.ts'
 
 /**
- * All about snapshots that the loop has to do for a started Raft: asks the state machine for one when the log has grown,
- * makes it durable before Raft hears of it, gives it to the state machine and to other nodes, and deletes what is older once
- * the log stands on a newer one; also one that turns out to be damaged. A failed write ends the node (R11).
+ * Manages snapshots for a running Raft. It requests one from the state machine when the log has grown, and makes it
+ * durable before telling Raft. It delivers snapshots to the state machine and to peers, deletes those that a newer one
+ * supersedes, and replaces a corrupt one. A failed write stops the node (R10).
  */
 export class Snapshots {
   readonly #options: SnapshotsOptions
   readonly #feed: StateFeed
   readonly #sending: SnapshotSending
   readonly #receiving: SnapshotReceiving
-  /** Entries, and their bytes, that were committed since the newest snapshot was asked for, or restored. */
+  /** Entries and bytes committed since the last snapshot was requested or restored. */
   #entries = 0
   #bytes = 0
-  /** 'asked': the state machine is at it. 'saving': its bytes are being written. */
+  /** `asked`: the state machine is encoding it. `saving`: it is being written. */
   #state: 'waiting' | 'asked' | 'saving' = 'waiting'
   #saving: Promise<void> | undefined
-  /** What the log on the disk stands on. */
+  /** The snapshot that the log on disk is based on. */
   #current: SnapshotMeta | null
-  /** It was found damaged: another takes its place, be it of the same index. `isAsked`: the state machine was asked for it. */
+  /** A corrupt snapshot to be replaced, possibly at the same index. `isRequested`: the replacement was requested. */
   #damaged: { readonly snapshot: SnapshotMeta; isAsked: boolean } | null = null
-  /** The last one had so many bytes, for which there was no room; null: it had. */
+  /** Size of the last snapshot if the disk had no room for it. */
   #bytesWithoutRoom: number | null = null
-  /** What is older goes; all but what is being sent has, up to `#prunedUpTo`. */
+  /** Snapshots older than this are to be deleted. Up to `#prunedUpTo`, only those being sent remain. */
   #toPrune: SnapshotMeta | null = null
   #prunedUpTo: Index = 0
   #pruning: Promise<void> | undefined
@@ -74,18 +74,18 @@ export class Snapshots {
     })
   }
 
-  /** What the log on the disk stands on; null: it goes back to entry 1. */
+  /** The snapshot that the log on disk is based on, or null if the log starts at entry 1. */
   get current(): SnapshotMeta | null {
     return this.#current
   }
 
-  /** That one is damaged: a new one is asked for at once. */
+  /** Requests an immediate replacement for a corrupt snapshot. */
   replace(damaged: SnapshotMeta): void {
     this.#damaged = { snapshot: damaged, isAsked: false }
     this.#ask()
   }
 
-  /** The state machine begins anew from it. */
+  /** Resets the state machine to this snapshot. */
   restore(snapshot: SnapshotMeta): void {
     this.#entries = 0
     this.#bytes = 0
@@ -114,7 +114,7 @@ export class Snapshots {
       this.#bytesWithoutRoom = bytes.length
       return events.log('error', 'snapshot-without-room', { index, bytes: bytes.length })
     }
-    // Asked again when as much was committed once more.
+    // The next request follows after another full interval of entries.
     if (bytes.length > stateBytesMax) {
       return events.log('error', 'snapshot-too-large', { index, bytes: bytes.length, limit: stateBytesMax })
     }
@@ -122,7 +122,7 @@ export class Snapshots {
     this.#saving = this.#save(snapshot, bytes)
   }
 
-  /** These are on the disk: what the log stands on now makes older snapshots useless. */
+  /** Called when these batches are durable. The log's new base snapshot makes older ones obsolete. */
   durable(persists: readonly Persist[]): void {
     for (const { install, compact } of persists) this.#toPrune = compact?.snapshot ?? install ?? this.#toPrune
     this.#current = this.#toPrune ?? this.#current
@@ -145,7 +145,7 @@ export class Snapshots {
     if (this.#bytesWithoutRoom !== null) this.#ask()
   }
 
-  /** Resolves when nothing is read or written any more. */
+  /** Resolves when all I/O has finished. */
   async end(): Promise<void> {
     this.#ended = true
     this.#sending.end()
@@ -158,7 +158,7 @@ export class Snapshots {
     const isLost = damaged !== null && !damaged.isAsked && damaged.snapshot === this.#current
     const isOwed = this.#bytesWithoutRoom !== null && hasRoomFor(this.#bytesWithoutRoom)
     const isDue = isLost || isOwed || this.#entries >= snapshotEntries || this.#bytes >= logBytesMax / 2
-    // A state machine that is not where the log is has nothing to give, and the count would begin anew for nothing.
+    // A state machine that awaits a restore has nothing to snapshot, and the request would reset the counts in vain.
     if (!isDue || this.#state !== 'waiting' || this.#feed.isRestoring || this.#ended) return
     this.#state = 'asked'
     if (this.#damaged !== null) this.#damaged.isAsked = true
@@ -187,7 +187,7 @@ export class Snapshots {
     }
   }
 
-  /** What is being sent stays until it is there, or that has failed. */
+  /** A snapshot that is being sent is kept until the transfer ends. */
   #prune(): void {
     const newest = this.#toPrune
     if (newest === null || this.#pruning !== undefined || this.#ended) return
@@ -206,23 +206,23 @@ export class Snapshots {
   }
 }
 
-/** The rest of what a snapshot may be long is its head's and its configuration's. */
+/** Leaves room for the snapshot's header and configuration. */
 const stateBytesMax = snapshotBytesMax - 2 * 1024 * 1024
 
 export type SnapshotsOptions = Pick<ConsensusOptions, 'snapshotEntries' | 'logBytesMax'> & {
   readonly store: SnapshotStore
-  /** What the log stands on at the start. */
+  /** The log's base snapshot at startup. */
   readonly current: SnapshotMeta | null
   readonly clock: Clock
   readonly raft: Raft
   readonly counters: MutableCounters
-  /** Whether a file of that length is let onto the disk. */
+  /** Whether the disk has room for a file of this size. */
   readonly hasRoomFor: (bytes: number) => boolean
   readonly electionTicks: number
   readonly events: Pick<ConsensusEvents, 'restore' | 'committed' | 'snapshotWanted' | 'log'>
   readonly send: (to: NodeId, message: SnapshotMessage) => void
   readonly step: (event: RaftEvent) => void
-  /** One could not be sent: it may be damaged here. */
+  /** A transfer failed, so the local snapshot may be corrupt. */
   readonly suspected: () => void
   readonly failed: (error: unknown) => void
 }

@@ -3,12 +3,12 @@ import type { ConsensusEvents } from './consensus.ts'
 import type { MutableCounters } from './status-report.ts'
 
 /**
- * Tells of a disk that stands still: from when a write takes longer than half an election timeout, which is when Raft looks
- * for another leader, until it has ended. What follows from it, Raft decides by itself.
+ * Logs and counts disk stalls. A stall begins when a write takes longer than half an election timeout, which is when
+ * Raft looks for another leader, and ends with that write. Raft reacts to stalls on its own.
  */
 export class StallWatch {
   readonly #options: StallWatchOptions
-  /** The longest that the oldest write was seen to wait; null: the disk does not stand still. */
+  /** The longest wait seen in the current stall, or null if there is no stall. */
   #stalledMs: number | null = null
 
   constructor(options: StallWatchOptions) {
@@ -39,7 +39,7 @@ export class StallWatch {
 }
 
 export type StallWatchOptions = {
-  /** For how long the oldest write that has not ended waits. */
+  /** The age of the oldest unfinished write. */
   readonly oldestMs: () => number
   readonly limitMs: number
   readonly counters: MutableCounters

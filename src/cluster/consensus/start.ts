@@ -3,7 +3,7 @@ import { ConsensusLoop } from './loop.ts'
 import { recoverStores } from './opening.ts'
 import type { ConsensusPorts } from './ports.ts'
 
-/** Opens the stores of a node and starts consensus on what they hold. Errors leave nothing open. */
+/** Opens a node's stores and starts consensus from their contents. On failure, it closes them again. */
 export async function startConsensus(
   options: ConsensusOptions,
   events: ConsensusEvents,

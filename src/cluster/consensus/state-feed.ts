@@ -4,8 +4,8 @@ import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import type { ConsensusEvents } from './consensus.ts'
 
 /**
- * What the state machine hears, in order: where it begins anew, then what was committed from there on. While a snapshot is
- * read from the disk the entries behind it wait here; they are in Raft's log anyway, which is bounded.
+ * Delivers snapshots and committed entries to the state machine in order. While a snapshot is read from disk, later
+ * entries are held here. They are also in Raft's log, which is bounded.
  */
 export class StateFeed {
   readonly #options: StateFeedOptions
@@ -18,7 +18,7 @@ export class StateFeed {
     this.#options = options
   }
 
-  /** The state machine has not heard yet where it begins. */
+  /** True until the pending snapshot has been delivered. */
   get isRestoring(): boolean {
     return this.#begins !== null
   }
@@ -35,7 +35,7 @@ export class StateFeed {
     else for (const entry of entries) this.#held.push(entry)
   }
 
-  /** Tells nothing more; resolves when nothing is read any more. */
+  /** Stops delivering, and resolves when the read in progress has finished. */
   async end(): Promise<void> {
     this.#ended = true
     await this.#reading
@@ -50,7 +50,7 @@ export class StateFeed {
           return null
         })
         if (this.#ended) return
-        // A newer one may have come meanwhile, and this one be deleted already.
+        // A newer snapshot may have arrived meanwhile, and this one may already be deleted.
         if (bytes === null || this.#begins !== snapshot) continue
         const entries = this.#held
         this.#begins = null
@@ -70,7 +70,7 @@ export class StateFeed {
 export type StateFeedOptions = {
   readonly store: SnapshotStore
   readonly events: Pick<ConsensusEvents, 'restore' | 'committed'>
-  /** The state machine has heard all that was held up. */
+  /** Called after the snapshot and the held entries have been delivered. */
   readonly restored: () => void
   readonly failed: (error: unknown) => void
 }

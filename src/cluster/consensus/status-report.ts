@@ -4,7 +4,7 @@ import { statusIntervalMs, statusMovedMs, statusRefreshMs } from './limits.ts'
 
 type Gauges = 'loopDelayMs' | 'oldestWriteMs' | 'syncP99Ms' | 'diskFreeBytes'
 
-/** What the loop's parts count as they go. The gauges are read when a status is made. */
+/** The counters that the loop's parts update. Gauges are read when a status is built. */
 export type MutableCounters = { -readonly [Key in Exclude<keyof ConsensusCounters, Gauges>]: number }
 
 export function newCounters(): MutableCounters {
@@ -35,9 +35,9 @@ export function newCounters(): MutableCounters {
 }
 
 /**
- * When to push a status: at once after a change, but not again within 50 ms; while the log gets on four times a second, since
- * each status costs as much as a write; and each second for the counters' sake. News of who leads is never held back:
- * somebody may wait for it.
+ * Schedules status updates. A change is pushed immediately, but at most every 50 ms. Log progress is pushed four times
+ * a second, because a status costs as much as a write. Counters are refreshed every second. A leader change is never
+ * delayed, because callers may be waiting for it.
  */
 export class StatusReport {
   readonly #clock: Clock

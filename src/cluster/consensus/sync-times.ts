@@ -1,7 +1,7 @@
 import type { Clock } from '../../std/clock.ts'
 import { syncTimesMax, syncWindowMs } from './limits.ts'
 
-/** How long synced writes took lately: a ring of the newest, of which those within the window count. */
+/** A ring buffer of the durations of recent synced writes. */
 export class SyncTimes {
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #endedAtMs = new Float64Array(syncTimesMax).fill(-Infinity)
@@ -12,7 +12,7 @@ export class SyncTimes {
     this.#clock = clock
   }
 
-  /** One has ended now. Returns how long it took, ms. */
+  /** Records a write that has just finished, and returns its duration in ms. */
   add(startedAtMs: number): number {
     const endedAtMs = this.#clock.monotonic()
     const tookMs = endedAtMs - startedAtMs
@@ -22,7 +22,7 @@ export class SyncTimes {
     return tookMs
   }
 
-  /** 99 of 100 took no longer; 0: none ended within the window. */
+  /** The 99th percentile within the window, or 0 if it is empty. */
   get p99Ms(): number {
     const sinceMs = this.#clock.monotonic() - syncWindowMs
     const tookMs = this.#tookMs.filter((_, at) => (this.#endedAtMs[at] ?? -Infinity) >= sinceMs).sort()

@@ -11,9 +11,9 @@ import type { ConsensusEvents, ConsensusStarted, ConsensusStatus } from './conse
 import type { Secrets } from '../../model/handshake.ts'
 
 /**
- * What passes between the main thread and the consensus thread, in order. Commands and entries travel in blocks, because a
- * clone of many small objects costs more than all the rest of a message; errors as their code and text, since a clone would
- * lose what they are.
+ * The ordered messages between the main thread and the consensus thread. Commands and entries are packed into blocks,
+ * because cloning many small objects would dominate the cost. Errors are sent as code and text, because cloning loses
+ * their class.
  */
 export type ToThread =
   | { readonly kind: 'propose'; readonly block: CommandBlock }
@@ -31,8 +31,8 @@ export type ToThread =
 export type Command = { readonly id: ProposalId; readonly data: Uint8Array }
 
 /**
- * Some commands. The memory goes with the message and is neither cloned nor copied, which takes half as long even for one
- * small command: numbers of 64 bits, of each its length; then the data of all.
+ * A batch of commands. `memory` holds each command's length as a 64-bit number, followed by all their data. It is
+ * transferred rather than cloned, which halves the time even for one small command.
  */
 export type CommandBlock = { readonly ids: readonly ProposalId[]; readonly memory: ArrayBuffer }
 
@@ -55,15 +55,15 @@ export type FromThread =
     }
   | { readonly kind: 'failed'; readonly error: PlainError }
 
-/** So many proposals have reached the loop since it was last told: there is room for others. */
+/** Proposals that reached the loop since the last report, and so no longer count against the port's limits. */
 export type Taken = { readonly count: number; readonly bytes: number }
 
-/** As a CommandBlock, of entries that follow each other. The numbers of each: its length, term, kind and time. */
+/** Like a CommandBlock, for consecutive entries. Each has four numbers: length, term, kind and time. */
 export type EntryBlock = CommandBlock & { readonly firstIndex: Index }
 
 export type PlainError = { readonly code: ErrorCode; readonly message: string; readonly cause: string | null }
 
-/** In small blocks: one of them is in memory as long as any of its commands, and of those some may be refused. */
+/** Blocks are small because any one command keeps its whole block in memory, even if the others are refused. */
 export function packCommands(commands: readonly Command[]): CommandBlock[] {
   return inBlocks(commands, commandBlockBytesMax).map((block) => {
     const { memory, numbers } = joined(block, 1)
@@ -72,7 +72,7 @@ export function packCommands(commands: readonly Command[]): CommandBlock[] {
   })
 }
 
-/** Their data are views of the block. */
+/** The commands' data are views of the block. */
 export function unpackCommands({ ids, memory }: CommandBlock): Command[] {
   const numbers = new Float64Array(memory, 0, ids.length)
   let end = numbers.byteLength
@@ -83,7 +83,7 @@ export function unpackCommands({ ids, memory }: CommandBlock): Command[] {
   })
 }
 
-/** The same bytes alone in a buffer that can change hands: copied only where they share theirs. */
+/** Returns the bytes in a transferable buffer of their own. Copies only if they share their buffer. */
 export function ownBytes(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   const { buffer } = bytes
   const isAlone = buffer instanceof ArrayBuffer && bytes.byteLength === buffer.byteLength
@@ -94,7 +94,7 @@ export function packEntries(entries: readonly Entry[]): EntryBlock[] {
   return inBlocks(entries, entryBlockBytesMax).map(packBlock)
 }
 
-/** Their data are views of the block. */
+/** The entries' data are views of the block. */
 export function unpackEntries({ firstIndex, ids, memory }: EntryBlock): Entry[] {
   const numbers = new Float64Array(memory, 0, ids.length * entryNumbers)
   let end = numbers.byteLength
@@ -131,7 +131,7 @@ const entryBlockBytesMax = 1024 * 1024
 
 const entryNumbers = 4
 
-/** Of at most so many bytes of data, but at least one part each. */
+/** Each block has at most `bytesMax` of data, or a single larger part. */
 function inBlocks<Part extends { readonly data: Uint8Array }>(
   parts: readonly Part[],
   bytesMax: number,
@@ -164,7 +164,7 @@ function packBlock(entries: readonly Entry[]): EntryBlock {
   return { firstIndex: entries[0]?.index ?? 0, ids: entries.map(({ id }) => id), memory }
 }
 
-/** The memory of a block with its data; its numbers are still to be written. */
+/** Allocates a block and copies the data into it. The caller fills in the numbers. */
 function joined(
   parts: readonly { readonly data: Uint8Array }[],
   numbersEach: number,

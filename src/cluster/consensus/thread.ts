@@ -12,8 +12,8 @@ import type { Command, FromThread, Taken, ToThread } from './thread-messages.ts'
 import type { Secrets } from '../../model/handshake.ts'
 
 /**
- * Consensus in a thread of its own, so that nothing the main thread does can delay a heartbeat. The same port as the loop's;
- * a thread that dies is a failure of the node. Runs from the built files only: a worker can not load TypeScript.
+ * Runs consensus in a worker thread, so that the main thread cannot delay heartbeats. If the thread dies, the node
+ * fails. This works only from the built files, because a worker cannot load TypeScript.
  */
 export function startConsensusThread(options: ConsensusOptions, events: ConsensusEvents): Promise<ConsensusStarted> {
   const worker = new Worker(new URL('../consensus/worker.js', import.meta.url), {
@@ -25,7 +25,7 @@ export function startConsensusThread(options: ConsensusOptions, events: Consensu
   return attachThread(worker, events)
 }
 
-/** Takes over a worker that speaks as consensus/worker does; resolves once it has started. */
+/** Attaches to a worker that implements the protocol of worker.ts, and resolves once it has started. */
 export function attachThread(worker: Worker, events: ConsensusEvents): Promise<ConsensusStarted> {
   return new ConsensusThread(worker, events).started
 }
@@ -35,16 +35,16 @@ class ConsensusThread implements Consensus {
   readonly #events: ConsensusEvents
   readonly #started = deferred<ConsensusStarted>()
   readonly #exited = deferred<void>()
-  /** Posted when what has come in from outside has been read, in one message each: requests of many sockets gather. */
+  /** Commands and reads are posted after pending I/O has been read, which batches the requests of many sockets. */
   #outbox: Command[] = []
   #readsOutbox: number[] = []
   #applied: Index = 0
   #toldApplied: Index = 0
   #applyTimer: NodeJS.Timeout | undefined
   #flushIsDue = false
-  /** Asked for and not answered. */
+  /** Unanswered read requests. */
   readonly #reads = new Set<number>()
-  /** Handed in and not yet known to have reached the loop: bounded, since a port is not. */
+  /** Proposals not yet known to have reached the loop. Bounded here, because a MessagePort has no limit. */
   #underWay = { proposals: 0, bytes: 0 }
   #state: 'starting' | 'running' | 'failed' | 'stopping' | 'exited' = 'starting'
 
@@ -94,7 +94,7 @@ class ConsensusThread implements Consensus {
     else this.#applyTimer ??= setTimeout(() => this.#tellApplied(), appliedLagMs)
   }
 
-  /** The bytes are handed over: the caller has them no more. */
+  /** Transfers the bytes to the thread. The caller must not use them afterwards. */
   saveSnapshot({ index, bytes }: { readonly index: Index; readonly bytes: Uint8Array }): void {
     if (this.#state !== 'running') return
     const own = ownBytes(bytes)
@@ -164,7 +164,7 @@ class ConsensusThread implements Consensus {
     this.#underWay = { proposals: this.#underWay.proposals - count, bytes: this.#underWay.bytes - bytes }
   }
 
-  /** After stop or failure nothing but log lines is passed on. */
+  /** After a stop or failure, only log lines are forwarded. */
   get #isHeard(): boolean {
     return this.#state === 'starting' || this.#state === 'running'
   }
@@ -178,7 +178,7 @@ class ConsensusThread implements Consensus {
   #flush(): void {
     const [commands, ids] = [this.#outbox, this.#readsOutbox]
     this.#flushIsDue = false
-    // What was handed in and never left stays without an outcome, as what was lost on its way.
+    // Unsent proposals get no outcome, as if they had been lost in transit.
     if (this.#state !== 'running') return
     this.#outbox = []
     this.#readsOutbox = []
@@ -186,7 +186,7 @@ class ConsensusThread implements Consensus {
     for (const block of packCommands(commands)) this.#post({ kind: 'propose', block }, [block.memory])
   }
 
-  /** Not at once: the thread would be woken for what it needs only as a measure of how far the state machine lags. */
+  /** Batched to avoid waking the thread, which needs the index only to measure the state machine's lag. */
   #tellApplied(): void {
     clearTimeout(this.#applyTimer)
     this.#applyTimer = undefined
@@ -208,7 +208,7 @@ class ConsensusThread implements Consensus {
     else this.#events.failed(failure)
   }
 
-  /** Resolves when the thread is gone; one that does not end by itself is made to. */
+  /** Resolves when the thread has exited, terminating it after a deadline. */
   async #end(): Promise<void> {
     if (this.#state === 'exited') return
     this.#post({ kind: 'stop' })

@@ -2,8 +2,8 @@ import { assert } from '../../std/assert.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 
 /**
- * Gives the beat. A pause of the process makes one late tick, not many, and what the sockets hold by then is read first: a
- * node that slept must not campaign against heartbeats that already lie in its buffers (R12).
+ * Generates Raft ticks. A process pause produces one late tick rather than a burst, and pending input is read first, so
+ * that a resumed node does not campaign while heartbeats wait in its socket buffers (R11).
  */
 export class Ticker {
   readonly #options: TickerOptions
@@ -29,14 +29,14 @@ export class Ticker {
     this.#timer?.cancel()
   }
 
-  /** Whether, since it was last asked, time has passed that no tick tells of, or will. */
+  /** Whether time has passed since the last call that no tick accounts for. */
   takeMissed(): boolean {
     const hasMissed = this.#hasMissed || this.#isLate
     this.#hasMissed = false
     return hasMissed
   }
 
-  /** By how much a tick came late at most since this was last asked, ms: the delay of this thread's event loop. */
+  /** The longest tick delay since the last call, which is this thread's event loop delay. */
   takeLateMs(): number {
     const lateMs = this.#lateMs
     this.#lateMs = 0
@@ -71,7 +71,7 @@ export class Ticker {
     if (!this.#running) return
     const nowMs = this.#options.clock.monotonic()
     this.#lateMs = Math.max(this.#lateMs, nowMs - this.#dueMs)
-    // Of a late one, the next ones follow at their interval.
+    // After a late tick, restart the schedule from now.
     if (this.#isLate) this.#dueMs = nowMs
     this.#options.tick()
     if (this.#running) this.#arm()
@@ -80,7 +80,7 @@ export class Ticker {
 
 export type TickerOptions = {
   readonly clock: Clock
-  /** Runs after the input that is there has been read. */
+  /** Runs the callback after pending I/O has been read. */
   readonly afterIo: (run: () => void) => void
   readonly tickMs: number
   readonly tick: () => void

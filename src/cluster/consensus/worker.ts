@@ -22,8 +22,8 @@ import { ownBytes, packEntries, toPlainError, unpackCommands } from './thread-me
 import type { FromThread, Taken, ToThread } from './thread-messages.ts'
 
 /**
- * The consensus thread's entry: the loop over the real disk and the real network, and a port to the main thread. It ends
- * by itself once it was stopped, because nothing is left in it.
+ * Entry point of the consensus thread. It runs the loop on the real disk and network, and connects it to the main
+ * thread. After a stop, the thread exits because it has no handles left.
  */
 const port = portToMainThread()
 const options = workerData as ConsensusOptions
@@ -33,7 +33,7 @@ const outbox = new CommitOutbox({
     for (const block of packEntries(entries)) post({ kind: 'committed', block, taken: takeTaken() }, [block.memory])
   },
 })
-/** Proposals that have reached the loop, not told yet. */
+/** Proposals that reached the loop and are not yet reported to the main thread. */
 let taken: Taken = { count: 0, bytes: 0 }
 let transport: WebSocketTransport | undefined
 let featureLevel = 1
@@ -88,7 +88,7 @@ function receive(consensus: Consensus, message: ToThread): void {
   }
 }
 
-/** A message of its own would wake the main thread at every turn. */
+/** Batched, because a separate message would wake the main thread on every turn. */
 function took(count: number, bytes: number): void {
   taken = { count: taken.count + count, bytes: taken.bytes + bytes }
   if (taken.count >= takenProposalsMax || taken.bytes >= takenBytesMax) post({ kind: 'taken', taken: takeTaken() })
@@ -100,7 +100,7 @@ function takeTaken(): Taken {
   return told
 }
 
-/** Nothing holds the thread after this. */
+/** Releases the last handles, so that the thread exits. */
 function leave(): void {
   outbox.end()
   port.close()
@@ -150,7 +150,7 @@ function makePorts(): ConsensusPorts {
         clock: realClock,
         random,
         heartbeatMs,
-        // A peer that is silent for longer than this is not led by us either.
+        // A peer that is silent for an election timeout is unreachable for Raft too.
         livenessMs: electionTimeoutMs,
         handshakeTimeoutMs: Math.max(transportDefaults.handshakeTimeoutMs, 2 * electionTimeoutMs),
       })),
@@ -168,7 +168,7 @@ function portToMainThread(): MessagePort {
   return parentPort
 }
 
-/** What is handed over is not copied, and gone from here. */
+/** Buffers in `transfer` are moved to the main thread, not copied. */
 function post(message: FromThread, handedOver: readonly ArrayBuffer[] = []): void {
   port.postMessage(message, handedOver)
 }

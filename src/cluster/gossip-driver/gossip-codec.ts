@@ -18,9 +18,9 @@ import { isIndex, isText, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
 
 /**
- * Gossip's messages as bytes: one frame type a kind, the payload `[node, generation, incarnation, address, to, claims,
- * ...fields]`. Sender and receiver travel, so that the driver can hold them against the handshake's. What decodes has the
- * types and the lengths of texts that it should; the budgets of whole messages are the core's to check.
+ * Encodes gossip messages, with one frame type per kind and the payload `[node, generation, incarnation, address, to,
+ * claims, ...fields]`. The sender and receiver are included so that they can be checked against the handshake. Decoding
+ * validates types and text lengths. The core checks the size budgets of whole messages.
  */
 export function encodeGossipMessage(message: GossipMessage): { type: number; payload: Uint8Array } {
   const { from, to, claims } = message
@@ -65,7 +65,7 @@ function fieldsOf(body: GossipBody): readonly PackedValue[] {
   }
 }
 
-/** Null: malformed. Fields behind those that are read here belong to newer versions. */
+/** Returns null if malformed. Trailing fields come from newer versions and are ignored. */
 function bodyOf(type: number, [a, b]: readonly unknown[]): GossipBody | null {
   switch (type) {
     case frameTypes.ping:
@@ -125,7 +125,7 @@ function digestEntryOf([owner, generation, state, gauges]: readonly unknown[]): 
   return { owner, generation, state, gauges }
 }
 
-/** The entries lie flat behind the numbers of their delta: key, value and version one after the other. */
+/** Entries are flattened after the delta's numbers: key, value, version, key, ... */
 function packDelta({ owner, generation, state, gauges }: Delta): PackedValue {
   const { since, upTo, forgottenUpTo, entries } = state ?? emptyState
   const values = entries.flatMap(({ key, value, version }) => [key, value, version])
@@ -140,7 +140,7 @@ function deltaOf([owner, generation, packedState, packedGauges]: readonly unknow
   return state === undefined || gauges === undefined ? null : { owner, generation, state, gauges }
 }
 
-/** Undefined: malformed. */
+/** Returns undefined if malformed. */
 function stateOf(packed: unknown): StateDelta | undefined {
   if (!Array.isArray(packed)) return undefined
   const [since, upTo, forgottenUpTo, ...flat] = packed as readonly unknown[]
@@ -155,7 +155,7 @@ function stateOf(packed: unknown): StateDelta | undefined {
   return { since, upTo, forgottenUpTo, entries }
 }
 
-/** Undefined: malformed. */
+/** Returns undefined if malformed. */
 function gaugesOf(packed: unknown): GaugeDelta | undefined {
   if (!Array.isArray(packed)) return undefined
   const [version, ...flat] = packed as readonly unknown[]
@@ -169,7 +169,7 @@ function gaugesOf(packed: unknown): GaugeDelta | undefined {
   return { version, entries }
 }
 
-/** Null: it is no list, or one of its items is malformed. */
+/** Returns null if the value is not a list or has a malformed item. */
 function listOf<T>(packed: unknown, itemOf: (item: readonly unknown[]) => T | null): T[] | null {
   if (!Array.isArray(packed)) return null
   const items: T[] = []
@@ -185,6 +185,6 @@ function isId(value: unknown): value is NodeId {
   return typeof value === 'string' && isNodeId(value)
 }
 
-/** Their places travel; new ones come at the end. */
+/** The list positions go on the wire, so append new statuses at the end. */
 const statuses: readonly MemberStatus[] = ['alive', 'suspect', 'dead', 'left']
 const emptyState: StateDelta = { since: 0, upTo: 0, forgottenUpTo: 0, entries: [] }

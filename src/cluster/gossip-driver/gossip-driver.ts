@@ -22,9 +22,9 @@ import { GossipLinks } from './gossip-links.ts'
 import type { GossipLinksOptions } from './gossip-links.ts'
 
 /**
- * Drives the gossip core: gives it the beat and what came over the lane `gossip`, and performs what it asks for, at once and
- * in its order. A message counts only if it names the process that has proven itself on its connection. A late beat means
- * that this node did not run: what has come meanwhile is read first, and the core is told to doubt itself.
+ * Drives the gossip core: feeds it ticks and frames from the `gossip` lane, and performs its effects immediately and in
+ * order. A message is accepted only if its sender is the process that authenticated the connection. A late tick means
+ * that this node was paused, so pending input is read first and the core is told of the missed ticks.
  */
 export class GossipDriver {
   readonly #options: GossipDriverOptions
@@ -57,7 +57,7 @@ export class GossipDriver {
     this.#arm()
   }
 
-  /** The lane to the peer has opened. */
+  /** Called when the lane to the peer opens. */
   opened(hello: PeerHello): void {
     this.#links.opened(hello)
   }
@@ -66,7 +66,7 @@ export class GossipDriver {
     if (this.#links.closed(peer)) this.#step({ kind: 'link-down', peer })
   }
 
-  /** The peer's machine refuses connections to where it listened. */
+  /** Called when the peer's host refuses connections to its address. */
   gone(peer: NodeId): void {
     this.#step({ kind: 'link-down', peer })
   }
@@ -84,12 +84,12 @@ export class GossipDriver {
     this.#step({ kind: 'message', message })
   }
 
-  /** Whom to speak to first, and where, instead of the earlier list. */
+  /** Replaces the list of initial contacts. */
   setContacts(contacts: readonly Contact[]): void {
     this.#step({ kind: 'contacts', contacts })
   }
 
-  /** To whom the lane stays open though nothing is said, instead of the earlier ones. */
+  /** Replaces the set of nodes whose lanes stay open while idle. */
   keepOpen(nodes: ReadonlySet<NodeId>): void {
     this.#links.keep(nodes)
   }
@@ -102,24 +102,26 @@ export class GossipDriver {
     this.#step({ kind: 'set-gauges', gauges })
   }
 
-  /** Told of everything that happens to members. */
+  /** Subscribes to membership events. */
   onMember(listener: (event: MemberEvent) => void): void {
     this.#listeners.push(listener)
   }
 
-  /** Told of each value that another node says of itself from now on, and of those that are gone. */
+  /** Subscribes to future changes and deletions of other nodes' values. */
   onChange(listener: (change: KeyChange) => void): void {
     this.#changeListeners.push(listener)
   }
 
-  /** Told when another member says that this process is none any more, or has said so; gossip has ended then. */
+  /**
+   * Calls the listener when gossip ends because this process was removed or superseded, or at once if it already has.
+   */
   onEnded(listener: (phase: 'removed' | 'superseded') => void): void {
     this.#endListeners.push(listener)
     const { phase } = this.#core.status()
     if (phase === 'removed' || phase === 'superseded') listener(phase)
   }
 
-  /** The process of the node that is known counts as left: an operator has removed the node. */
+  /** Marks the node's known process as left, after an operator removed the node. */
   remove(node: NodeId): void {
     this.#step({ kind: 'remove', node })
   }
@@ -128,7 +130,7 @@ export class GossipDriver {
     return this.#core.members()
   }
 
-  /** What the node, or this one, says of itself. */
+  /** The values that a node publishes. It may be this node. */
   said(node: NodeId): { readonly state: ReadonlyMap<string, string>; readonly gauges: ReadonlyMap<string, number> } {
     return { state: this.#core.state(node), gauges: this.#core.gauges(node) }
   }
@@ -143,7 +145,7 @@ export class GossipDriver {
     return { ...core, ...this.#links.counters, ...this.#counters, messagesRefused, openNow: this.#links.openCount }
   }
 
-  /** Says goodbye; resolves when enough members have been told, or the time is over. */
+  /** Announces that this node is leaving. Resolves when enough members have been told, or on timeout. */
   async leave(timeoutMs: number): Promise<void> {
     if (!this.#isRunning) return
     this.#left ??= deferred()
@@ -194,7 +196,7 @@ export class GossipDriver {
     }
   }
 
-  /** Returns what provably did not leave. */
+  /** Returns the messages that were certainly not sent. */
   #perform(): GossipMessage[] {
     const { send, members, changed, refused, status } = this.#core.take()
     const unsent = send.filter((message) => !this.#links.send(message))
@@ -227,26 +229,26 @@ export class GossipDriver {
 
 export type GossipDriverOptions = Pick<GossipLinksOptions, 'transport'> & {
   readonly node: NodeId
-  /** Of this start of the node. */
+  /** This process's boot generation. */
   readonly generation: number
-  /** `HOST:PORT` of this node's peer listener, as others reach it. */
+  /** The advertised `HOST:PORT` of this node's peer listener. */
   readonly address: string
   readonly seed: number
   readonly probeIntervalMs: number
   readonly probeTimeoutMs: number
   readonly clock: Clock
-  /** Runs after the input that is there has been read. */
+  /** Runs the callback after pending I/O has been read. */
   readonly afterIo: (run: () => void) => void
   readonly log: Log
 }
 
-/** Monotone since the start, except where the name says otherwise. */
+/** Counters since startup, except for the gauge `openNow`. */
 export type GossipTraffic = {
   messagesIn: number
   bytesIn: number
   messagesOut: number
   bytesOut: number
-  /** Lanes that are open. */
+  /** The number of open lanes. */
   openNow: number
 }
 

@@ -6,9 +6,9 @@ import type { NodeId } from '../../model/ids.ts'
 import { encodeGossipMessage } from './gossip-codec.ts'
 
 /**
- * The lane `gossip` to each peer: opened when there is something to say, closed when long nothing was said either way, and
- * kept open to and from voters, so that their probes wait for no handshake. What is said meanwhile waits a moment; what
- * could not leave in it is handed back.
+ * Manages the `gossip` lane to each peer. Lanes open on demand and close when idle, but those to and from voters stay
+ * open so that their probes need no handshake. Messages wait briefly for a lane to open, and are returned if it does
+ * not.
  */
 export class GossipLinks {
   readonly #options: GossipLinksOptions
@@ -25,17 +25,16 @@ export class GossipLinks {
     return this.#counters
   }
 
-  /** Lanes that are open now. */
   get openCount(): number {
     return this.#open.size
   }
 
-  /** The nodes to which the lane is to stay open, instead of the earlier ones. */
+  /** Replaces the set of nodes whose lanes stay open. */
   keep(nodes: ReadonlySet<NodeId>): void {
     this.#kept = nodes
   }
 
-  /** False: the message did not leave this node, and will not. */
+  /** False means that the message was not sent and never will be. */
   send(message: GossipMessage): boolean {
     const { to } = message
     if (this.#open.has(to)) return this.#write(message)
@@ -51,7 +50,7 @@ export class GossipLinks {
     for (const { message } of dialled?.waiting.splice(0) ?? []) this.#write(message)
   }
 
-  /** True: it broke, rather than being closed because nobody used it. */
+  /** Returns true if the lane broke, as opposed to being closed as idle. */
   closed(node: NodeId): boolean {
     const link = this.#open.get(node)
     this.#open.delete(node)
@@ -60,14 +59,14 @@ export class GossipLinks {
     return link !== undefined && this.#now() - link.usedAtMs < (idleMs * 4) / 5
   }
 
-  /** Something came; returns the generation with which the peer has proven itself on this connection. */
+  /** Records incoming traffic, and returns the generation that the peer authenticated with. */
   heard(node: NodeId): number | undefined {
     const link = this.#open.get(node)
     if (link !== undefined) link.usedAtMs = this.#now()
     return link?.generation
   }
 
-  /** Opens what is to be kept, closes what is idle, and returns what has waited too long for a connection. */
+  /** Opens the kept lanes, closes idle ones, and returns the messages that waited too long for a connection. */
   tick(): GossipMessage[] {
     for (const node of this.#kept) if (!this.#open.has(node)) this.#dial(node)
     const nowMs = this.#now()
@@ -98,7 +97,7 @@ export class GossipLinks {
     return true
   }
 
-  /** Null: nobody knows where the node is, or too many are dialled already. */
+  /** Returns null if the node's address is unknown, or too many nodes are being dialed. */
   #dial(node: NodeId): Dialled | null {
     const address = this.#options.addressOf(node)
     const before = this.#dialled.get(node)
@@ -130,7 +129,7 @@ export type GossipLinksOptions = {
   readonly transport: Pick<Transport, 'dial' | 'undial' | 'send' | 'disconnect'>
   readonly clock: Pick<Clock, 'monotonic'>
   readonly addressOf: (node: NodeId) => string | undefined
-  /** A message waits so long for a connection: an answer that comes later than a probe's time-out is none. */
+  /** How long a message waits for a connection. A response after the probe timeout would be useless. */
   readonly waitMs: number
 }
 
@@ -143,11 +142,11 @@ type Dialled = {
   readonly waiting: { readonly message: GossipMessage; readonly atMs: number }[]
 }
 
-/** Messages that wait for one connection. */
+/** Maximum messages queued per connection. */
 const waitingMax = 16
-/** Dialled at once beside those that are kept. */
+/** Maximum nodes dialed at once. Kept lanes are exempt. */
 const dialledMax = 256
-/** A lane on which nothing was said for so long is closed, where it is not to be kept. */
+/** A lane that is not kept closes after being idle for this long. */
 const idleMs = 30_000
-/** Who does not answer the dialling for so long is dialled again only when there is something new to say. */
+/** Dialing stops after this time without success, until there is another message to send. */
 const dialMsMax = 3000

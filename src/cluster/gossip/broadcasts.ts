@@ -3,8 +3,8 @@ import { claimBytes } from './messages.ts'
 import type { Claim } from './messages.ts'
 
 /**
- * Claims that still have to be passed on, on the back of messages (SWIM paper 4.1): what was told least goes first, each so
- * many times at most. One claim for each member: a newer one takes the place of the older. So it is bounded by the members.
+ * The queue of claims to piggyback on messages (SWIM paper 4.1). The least transmitted go first, and each is sent a
+ * bounded number of times. A newer claim about a member replaces the older one, so the member count bounds the queue.
  */
 export class Broadcasts {
   readonly #byNode = new Map<NodeId, Broadcast>()
@@ -27,7 +27,7 @@ export class Broadcasts {
     this.#byNode.delete(node)
   }
 
-  /** Claims for one message, without any about `except`; each is counted as told. */
+  /** Takes the claims for one message, skipping any about `except`, and counts their transmission. */
   take({ bytesMax, transmitsMax, except }: { bytesMax: number; transmitsMax: number; except: NodeId }): Claim[] {
     const waiting = [...this.#byNode.values()].sort((a, b) => a.transmits - b.transmits || b.order - a.order)
     const taken: Claim[] = []
@@ -47,7 +47,7 @@ export class Broadcasts {
 
 type Broadcast = { readonly claim: Claim; transmits: number; readonly order: number }
 
-/** SWIM paper 4.1: enough, with high probability, to reach all of `nodes`. */
+/** Enough transmissions to reach all `nodes` with high probability (SWIM paper 4.1). */
 export function transmitsMax(retransmitMult: number, nodes: number): number {
   return retransmitMult * Math.ceil(Math.log10(nodes + 1))
 }

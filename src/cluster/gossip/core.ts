@@ -23,8 +23,9 @@ import { OwnValues } from './own-values.ts'
 import type { Probe, Relay } from './probing.ts'
 
 /**
- * What the parts of the gossip core share: this node's own standing, the members, the key-values and what waits to be said.
- * The parts (membership, probing, exchange, spreading) are functions of it; gossip.ts gives them the events.
+ * The state of the gossip core: this node's own status, the members, the key-values and the pending output. The other
+ * modules (membership, probing, exchange, spreading) are functions over a Core, and gossip.ts dispatches events to
+ * them.
  */
 export class Core {
   readonly options: GossipOptions
@@ -38,25 +39,25 @@ export class Core {
   readonly keyValues = new KeyValues()
 
   phase: GossipPhase = 'running'
-  /** Of this process. Never falls; only this node raises it. */
+  /** Never decreases, and only this process raises it. */
   incarnation = 0
-  /** Ticks since the start. */
+  /** Ticks since startup. */
   tick = 0
   contacts: readonly Contact[] = []
 
-  /** The probe of this protocol period, while it is open. */
+  /** The outstanding probe of this protocol period. */
   probe: Probe | null = null
-  /** Pings on behalf of others, by the number of ours. */
+  /** Pings on behalf of other nodes, keyed by this node's sequence number. */
   readonly relays = new Map<number, Relay>()
-  /** Whom to probe in the rest of this round (SWIM 4.3): every live member once in each, in an order of its own. */
+  /** The remaining probe targets of this round (SWIM 4.3). Each round visits all live members in a new random order. */
   round: NodeId[] = []
-  /** Whose links broke: they are probed out of turn. */
+  /** Members whose links broke. They are probed out of turn. */
   readonly urgent = new Set<NodeId>()
   wasUrgent = false
   nextProbeTick: number
   nextNewsTick = 0
   nextDigestTick: number
-  /** Until this tick state is new here, and digests go out faster. */
+  /** After a state change, digests are sent more often until this tick. */
   hotUntilTick = 0
   nextExchangeTick: number
   nextReconnectTick = 0
@@ -72,7 +73,7 @@ export class Core {
     membersRefused: 0,
   }
 
-  /** Since the last take. */
+  /** Output since the last `take`. */
   sent: GossipMessage[] = []
   memberEvents: MemberEvent[] = []
   changed: KeyChange[] = []
@@ -88,14 +89,14 @@ export class Core {
     this.generation = generation
     this.random = new Random(seed)
     this.own = new OwnValues(generation)
-    // Nodes that start together do not speak in step; and answers to an earlier process are not taken for ours.
+    // Random offsets desynchronize nodes that start together, and keep acks to an earlier process from matching.
     this.nextProbeTick = 1 + this.random.below(probeTicks)
     this.nextDigestTick = 1 + this.random.below(digestTicks)
     this.nextExchangeTick = 1 + this.random.below(exchangeTicks)
     this.#seq = this.random.below(2 ** 31)
   }
 
-  /** This node and the live members. */
+  /** The number of live members, including this node. */
   get nodes(): number {
     return this.members.live().length + 1
   }
@@ -126,12 +127,12 @@ export class Core {
     return { node, generation, incarnation, status, address, by, age: isLive(member) ? 0 : this.tick - sinceTick }
   }
 
-  /** Whoever is accused is told so first, by everyone who speaks to it (Lifeguard 4.3, "buddy system"). */
+  /** Every message to a suspected or dead member starts with that claim (Lifeguard 4.3, "buddy system"). */
   send(to: NodeId, body: GossipBody): void {
     this.#send(to, body, this.#accusationOf(to))
   }
 
-  /** What is known of the node, to the node itself: an earlier process of it learns that there is a later one. */
+  /** Tells a node what is known about it, so that an earlier process learns that it was superseded. */
   sendStanding(member: Member): void {
     this.#send(member.node, { kind: 'news' }, this.claimOf(member))
   }
@@ -145,7 +146,7 @@ export class Core {
     this.sent.push(message)
   }
 
-  /** So many of the list, at random, each once; all of it when it is not longer. */
+  /** A random sample without replacement, or the whole list shuffled if it is shorter than `count`. */
   pick<T>(list: readonly T[], count: number): T[] {
     const rest = [...list]
     const picked: T[] = []

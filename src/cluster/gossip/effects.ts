@@ -1,58 +1,66 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { GossipMessage, MemberStatus } from './messages.ts'
 
-/** What the gossip core is told. */
+/** The input of the gossip core. */
 export type GossipEvent =
-  /** One unit of time; all the core's times count them. Messages that have come in are told before it. */
+  /** One unit of time. Deliver received messages before it. */
   | { readonly kind: 'tick' }
-  /** Time has passed that no tick told of or will: this node was paused or starved, and has to doubt itself. */
+  /** Time passed without ticks, because this node was paused or starved. That worsens its local health. */
   | { readonly kind: 'ticks-missed'; readonly ticks: number }
   | { readonly kind: 'message'; readonly message: GossipMessage }
-  /** A message of `send` provably did not leave this node. */
+  /** A message from `send` certainly did not leave this node. */
   | { readonly kind: 'unsent'; readonly message: GossipMessage }
-  /** The connection to the peer broke or was refused (not: was closed as idle). A reason to probe it now, never to call it dead. */
+  /**
+   * The connection to the peer broke or was refused, as opposed to closed as idle. Triggers a probe, but never proves
+   * death.
+   */
   | { readonly kind: 'link-down'; readonly peer: NodeId }
-  /** Whom to speak to first, and where: the seeds and Raft's directory, instead of the earlier list. They are not members by that. */
+  /**
+   * Replaces the initial contacts, which come from the seeds and the replicated directory. Contacts are not members.
+   */
   | { readonly kind: 'contacts'; readonly contacts: readonly Contact[] }
   | { readonly kind: 'set-state'; readonly key: string; readonly value: string }
   | { readonly kind: 'delete-state'; readonly key: string }
-  /** All gauges of this node, instead of the earlier ones. */
+  /** Replaces all gauges of this node. */
   | { readonly kind: 'set-gauges'; readonly gauges: ReadonlyMap<string, number> }
-  /** Say goodbye: ends in the phase `left`. */
+  /** Starts a graceful leave, which ends in the phase `left`. */
   | { readonly kind: 'leave' }
-  /** An operator removed the node: the process of it that is known counts as left, whether it runs or not. */
+  /** An operator removed the node. Its known process counts as left, even if it is still running. */
   | { readonly kind: 'remove'; readonly node: NodeId }
 
 export type Contact = { readonly node: NodeId; readonly address: string }
 
-/** What the core wants done. */
+/** The output of the gossip core. */
 export type GossipEffects = {
-  /** In order, at once, each at most once; any may be lost. */
+  /** Send immediately, in order and at most once. Any may be lost. */
   readonly send: readonly GossipMessage[]
   readonly members: readonly MemberEvent[]
-  /** Of other nodes only. */
+  /** Changes of other nodes' values only. */
   readonly changed: readonly KeyChange[]
-  /** What was asked for and not done. */
+  /** Local writes that were rejected. */
   readonly refused: readonly KeyRefusal[]
-  /** Set when it changed since the last take. */
+  /** Set if it changed since the last `take`. */
   readonly status: GossipStatus | null
 }
 
 export type MemberEvent = {
   /**
-   * `joined`: a process that was not known, in the place of any earlier one of the node. `suspect`, then `refuted` or `dead`.
-   * `alive`: it was found dead, and showed that it lives. `left`: by itself or removed. `forgotten`: long dead, reaped.
+   * - `joined`: a new process, which replaces any earlier one of that node.
+   * - `suspect`: followed by `refuted` or `dead`.
+   * - `alive`: a member that was declared dead has proven to be alive.
+   * - `left`: it left or was removed.
+   * - `forgotten`: it was reaped after being gone for a long time.
    */
   readonly kind: 'joined' | 'alive' | 'suspect' | 'refuted' | 'dead' | 'left' | 'forgotten'
   readonly node: NodeId
   readonly generation: number
   readonly incarnation: number
   readonly address: string
-  /** Who said so. */
+  /** The source of the claim. */
   readonly by: NodeId
 }
 
-/** A value of a member changed; null: it is gone, with the key or with the member. */
+/** A member's value changed. Null means that the key was deleted or the member is gone. */
 export type KeyChange = {
   readonly owner: NodeId
   readonly generation: number
@@ -68,31 +76,31 @@ export type KeyRefusal = {
 }
 
 /**
- * `removed`: another member says that this process has left, which it has not: an operator removed it. `superseded`: a later
- * start of this node is about, or was: also one of the same generation that said goodbye itself. In these, and in `left`, the
- * core does nothing more.
+ * `removed`: another member claims that this process has left, which means that an operator removed it.
+ * `superseded`: a later generation of this node exists or existed, or another process of the same generation has left.
+ * In these phases and in `left`, the core ignores all events.
  */
 export type GossipPhase = 'running' | 'leaving' | 'left' | 'removed' | 'superseded'
 
 export type GossipStatus = {
   readonly phase: GossipPhase
-  /** 0: healthy, to 7: this node is slow or badly connected (Lifeguard's local health multiplier). */
+  /** Lifeguard's local health multiplier, from 0 (healthy) to 7 (slow or badly connected). */
   readonly health: number
   readonly incarnation: number
-  /** Of other nodes. */
+  /** Counts of the other nodes. */
   readonly members: Readonly<Record<MemberStatus, number>>
   readonly keys: { readonly state: number; readonly gauges: number }
 }
 
-/** Since the start, for metrics. */
+/** Counters since startup, for metrics. */
 export type GossipCounters = {
   probes: number
   probesFailed: number
   indirectProbes: number
   refutations: number
-  /** Not well formed, or of a size beyond the limits; nothing of it was heeded. */
+  /** Messages that were dropped as malformed or oversized. */
   messagesRefused: number
-  /** There was no room for another member. */
+  /** New members that were ignored at the member limit. */
   membersRefused: number
 }
 
@@ -105,10 +113,10 @@ export type MemberView = {
   readonly sinceTick: number
 }
 
-/** How the core is made. All times are ticks. */
+/** All durations are in ticks. */
 export type GossipOptions = GossipTiming & {
   readonly id: NodeId
-  /** Of this start of the node: higher than that of any earlier one, so no claim about those touches it. */
+  /** The boot generation. It exceeds all earlier ones, so claims about them do not affect this process. */
   readonly generation: number
   /** `HOST:PORT` of this node's peer listener. */
   readonly address: string
@@ -118,37 +126,37 @@ export type GossipOptions = GossipTiming & {
 export type GossipTiming = {
   /** SWIM's protocol period: one member is probed in each. */
   readonly probeTicks: number
-  /** After so long without an answer others are asked to probe; less than `probeTicks`. */
+  /** Time without an ack before indirect probes start. Less than `probeTicks`. */
   readonly probeTimeoutTicks: number
-  /** How many others (k). */
+  /** The number of indirect probes (SWIM's k). */
   readonly indirectProbes: number
   /** See suspicion.ts. */
   readonly suspicionMult: number
   readonly suspicionMaxMult: number
-  /** Each claim is passed on `retransmitMult` * ceil(log10(nodes + 1)) times. */
+  /** Each claim is transmitted `retransmitMult` * ceil(log10(nodes + 1)) times. */
   readonly retransmitMult: number
-  /** While there are claims to pass on: to `newsFanout` members, so often. While state is new: one digest, so often. */
+  /** The interval for sending queued claims to `broadcastFanout` members, and for digests after a state change. */
   readonly newsTicks: number
   readonly newsFanout: number
-  /** The recently dead are told news for so long, that they may refute. */
+  /** Dead members still receive broadcasts for this long, so that they can refute. */
   readonly newsToDeadTicks: number
-  /** One digest so often when nothing is new: that is how gauges spread. */
+  /** The digest interval when state is unchanged. Gauges spread at this rate. */
   readonly digestTicks: number
-  /** Push-pull so often; from 32 nodes on more seldom with every doubling. */
+  /** The push-pull interval. Above 32 nodes, it grows with each doubling. */
   readonly exchangeTicks: number
-  /** An exchange with one of the dead, or one of the contacts that is no member, so often. */
+  /** The interval for push-pull with a dead member, or with a contact that is not a member. */
   readonly reconnectTicks: number
-  /** The dead and left are forgotten, but for their graves. */
+  /** Dead and left members are reaped after this time, leaving only a tombstone. */
   readonly reapTicks: number
-  /** Tombstones of the own deleted keys are kept so long. */
+  /** How long the tombstones of this node's deleted keys are kept. */
   readonly tombstoneTicks: number
-  /** Leaving takes no longer, whoever has heard of it. */
+  /** Maximum duration of a graceful leave. */
   readonly leaveTicks: number
 }
 
 /**
- * The times of memberlist's LAN profile (config.go) for a given probe interval and tick; exchanges with the dead after ten
- * probe intervals. Of a tick's length, at least one; the probe time-out ends before the interval.
+ * The timing of memberlist's LAN profile (config.go) for a given probe interval and tick length, with a reconnect
+ * attempt every 10 s. Every duration is at least one tick, and the probe timeout is shorter than the probe interval.
  */
 export function gossipTiming(of: { tickMs: number; probeIntervalMs: number; probeTimeoutMs: number }): GossipTiming {
   const ticks = (ms: number): number => Math.max(1, Math.round(ms / of.tickMs))

@@ -6,9 +6,8 @@ import { claimBytes } from './messages.ts'
 import type { Claim } from './messages.ts'
 
 /**
- * Push-pull anti-entropy (memberlist's `pushPull`): two nodes tell each other all members that they know. With a live member, so
- * that what was lost on the way arrives in the end; and with one that is dead here or was never heard of, so that a cluster
- * that was cut in two finds together again.
+ * Push-pull anti-entropy (memberlist's `pushPull`): two nodes exchange their full member lists. Exchanges with live
+ * members repair lost messages. Exchanges with dead members and unknown contacts heal partitions.
  */
 export function tickExchange(core: Core): void {
   if (core.tick >= core.nextExchangeTick) {
@@ -35,7 +34,7 @@ function request(core: Core): { kind: 'exchange-request'; members: Claim[] } {
   return { kind: 'exchange-request', members: claims(core) }
 }
 
-/** Everyone; or as many as fit, from a random place on. */
+/** Claims for all members, or for as many as fit, starting at a random position. */
 function claims(core: Core): Claim[] {
   const members = core.members.all()
   const start = core.random.below(Math.max(1, members.length))
@@ -50,13 +49,13 @@ function claims(core: Core): Claim[] {
   return taken
 }
 
-/** memberlist's `pushPullScale`: once more for each doubling from 32 nodes on, so the load of a large cluster grows slowly. */
+/** memberlist's `pushPullScale`: one more interval per doubling above 32 nodes, so that the load grows slowly. */
 function exchangeInterval({ options, nodes }: Core): number {
   const doublings = nodes <= 32 ? 0 : Math.ceil(Math.log2(nodes) - 5)
   return options.exchangeTicks * (doublings + 1)
 }
 
-/** The dead, and the contacts that are no members; not who has left. */
+/** Dead members, and contacts that are not members. Excludes members that left. */
 function absent(core: Core): NodeId[] {
   const dead = core.members.all().filter((member) => member.status === 'dead')
   const unheard = core.contacts.filter(({ node }) => node !== core.id && core.members.get(node) === undefined)

@@ -20,10 +20,13 @@ import { heat, onDeltas, onDigestRequest, onDigestResponse, tickSpreading } from
 import { isWellFormed } from './well-formed.ts'
 
 /**
- * One node's membership: who is there, who is dead, and what each says of itself. A function of its events: `step` tells it
- * what happened, `take` asks what it wants done; no clock, and no randomness but its seed's. SWIM (Das, Gupta, Motivala,
- * DSN 2002) with Lifeguard (arXiv 1707.00788) for liveness; scuttlebutt, as in chitchat, for key-values. It informs: who
- * votes, and who is in the cluster at all, is Raft's. Messages may be lost, doubled, late and out of order.
+ * The gossip core: one node's view of which members are alive, and of the values that each publishes. Failure detection
+ * is SWIM (Das, Gupta, Motivala, DSN 2002) with Lifeguard (arXiv 1707.00788). Key-values spread by Scuttlebutt, as in
+ * chitchat.
+ *
+ * It is a deterministic state machine with no clock and only seeded randomness: `step` feeds it events, and `take`
+ * returns its effects. Messages may be lost, duplicated, delayed or reordered. Gossip is advisory, and Raft alone
+ * decides who is a member or voter.
  */
 export class Gossip {
   readonly #core: Core
@@ -78,7 +81,7 @@ export class Gossip {
     }
   }
 
-  /** What is to be done now. Each effect is handed out once. */
+  /** Returns the pending effects, each exactly once. */
   take(): GossipEffects {
     const core = this.#core
     const effects = {
@@ -107,7 +110,7 @@ export class Gossip {
     return this.#core.counters
   }
 
-  /** The other nodes, in the order of their ids. */
+  /** The other nodes, ordered by id. */
   members(): readonly MemberView[] {
     return this.#core.members.all()
   }
@@ -116,14 +119,14 @@ export class Gossip {
     return this.#core.members.get(node)
   }
 
-  /** Where a message to the node goes: as the member says, else as the contacts do. */
+  /** The address that the member advertises, or else its contact address. */
   addressOf(node: NodeId): string | undefined {
     const address = this.#core.members.get(node)?.address
     if (address !== undefined && address !== '') return address
     return this.#core.contacts.find((contact) => contact.node === node)?.address
   }
 
-  /** The state that the member, or this node, says of itself; undefined: nothing is known. */
+  /** The state that a member or this node publishes. Empty if none is known. */
   state(owner: NodeId): ReadonlyMap<string, string> {
     const entries = [...(this.#valuesOf(owner)?.state ?? [])]
     return new Map(entries.flatMap(([key, { value }]) => (value === null ? [] : [[key, value] as const])))
@@ -133,7 +136,7 @@ export class Gossip {
     return this.#valuesOf(owner)?.gauges ?? new Map<string, number>()
   }
 
-  /** How far the owner's key-values are known here; zeros when not at all. */
+  /** The known versions of the owner's key-values, or zeros. */
   versions(owner: NodeId): { generation: number; state: number; gauges: number } {
     const values = this.#valuesOf(owner)
     return {
@@ -172,7 +175,7 @@ export class Gossip {
     hear(core, { ...from, status: 'alive', by: from.node, age: 0 }, 'gossip')
     const known = core.members.get(from.node)
     if (known !== undefined && from.generation < known.generation) {
-      // An earlier process of the node: should it still run, it learns that there is a later one.
+      // The sender is an earlier process of the node. If it is still running, tell it that it was superseded.
       if (message.kind === 'exchange-request') core.sendStanding(known)
       return
     }

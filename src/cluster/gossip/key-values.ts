@@ -6,7 +6,7 @@ import type { Delta, DigestEntry, GaugeDelta, StateDelta } from './messages.ts'
 import { OwnerValues } from './owner-values.ts'
 import type { Change } from './owner-values.ts'
 
-/** Copies of the key-values of the other members, each of one generation. Who is a member is decided elsewhere (membership.ts). */
+/** Replicas of the other members' key-values, each for one generation. membership.ts decides who is a member. */
 export class KeyValues {
   readonly #byOwner = new Map<NodeId, OwnerValues>()
 
@@ -14,7 +14,7 @@ export class KeyValues {
     return this.#byOwner.get(owner)
   }
 
-  /** Of an owner that is a member in this generation. */
+  /** The owner must be a member in this generation. */
   apply({ owner, generation, state, gauges }: Delta): { changed: KeyChange[]; isStateNew: boolean } {
     const values = this.of(owner, generation)
     const before = values.stateVersion
@@ -27,7 +27,7 @@ export class KeyValues {
     return { changed, isStateNew: values.stateVersion > before }
   }
 
-  /** The member is gone, or another generation of it has come. Returns that each value is. */
+  /** Drops the values of a member that is gone or has a new generation, and returns their deletions. */
   drop(owner: NodeId): KeyChange[] {
     const values = this.#byOwner.get(owner)
     if (values === undefined) return []
@@ -40,7 +40,7 @@ export class KeyValues {
     ]
   }
 
-  /** Of this generation; empty when nothing is known. */
+  /** The owner's values in this generation, created empty if unknown. */
   of(owner: NodeId, generation: number): OwnerValues {
     const known = this.#byOwner.get(owner)
     if (known?.generation === generation) return known
@@ -50,7 +50,7 @@ export class KeyValues {
   }
 }
 
-/** What one node lacks of what another has. */
+/** Collects the key-values that a peer lacks. */
 export class Missing {
   readonly #states: {
     readonly owner: NodeId
@@ -60,7 +60,7 @@ export class Missing {
   }[] = []
   readonly #gauges: { readonly owner: NodeId; readonly generation: number; readonly gauges: GaugeDelta }[] = []
 
-  /** Notes what `values` has and who sent `known` does not. True when it is the other way round, in state or gauges. */
+  /** Records what `values` has beyond the peer's digest entry. Returns true if the peer is ahead in state or gauges. */
   compare(known: DigestEntry, values: OwnerValues): boolean {
     const { owner, generation } = known
     if (known.state < values.stateVersion) {
@@ -72,9 +72,9 @@ export class Missing {
   }
 
   /**
-   * Deltas for one message. State: whoever lags most first (the paper's "scuttle-depth"), but for the very first, which is
-   * drawn, so that nobody waits for ever behind owners that write all the time; gauges: in an order that is drawn. Each class
-   * has bytes of its own.
+   * The deltas for one message. State deltas are ordered by largest lag (the paper's "scuttle-depth"), except that the
+   * first is random, so that constant writers cannot starve other owners. Gauge deltas are in random order. Each class
+   * has its own byte budget.
    */
   deltas(draw: (bound: number) => number): Delta[] {
     const states = this.#states.toSorted((a, b) => b.lag - a.lag)
@@ -98,7 +98,7 @@ export class Missing {
   }
 }
 
-/** Of an owner with the longest id. */
+/** Per-delta overhead for an owner with the longest id. */
 const deltaOverhead = 80
 
 function keyChange<Value extends string | number>(

@@ -1,7 +1,7 @@
 /**
- * How far this node trusts its own senses (Lifeguard, arXiv 1707.00788, section 4.1, "LHA-Probe"): 0 is healthy, 7 the worst.
- * A node whose probes fail where others' do not, or that has to refute, is itself the slow one: it probes more seldom and
- * waits longer, so it accuses less.
+ * Lifeguard's local health multiplier (arXiv 1707.00788, section 4.1, "LHA-Probe"), from 0 (healthy) to 7. A node whose
+ * probes fail where others succeed, or that has to refute suspicions, is probably slow itself. It then probes less
+ * often and waits longer, so it raises fewer false suspicions.
  */
 export class LocalHealth {
   #score = 0
@@ -18,7 +18,7 @@ export class LocalHealth {
     this.#score = Math.max(0, this.#score - 1)
   }
 
-  /** A time of the probe, as long as this node has to allow for. */
+  /** Scales a probe interval or timeout by the current health. */
   stretch(ticks: number): number {
     return ticks * (this.#score + 1)
   }

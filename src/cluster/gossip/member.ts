@@ -2,31 +2,31 @@ import type { NodeId } from '../../model/ids.ts'
 import type { Claim, MemberStatus } from './messages.ts'
 import type { Suspicion } from './suspicion.ts'
 
-/** One other node as this one sees it. Changed only by membership.ts, and only to what `isNewer`. */
+/** This node's view of another node. Only membership.ts changes it, and only to a claim that `isNewer`. */
 export type Member = {
   readonly node: NodeId
   readonly generation: number
   readonly incarnation: number
   readonly status: MemberStatus
   readonly address: string
-  /** Who said what holds now. */
+  /** The source of the current claim. */
   readonly by: NodeId
-  /** The tick since which the status holds; of the dead and left it may be before this node's start. */
+  /** The tick at which the status began. For a dead or left member, it may precede this node's startup. */
   readonly sinceTick: number
-  /** While suspect. */
+  /** Set while the member is suspect. */
   readonly suspicion: Suspicion | null
 }
 
-/** What remains of a member that was reaped, so that no hearsay brings it back. */
+/** What remains of a reaped member, so that stale claims cannot revive it. */
 export type Grave = Pick<Member, 'generation' | 'incarnation' | 'status'>
 
 type Standing = Pick<Claim, 'generation' | 'incarnation' | 'status'>
 
 /**
- * The one order in which claims about a node stand: a later generation beats all of the earlier ones; having left is final for
- * its generation; then the higher incarnation; then what is worse. All nodes take the highest that they hear, so their
- * views become equal whatever the order in which they hear it, and an incarnation never falls. What was found dead lives
- * again only by a higher incarnation, which only the process itself can have given: by showing that it lives.
+ * The total order of claims about a node: a later generation wins, then `left` (which is final within a generation),
+ * then a higher incarnation, then the worse status. Every node keeps the highest claim that it receives, so views
+ * converge regardless of message order. A dead member is revived only by a higher incarnation, which only its own live
+ * process can issue.
  */
 export function isNewer(claim: Standing, known: Standing): boolean {
   if (claim.generation !== known.generation) return claim.generation > known.generation
@@ -39,7 +39,7 @@ function severity(status: MemberStatus): number {
   return status === 'alive' ? 0 : status === 'suspect' ? 1 : 2
 }
 
-/** A suspect is live until it is found dead: it is probed, told things and counted. */
+/** A suspect counts as live until it is declared dead: it is probed, receives broadcasts and is counted. */
 export function isLive({ status }: { readonly status: MemberStatus }): boolean {
   return status === 'alive' || status === 'suspect'
 }

@@ -4,7 +4,7 @@ import { gravesMax } from './limits.ts'
 import { isLive } from './member.ts'
 import type { Grave, Member } from './member.ts'
 
-/** The other nodes that this one knows, always in the order of their ids, and the graves of those it has reaped. */
+/** The other known nodes, ordered by id, and the tombstones of reaped ones. */
 export class Members {
   readonly #byId = new Map<NodeId, Member>()
   readonly #graves = new Map<NodeId, Grave>()
@@ -41,7 +41,7 @@ export class Members {
     this.#live = null
   }
 
-  /** Forgets all but what keeps it from coming back. */
+  /** Replaces a member with a tombstone. */
   bury({ node, generation, incarnation, status }: Member): void {
     this.#byId.delete(node)
     this.#all = null

@@ -8,8 +8,8 @@ import type { Claim } from './messages.ts'
 import { confirmSuspicion, startSuspicion, suspicionEndTick } from './suspicion.ts'
 
 /**
- * What this node believes of the others (SWIM paper 4.2): it takes a claim that stands higher than what it knows, and passes
- * it on. A claim about itself it refutes by a higher incarnation. Nothing else changes a member.
+ * Applies a membership claim (SWIM paper 4.2). A claim that is newer than the current view is adopted and rebroadcast.
+ * A suspicion of this node is refuted with a higher incarnation. Nothing else changes a member's status.
  */
 export function hear(core: Core, claim: Claim, through: 'gossip' | 'exchange'): void {
   if (claim.node === core.id) {
@@ -28,20 +28,20 @@ export function hear(core: Core, claim: Claim, through: 'gossip' | 'exchange'): 
   else confirm(core, heard, known)
 }
 
-/** Accuses a member whose probe failed; says so to itself at once, as it may be the way to others that is cut. */
+/** Suspects a member whose probe failed. Tells it directly, because the links to the other members may be broken. */
 export function accuse(core: Core, member: Member): void {
   hear(core, { ...core.claimOf(member), status: 'suspect', by: core.id }, 'gossip')
   core.send(member.node, { kind: 'news' })
 }
 
-/** What the operator removed counts as having left, whatever it says itself. */
+/** A member that an operator removed counts as left, whatever it claims itself. */
 export function remove(core: Core, node: NodeId): void {
   const member = core.members.get(node)
   if (member === undefined) return
   hear(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')
 }
 
-/** Suspects that have not refuted in time are dead; who was dead for long is forgotten. */
+/** Declares suspects dead when their timeout expires, and reaps members that have been gone for long. */
 export function tickMembers(core: Core): void {
   for (const member of core.members.all()) {
     if (member.suspicion !== null && core.tick >= suspicionEndTick(member.suspicion)) {
@@ -57,8 +57,8 @@ export function tickMembers(core: Core): void {
 }
 
 /**
- * In an exchange each side tells all that it believes, also what a partition made it believe. So who is dead there and lives
- * here is suspected here, and has the time to refute, rather than found dead by both sides when the partition heals.
+ * A push-pull exchange includes deaths declared during a partition. A member that is live here is therefore only
+ * suspected, and has time to refute. Otherwise both sides would declare it dead when the partition heals.
  */
 function softened(claim: Claim, known: Member): Claim {
   if (claim.status !== 'dead' || !isLive(known) || claim.generation !== known.generation) return claim
@@ -67,7 +67,7 @@ function softened(claim: Claim, known: Member): Claim {
 
 function hearOfSelf(core: Core, claim: Claim): void {
   if (!core.isRunning) return
-  // Only of two starts on copies of one data directory can the other have left, and this one not.
+  // This can only happen if two processes were started from copies of one data directory.
   const isOfDouble = claim.generation === core.generation && claim.status === 'left' && claim.by === core.id
   if (claim.generation > core.generation || isOfDouble) {
     core.phase = 'superseded'
@@ -83,7 +83,7 @@ function hearOfSelf(core: Core, claim: Claim): void {
   }
 }
 
-/** Somebody who was not known, or is back from the grave with something new to say. */
+/** Adds an unknown member, or one whose claim is newer than its tombstone. */
 function admit(core: Core, claim: Claim): void {
   if (claim.age >= core.options.reapTicks) return
   if (core.members.size >= membersMax) {
@@ -109,7 +109,7 @@ function replace(core: Core, claim: Claim, known: Member): void {
   else tell(core, known.status === 'suspect' ? 'refuted' : 'alive', claim)
 }
 
-/** A live process that was not known before is probed somewhere in this round (SWIM 4.3). */
+/** Inserts a new live process at a random position in the current probe round (SWIM 4.3). */
 function join(core: Core, node: NodeId): void {
   const at = core.random.below(core.round.length + 1)
   core.round = [...core.round.slice(0, at), node, ...core.round.slice(at).filter((other) => other !== node)]
@@ -132,7 +132,7 @@ function tell(core: Core, kind: MemberEvent['kind'], { node }: Claim): void {
   if (member !== undefined) core.memberEvents.push(eventOf(kind, member))
 }
 
-/** One more accuser of what is suspected already: that shortens the suspicion, and is worth passing on. */
+/** An independent confirmation shortens a suspicion, and is rebroadcast. */
 function confirm(core: Core, claim: Claim, known: Member): void {
   const { suspicion } = known
   const isSame = claim.generation === known.generation && claim.incarnation === known.incarnation

@@ -2,19 +2,19 @@ import { unreachable } from '../../std/assert.ts'
 import type { NodeId } from '../../model/ids.ts'
 
 /**
- * What gossiping nodes say to each other, as plain data; wire/ encodes it. Every message names the process that sends it and
- * carries claims about members on its back (SWIM paper 4.1, "infection-style dissemination").
+ * A gossip message, which gossip-driver/gossip-codec.ts encodes. Every message names its sending process, and
+ * piggybacks claims about members (SWIM paper 4.1, "infection-style dissemination").
  */
 export type GossipMessage = GossipHeader & GossipBody
 
 export type GossipHeader = {
   readonly from: Sender
   readonly to: NodeId
-  /** About the receiver first, where it is accused (Lifeguard's buddy system), then what the queue holds: `claimsBytesMax` in all. */
+  /** Any suspicion of the receiver (Lifeguard's buddy system), then queued claims, up to `claimsBytesMax`. */
   readonly claims: readonly Claim[]
 }
 
-/** The process that speaks: being heard is a claim that it is alive. */
+/** The sending process. Every message is an implicit claim that it is alive. */
 export type Sender = {
   readonly node: NodeId
   readonly generation: number
@@ -24,41 +24,41 @@ export type Sender = {
 }
 
 export type GossipBody =
-  /** SWIM 3.1: direct probe; answered by `ack` at once. */
+  /** A direct probe (SWIM 3.1), answered immediately with `ack`. */
   | { readonly kind: 'ping'; readonly seq: number }
-  /** Indirect probe: "ping the target for me". Answered by `ack`, or by `nack` when the target is silent (Lifeguard). */
+  /** An indirect probe. Answered with `ack`, or with `nack` if the target is silent (Lifeguard). */
   | { readonly kind: 'ping-request'; readonly seq: number; readonly target: NodeId }
   | { readonly kind: 'ack'; readonly seq: number }
   | { readonly kind: 'nack'; readonly seq: number }
-  /** Claims only. */
+  /** Carries only claims. */
   | { readonly kind: 'news' }
-  /** Push-pull anti-entropy: what the sender knows of members, itself apart. */
+  /** Push-pull anti-entropy: the sender's member list, excluding itself. */
   | { readonly kind: 'exchange-request'; readonly members: readonly Claim[] }
   | { readonly kind: 'exchange-response'; readonly members: readonly Claim[] }
-  /** Scuttlebutt: how far the sender knows the key-values of each live member that it knows, itself included. */
+  /** Scuttlebutt: the key-value versions that the sender has for each live member and itself. */
   | { readonly kind: 'digest-request'; readonly digest: readonly DigestEntry[] }
-  /** What the asker lacks, and (`digest`) the owners of which the asker has more, as far as the sender has them. */
+  /** `deltas` is what the requester lacks. `digest` has the sender's versions of the owners for which it is behind. */
   | { readonly kind: 'digest-response'; readonly digest: readonly DigestEntry[]; readonly deltas: readonly Delta[] }
   | { readonly kind: 'deltas'; readonly deltas: readonly Delta[] }
 
 export type MemberStatus = 'alive' | 'suspect' | 'dead' | 'left'
 
-/** What somebody says about one process of a node. `member.ts` says which of two claims holds. */
+/** An assertion about one process of a node. `isNewer` in member.ts orders claims. */
 export type Claim = {
   readonly node: NodeId
-  /** Boot generation: rises with every start of the node. */
+  /** Boot generation, which increases with every start of the node. */
   readonly generation: number
-  /** Raised by the process itself, and by nobody else, to refute what is said about it. From 0. */
+  /** Starts at 0. Only the process itself raises it, to refute a claim. */
   readonly incarnation: number
   readonly status: MemberStatus
   readonly address: string
-  /** Who says so: of an accusation the accuser; each counts once (Lifeguard 4.2). */
+  /** The source of the claim. Each accuser counts once (Lifeguard 4.2). */
   readonly by: NodeId
-  /** Of the dead and left: ticks since then, as far as known. Otherwise 0. */
+  /** For `dead` and `left`, the approximate ticks since then. Otherwise 0. */
   readonly age: number
 }
 
-/** Up to which versions the key-values of an owner's generation are known; 0: none. */
+/** The known versions of the key-values of one generation of an owner. 0 means none. */
 export type DigestEntry = {
   readonly owner: NodeId
   readonly generation: number
@@ -73,22 +73,24 @@ export type Delta = {
   readonly gauges: GaugeDelta | null
 }
 
-/** All that changed after version `since` up to `upTo`. From 0: the whole, in the place of whatever was known before. */
+/** All changes in versions (`since`, `upTo`]. If `since` is 0, it is the full state and replaces what was known. */
 export type StateDelta = {
   readonly since: number
   readonly upTo: number
-  /** The owner has forgotten the tombstones up to here; who knows less needs the whole. At most `upTo`. */
+  /**
+   * The owner has dropped its tombstones up to this version, so an older replica needs the full state. At most `upTo`.
+   */
   readonly forgottenUpTo: number
   readonly entries: readonly { readonly key: string; readonly value: string | null; readonly version: number }[]
 }
 
-/** All gauges of the owner: they travel together, and a newer set takes the place of the older one. */
+/** All gauges of an owner. A newer set replaces the older one. */
 export type GaugeDelta = {
   readonly version: number
   readonly entries: readonly { readonly key: string; readonly value: number }[]
 }
 
-/** About how long it is on the wire, never much less: what the budgets count. */
+/** The approximate encoded size, never much too low. The budgets are based on it. */
 export function messageBytes(message: GossipMessage): number {
   const bytes = 40 + textBytes(message.from.node) + textBytes(message.to) + textBytes(message.from.address)
   return bytes + sumOf(message.claims, claimBytes) + bodyBytes(message)

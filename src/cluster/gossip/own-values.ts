@@ -10,17 +10,20 @@ import {
 import { gaugeEntryBytes, stateEntryBytes, textBytes } from './messages.ts'
 import { OwnerValues } from './owner-values.ts'
 
-/** This node's own key-values: the only ones that it writes. What goes beyond the limits is refused and changes nothing. */
+/**
+ * This node's own key-values, the only ones that it writes. A write that exceeds a limit is rejected and changes
+ * nothing.
+ */
 export class OwnValues {
   readonly values: OwnerValues
-  /** Tombstones, the oldest first, and when their keys were deleted. */
+  /** Oldest first, with the tick of each deletion. */
   #tombstones: { readonly key: string; readonly version: number; readonly tick: number }[] = []
 
   constructor(generation: number) {
     this.values = new OwnerValues(generation)
   }
 
-  /** Tombstones apart. */
+  /** Excludes tombstones. */
   get keysOfState(): number {
     return this.values.state.size - this.#tombstones.length
   }
@@ -59,7 +62,7 @@ export class OwnValues {
     return null
   }
 
-  /** Forgets the tombstones of keys deleted before the tick. */
+  /** Drops the tombstones of keys that were deleted before the tick. */
   forgetBefore(tick: number): void {
     while ((this.#tombstones[0]?.tick ?? Infinity) < tick) this.#forgetOldest()
   }
@@ -71,7 +74,7 @@ export class OwnValues {
     this.#tombstones = this.#tombstones.filter((tombstone) => tombstone.key !== key)
   }
 
-  /** Tombstones give way to values, the oldest first. */
+  /** Drops tombstones, oldest first, until the value fits. */
   #makeRoom(key: string, value: string): boolean {
     while (!this.#fits(key, value)) {
       if (this.#tombstones.length === 0) return false
@@ -89,7 +92,7 @@ export class OwnValues {
     return bytes <= stateOwnerBytesMax && keys <= stateKeysMax
   }
 
-  /** All tombstones up to this one's version are forgotten, everywhere: see OwnerValues. */
+  /** All replicas then drop their tombstones up to this version too: see OwnerValues. */
   #forgetOldest(): void {
     const oldest = this.#tombstones.shift()
     if (oldest !== undefined) this.values.forget(oldest.version)

@@ -3,19 +3,19 @@ import { stateDeltaBytes } from './messages.ts'
 import type { GaugeDelta, StateDelta } from './messages.ts'
 
 /**
- * The key-values of one process, as some node has them (scuttlebutt: van Renesse et al., "Efficient Reconciliation and Flow
- * Control for Anti-Entropy Protocols", 2008; the rule for forgotten tombstones is chitchat's `last_gc_version`, made the
- * owner's). Only the owner makes versions; a copy only ever takes later ones.
+ * One replica of the key-values of one process (Scuttlebutt: van Renesse et al., "Efficient Reconciliation and Flow
+ * Control for Anti-Entropy Protocols", 2008). Only the owner creates versions, and a replica accepts only later ones.
+ * Tombstone collection follows chitchat's `last_gc_version`, except that the owner decides it.
  */
 export class OwnerValues {
   readonly generation: number
   readonly state = new Map<string, StateValue>()
-  /** All changes up to here are known. Never falls. */
+  /** All changes up to this version are known. Never decreases. */
   stateVersion = 0
-  /** Tombstones up to here are forgotten. Never falls; at most `stateVersion`. */
+  /** Tombstones up to this version were dropped. Never decreases, and is at most `stateVersion`. */
   forgottenUpTo = 0
   gauges: ReadonlyMap<string, number> = new Map()
-  /** Never falls. */
+  /** Never decreases. */
   gaugesVersion = 0
 
   constructor(generation: number) {
@@ -23,8 +23,8 @@ export class OwnerValues {
   }
 
   /**
-   * What a copy that knows all up to `version` lacks. A copy from before a forgotten tombstone can not be told what was
-   * deleted: it gets the whole, in the place of what it has.
+   * The delta for a replica at `version`. A replica that predates a dropped tombstone cannot learn of that deletion, so
+   * it gets the full state.
    */
   stateAfter(version: number): StateDelta {
     const since = version < this.forgottenUpTo ? 0 : version
@@ -40,8 +40,9 @@ export class OwnerValues {
   }
 
   /**
-   * Takes a delta that continues what is known here and ends later; nothing else, so no version ever falls, whoever sends what
-   * and when. Nor what would become more than an owner may say, which no sound one sends. Returns what changed.
+   * Applies a delta only if it continues this replica and ends at a later version, so versions never decrease whatever
+   * arrives. Also ignores a delta that would exceed an owner's limits, which no correct node sends. Returns the
+   * changes.
    */
   applyState(delta: StateDelta): Change<string>[] {
     const { since, upTo, forgottenUpTo } = delta
@@ -88,7 +89,7 @@ export class OwnerValues {
   }
 }
 
-/** `value` null: a tombstone, deleted by its owner. */
+/** A null `value` is a tombstone. */
 export type StateValue = { readonly value: string | null; readonly version: number }
 
 export type Change<Value> = { readonly key: string; readonly value: Value | null }

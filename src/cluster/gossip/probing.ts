@@ -4,17 +4,19 @@ import { relaysMax } from './limits.ts'
 import { isLive } from './member.ts'
 import { accuse } from './membership.ts'
 
-/** The probe of one protocol period (SWIM paper 3.1). Answered by its number: an old answer says nothing about now. */
+/**
+ * The probe of one protocol period (SWIM paper 3.1). Acks are matched by sequence number, so stale ones are ignored.
+ */
 export type Probe = {
   readonly target: NodeId
   readonly generation: number
   readonly seq: number
-  /** From then on others are asked. */
+  /** When indirect probes start. */
   readonly indirectTick: number
-  /** Then it has failed. */
+  /** When the probe fails. */
   endTick: number
   isIndirect: boolean
-  /** Those that were asked, and whether they said that they live and the target does not answer them (Lifeguard's nack). */
+  /** The nodes asked to probe indirectly, and whether each has sent a nack (Lifeguard). */
   readonly asked: Map<NodeId, boolean>
 }
 
@@ -49,7 +51,7 @@ export function onPingRequest(core: Core, from: NodeId, { seq, target }: { seq: 
   }
   const own = core.nextSeq()
   const { probeTicks, probeTimeoutTicks } = core.options
-  // A nack that is to count has to be there before the asker's period is over.
+  // The nack must arrive before the requester's period ends.
   const nackTick = core.tick + Math.max(1, Math.floor((probeTimeoutTicks * 4) / 5))
   const endTick = core.tick + probeTicks
   core.relays.set(own, { origin: from, originSeq: seq, target, nackTick, endTick, isNacked: false })
@@ -75,14 +77,14 @@ export function onNack(core: Core, from: NodeId, seq: number): void {
   if (probe !== null && probe.seq === seq && probe.asked.has(from)) probe.asked.set(from, true)
 }
 
-/** The way to the peer is known to be closed: there is nothing to wait for, neither in a probe of ours nor of another. */
+/** The link to the peer is known to be down, so stop waiting for it, in this node's probe and in relayed ones. */
 export function onLinkDown(core: Core, peer: NodeId): void {
   const { probe } = core
   probe?.asked.delete(peer)
   for (const relay of core.relays.values()) if (relay.target === peer) nack(core, relay)
   if (probe?.target === peer) {
     if (!probe.isIndirect) askOthers(core, probe)
-    // However slow this node is, it misses no answer that way.
+    // No response can be missed on a broken link, so the health multiplier does not apply.
     probe.endTick = Math.min(probe.endTick, core.tick + core.options.probeTicks)
     return
   }
@@ -92,12 +94,12 @@ export function onLinkDown(core: Core, peer: NodeId): void {
   probeSoon(core)
 }
 
-/** Out of turn. A link that flaps does not keep this node from probing the others: see `nextTarget`. */
+/** Probes out of turn. A flapping link cannot starve the other probes: see `nextTarget`. */
 function probeSoon(core: Core): void {
   if (core.probe === null) core.nextProbeTick = core.tick
 }
 
-/** What waited while this node did not run says nothing about others, and something about this node. */
+/** Timeouts that elapsed during a pause say nothing about peers, but count against this node's health. */
 export function onTicksMissed(core: Core, ticks: number): void {
   if (ticks < core.options.probeTimeoutTicks) return
   core.health.worsen(1)
@@ -125,7 +127,7 @@ function begin(core: Core): void {
   core.send(target.node, { kind: 'ping', seq: core.probe.seq })
 }
 
-/** The ones whose links broke and those of the round take turns, as long as there are both. */
+/** Alternates between urgent targets and the regular round while both have entries. */
 function nextTarget(core: Core): Target | undefined {
   const urgent = core.wasUrgent ? undefined : nextUrgent(core)
   const target = urgent ?? nextOfRound(core) ?? nextUrgent(core)
@@ -136,7 +138,7 @@ function nextTarget(core: Core): Target | undefined {
 function nextUrgent(core: Core): Target | undefined {
   for (const node of core.urgent) {
     core.urgent.delete(node)
-    // That is its turn in this round, too.
+    // This also counts as its turn in the current round.
     core.round = core.round.filter((other) => other !== node)
     const member = core.members.get(node)
     if (member !== undefined && isLive(member)) return member
@@ -144,7 +146,7 @@ function nextUrgent(core: Core): Target | undefined {
   return undefined
 }
 
-/** A new round, in a new order, when this one is over. */
+/** Starts a new shuffled round when the current one is finished. */
 function nextOfRound(core: Core): Target | undefined {
   const isDue = (node: NodeId): boolean => !core.urgent.has(node) && isLiveMember(core, node)
   core.round = core.round.filter(isDue)
@@ -163,7 +165,7 @@ function isLiveMember(core: Core, node: NodeId): boolean {
 
 type Target = { readonly node: NodeId; readonly generation: number }
 
-/** Random ones of all that live; with few nodes these are all, so none is missed. */
+/** Picks random alive members. In a small cluster that is all of them. */
 function askOthers(core: Core, probe: Probe): void {
   probe.isIndirect = true
   const others = core.members.live().filter(({ node, status }) => node !== probe.target && status === 'alive')
@@ -175,8 +177,8 @@ function askOthers(core: Core, probe: Probe): void {
 }
 
 /**
- * Neither the target nor the others have answered. Where the others themselves are silent the fault is likely to be here:
- * each missing nack counts against this node (Lifeguard 4.1).
+ * The probe got no ack. If the helpers were silent too, the fault is probably local, so each missing nack worsens this
+ * node's health (Lifeguard 4.1).
  */
 function endInVain(core: Core, probe: Probe): void {
   core.probe = null

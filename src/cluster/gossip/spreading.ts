@@ -7,9 +7,9 @@ import { digestEntryBytes } from './messages.ts'
 import type { Delta, DigestEntry } from './messages.ts'
 
 /**
- * How news and key-values get about. Claims that wait do not wait for the next probe: they go to a few random members in
- * messages of their own. Key-values are reconciled by digests with one random member at a time: seldom when nothing is new,
- * as often as news for a while after state has changed here. Gauges change all the time, so they hurry nobody.
+ * Disseminates claims and key-values. Queued claims do not wait for the next probe, but go to a few random members in
+ * dedicated messages. Key-values are reconciled by digest with one random member at a time: rarely when idle, and at
+ * the broadcast rate for a while after a state change. Gauges change constantly, so they never raise the rate.
  */
 export function tickSpreading(core: Core): void {
   tickNews(core)
@@ -24,12 +24,12 @@ export function tickSpreading(core: Core): void {
   }
 }
 
-/** State is new here: so many digests as a claim is passed on. */
+/** After a state change, sends as many fast digests as a claim has transmissions. */
 export function heat(core: Core): void {
   core.hotUntilTick = core.tick + core.options.newsTicks * core.transmitsMax()
 }
 
-/** Answers with what the asker lacks, and asks for what it has more; says nothing when both have the same. */
+/** Responds with what the requester lacks, and requests what it has in addition. Sends nothing if both agree. */
 export function onDigestRequest(core: Core, from: NodeId, digest: readonly DigestEntry[]): void {
   const missing = new Missing()
   const wanted = digest.filter((entry) => isKnown(core, entry) && missing.compare(entry, valuesOf(core, entry)))
@@ -66,7 +66,7 @@ function tickNews(core: Core): void {
   }
 }
 
-/** Only of processes that are members here: claims admit them, not key-values. */
+/** Key-values are accepted only for known processes. Only claims add members. */
 function isKnown(core: Core, { owner, generation }: { owner: NodeId; generation: number }): boolean {
   if (owner === core.id) return generation === core.generation
   const member = core.members.get(owner)
@@ -77,7 +77,7 @@ function valuesOf(core: Core, entry: DigestEntry): Parameters<Missing['compare']
   return entry.owner === core.id ? core.own.values : core.keyValues.of(entry.owner, entry.generation)
 }
 
-/** This node and the live members; or as many as fit, from a random place on. */
+/** Entries for this node and the live members, or for as many as fit, starting at a random position. */
 function digest(core: Core): DigestEntry[] {
   const owners = [{ node: core.id, generation: core.generation }, ...core.members.live()]
   const start = core.random.below(owners.length)

@@ -1,23 +1,25 @@
 import type { NodeId } from '../../model/ids.ts'
 
 /**
- * The time that a suspect has to refute (Lifeguard, arXiv 1707.00788, section 4.2, "LHA-Suspicion"): long while one member
- * alone accuses, for the fault may be the accuser's; shorter, by the logarithm, with each other member that says the same.
+ * The time that a suspect has to refute (Lifeguard, arXiv 1707.00788, section 4.2, "LHA-Suspicion"). It is long with
+ * one accuser, which may itself be at fault, and shrinks logarithmically with each independent confirmation.
  */
 export type Suspicion = {
   readonly startTick: number
-  /** The distinct members that accuse, the first included; at most `confirmationsMax` + 1. */
+  /** The distinct accusers, including the first. At most `confirmationsMax` + 1. */
   readonly accusers: ReadonlySet<NodeId>
-  /** So many others shorten the time-out to `minTicks`; 0: it is that at once, as nobody else could confirm. */
+  /** Confirmations that shorten the timeout to `minTicks`. 0 if too few nodes could confirm; it then starts there. */
   readonly confirmationsMax: number
   readonly minTicks: number
   readonly maxTicks: number
 }
 
 export type SuspicionOptions = {
-  /** `minTicks` is so many probe intervals, times log10 of the members. Two less of them are the confirmations that are waited for. */
+  /**
+   * `minTicks` is this many probe intervals, times log10 of the member count. Expected confirmations are this minus 2.
+   */
   readonly suspicionMult: number
-  /** `maxTicks` is so many times `minTicks`. */
+  /** `maxTicks` is this multiple of `minTicks`. */
   readonly suspicionMaxMult: number
   readonly probeTicks: number
 }
@@ -39,14 +41,14 @@ export function startSuspicion(
   }
 }
 
-/** The suspicion with one more accuser; null when it says nothing new. */
+/** Adds an accuser. Returns null if that changes nothing. */
 export function confirmSuspicion(suspicion: Suspicion, accuser: NodeId): Suspicion | null {
   const { accusers, confirmationsMax } = suspicion
   if (accusers.has(accuser) || accusers.size > confirmationsMax) return null
   return { ...suspicion, accusers: new Set([...accusers, accuser]) }
 }
 
-/** From this tick on the suspect is dead. */
+/** The tick at which the suspect is declared dead. */
 export function suspicionEndTick({ startTick, accusers, confirmationsMax, minTicks, maxTicks }: Suspicion): number {
   if (confirmationsMax === 0) return startTick + minTicks
   const share = Math.log(accusers.size) / Math.log(confirmationsMax + 1)

@@ -15,8 +15,8 @@ import { digestBytes, gaugeDeltaBytes, messageBytes, stateDeltaBytes, textBytes 
 import type { Claim, Delta, DigestEntry, GaugeDelta, GossipMessage, StateDelta } from './messages.ts'
 
 /**
- * Whether a message can have come from a sound node: numbers are counters, texts and lists within the limits. The types are
- * the codec's business. One that is not is dropped whole and counted.
+ * Checks that a message's numbers, texts and lists are within the limits. The codec has checked the types. A malformed
+ * message is counted and dropped as a whole.
  */
 export function isWellFormed(message: GossipMessage): boolean {
   const { from, claims } = message
@@ -54,7 +54,7 @@ function isClaim({ node, generation, incarnation, address, by, age }: Claim): bo
   return numbers && isNodeId(node) && isNodeId(by) && textBytes(address) <= addressBytesMax
 }
 
-/** The answer may have to name all of it, and has to stay within the limit itself. */
+/** The response may repeat the whole digest, and must itself stay within the size limit. */
 function isDigest(digest: readonly DigestEntry[]): boolean {
   return digestBytes(digest) <= digestBytesMax && digest.every(isDigestEntry)
 }

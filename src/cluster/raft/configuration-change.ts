@@ -11,15 +11,15 @@ import { appendOwn, isActive, sendHeartbeat } from './replication.ts'
 import { furthestVoter, tellToCampaign } from './transfer.ts'
 
 /**
- * How who counts is changed (thesis 4): by entries of the log that rule from their append on, one at a time, and only by a
- * leader that has committed something of its own term. What touches the voters goes through a joint configuration, which
- * the leader leaves by itself; whoever leads next does, if need be.
+ * Membership changes (thesis 4). A configuration takes effect when its entry is appended. Changes are made one at a
+ * time, and only by a leader that has committed an entry of its own term. A change of voters goes through a joint
+ * configuration, which this leader or its successor leaves automatically.
  */
 
-/** A learner that had everything committed at so many rounds of heartbeats in a row has caught up. */
+/** A learner has caught up once it has had all committed entries for this many consecutive heartbeat rounds. */
 const caughtUpRounds = 3
 
-/** The configuration that the change makes, or why this leader does not make it now. */
+/** The configuration that results from the change, or the reason to refuse it. */
 export function planChange(core: Core, change: ConfigurationChange): Configuration | RefusalReason {
   const { configuration, configurationIndex } = core.log
   const isSettled = configurationIndex <= core.commitIndex && !isJoint(configuration)
@@ -27,11 +27,13 @@ export function planChange(core: Core, change: ConfigurationChange): Configurati
   if (change.kind === 'promote' && !isServed(core, change.node)) return 'change-refused'
   const changed = changeConfiguration(configuration, change)
   if (changed === undefined) return 'change-refused'
-  // Most of them are well soon, or heard.
+  // A missing healthy majority is usually temporary, so the refusal is retryable.
   return hasMajority(core, changed) ? changed : 'change-under-way'
 }
 
-/** Who is recovering, or was not heard and may be, holds up what it is needed for, and can not recover then. */
+/**
+ * A quorum that needs a recovering member would block, and so would that member's recovery. A silent member may be one.
+ */
 function hasMajority(core: Core, configuration: Configuration): boolean {
   const counted = [...core.progress].filter(([, progress]) => isWell(core, progress)).map(([member]) => member)
   return tallyVotes(configuration, new Map([core.id, ...counted].map((voter) => [voter, true]))) === 'won'
@@ -42,8 +44,8 @@ function isWell(core: Core, progress: Progress): boolean {
 }
 
 /**
- * A voter that gets nothing would hold up the others, so it is a learner that lives, is well, is served from the log, and has got
- * so far as to know that it is one.
+ * A voter that cannot receive entries would hold up commits. A learner is therefore promoted only if it is healthy, is
+ * replicating from the log, and has received the current configuration.
  */
 function isServed(core: Core, learner: NodeId): boolean {
   const progress = core.progress.get(learner)
@@ -57,7 +59,7 @@ export function appendConfiguration(core: Core, id: ProposalId, configuration: C
 
 const nobody = '' as ProposalId
 
-/** Goes on with what a committed configuration asks of its leader: to leave a joint one, or to go if it is not in it. */
+/** Follows up on a committed configuration: leaves a joint one, or steps down if this leader was removed. */
 export function settleConfiguration(core: Core): void {
   const { configuration, configurationIndex } = core.log
   if (configurationIndex > core.commitIndex || !core.hasCommittedOwnTerm) return
@@ -68,7 +70,7 @@ export function settleConfiguration(core: Core): void {
   }
 }
 
-/** A removed leader tells the others what is committed, and one of them not to wait for its time-out. */
+/** A removed leader announces the commit index, and tells one voter to campaign immediately. */
 function resign(core: Core): void {
   for (const [member, progress] of core.progress) sendHeartbeat(core, member, progress)
   const heir = furthestVoter(core)
@@ -76,7 +78,7 @@ function resign(core: Core): void {
   core.becomeFollower(core.term, null)
 }
 
-/** At every round of heartbeats: counts the rounds of learners that want to be voters, and makes one that may be. */
+/** Runs every heartbeat round. Tracks the promotable learners, and promotes one that has caught up. */
 export function promoteCaughtUp(core: Core): void {
   const { promotable, voters } = core.log.configuration
   for (const node of promotable) {

@@ -2,20 +2,20 @@ import { compareIds, isNodeId } from '../../model/ids.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 
 /**
- * Who counts. Carried as the data of `configuration` entries; the first entry of every log is one, written alike by
- * every founding node (see consensus/forming). All lists are sorted bytewise and hold no id twice.
+ * The cluster's membership, stored in `configuration` entries. Every log starts with one, which all initial voters
+ * write identically (consensus/bootstrap.ts). All lists are sorted bytewise and unique.
  */
 export type Configuration = {
   readonly clusterId: ClusterId
   readonly voters: readonly NodeId[]
-  /** While a joint change is under way: the voters of the old configuration; else empty (thesis 4.3). */
+  /** The old voters during a joint configuration, otherwise empty (thesis 4.3). */
   readonly votersOutgoing: readonly NodeId[]
   readonly learners: readonly NodeId[]
-  /** The learners that become voters by themselves once they have caught up. */
+  /** Learners that are promoted automatically once they have caught up. */
   readonly promotable: readonly NodeId[]
 }
 
-/** Of a node that joins and has got nothing of the log yet: it belongs to no cluster and counts nobody. */
+/** The configuration of a joining node that has not received any entries yet. */
 export const noConfiguration: Configuration = {
   clusterId: '' as ClusterId,
   voters: [],
@@ -36,7 +36,7 @@ export function encodeConfiguration(configuration: Configuration): Uint8Array {
   return encoder.encode(JSON.stringify({ clusterId, voters, votersOutgoing, learners, promotable }))
 }
 
-/** Undefined when the bytes are no configuration. */
+/** Returns undefined if the bytes are not a valid configuration. */
 export function decodeConfiguration(data: Uint8Array): Configuration | undefined {
   let value: unknown
   try {
@@ -63,17 +63,18 @@ function isIdList(value: unknown): value is NodeId[] {
   )
 }
 
-/** One change of who counts. Each is made through a joint configuration when it touches the voters (thesis 4.3). */
+/** A single membership change. */
 export type ConfigurationChange =
-  /** Adds a node that gets the log but does not count; `promote`: it becomes a voter by itself once it has caught up. */
+  /** A learner receives the log but does not vote. With `promote`, it becomes a voter once it has caught up. */
   | { readonly kind: 'add-learner'; readonly node: NodeId; readonly promote: boolean }
   | { readonly kind: 'promote'; readonly node: NodeId }
-  /** Voter or learner. A leader that removes itself steps down when that is committed. */
+  /** Removes a voter or learner. A leader that removes itself steps down once that is committed. */
   | { readonly kind: 'remove'; readonly node: NodeId }
 
 /**
- * What the change makes of a configuration that is not joint. What touches the voters becomes a joint one, to be left by
- * `leaveJoint`; learners may come and go directly, as nobody counts them. Undefined: it is so already, or makes no sense.
+ * Applies a change to a non-joint configuration. A change of voters yields a joint configuration, which `leaveJoint`
+ * ends. Learners are added and removed directly, because they affect no quorum. Returns undefined if the change is
+ * invalid or has no effect.
  */
 export function changeConfiguration(from: Configuration, change: ConfigurationChange): Configuration | undefined {
   const { voters, learners, promotable } = from
@@ -105,7 +106,7 @@ export function isJoint(configuration: Configuration): boolean {
   return configuration.votersOutgoing.length > 0
 }
 
-/** What follows a joint configuration once that is committed. */
+/** The configuration that follows a committed joint one. */
 export function leaveJoint(configuration: Configuration): Configuration {
   return { ...configuration, votersOutgoing: [] }
 }

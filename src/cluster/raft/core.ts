@@ -12,16 +12,16 @@ import type { Progress } from './progress.ts'
 import { isMember, isVoter } from './quorum.ts'
 import type { Recovery } from './recovery.ts'
 
-/** A message before it has a sender; `term` is the sender's own unless it is given. */
+/** A message without its envelope. `term` defaults to the current term. */
 type Outgoing = MessageBody & { readonly term?: Term }
 
-/** A leader's intention to hand over: see transfer.ts. */
+/** A leadership transfer in progress: see transfer.ts. */
 type Transfer = { readonly to: NodeId; readonly untilTick: number; isTold: boolean }
 
 /**
- * What the parts of one Raft node share: its state, its roles' common transitions, and what it has to say. The parts
- * (election, leader, follower, proposals, reads, ...) are functions of it; raft.ts gives them the events. It lives in one
- * thread and is changed by nobody else.
+ * The state of one Raft node, the transitions common to all roles, and the pending output. The other modules (election,
+ * leader, follower, proposals, reads, ...) are functions over a Core, and raft.ts dispatches events to them. Nothing
+ * else mutates it.
  */
 export class Core {
   readonly id: NodeId
@@ -31,65 +31,65 @@ export class Core {
   readonly pending: PendingProposals
   readonly reads: PendingReads
 
-  /** Never falls. */
+  /** Never decreases. */
   term: Term
-  /** Whom this node voted for in `term`; once set, it stays for the term. */
+  /** The vote cast in `term`. It never changes within a term. */
   vote: NodeId | null
-  /** It has lost some of what it promised, or never knew it: it gives no vote, and counts for nothing (recovery.ts). */
+  /** This node may have lost acknowledged state, so it does not vote or count toward a quorum (recovery.ts). */
   isRecovering: boolean
-  /** While recovering, and a leader was heard. */
+  /** Set while recovering under a known leader. */
   recovery: Recovery | null = null
-  /** Its disk has no room but what the node keeps for itself (full-disk.ts). */
+  /** Free disk space is down to the reserve (full-disk.ts). */
   isDiskFull = false
-  /** While its disk is full: so much it still takes as a follower. */
+  /** While the disk is full, the bytes that this node still accepts as a follower. */
   spareBytes = 0
-  /** Its disk is full, and it is to try to hand leadership over for that. */
+  /** The disk is full, and this node should try to transfer leadership away. */
   isHandOverDue = false
   role: Role = 'follower'
-  /** The leader of `term`, as far as known: at most one node ever is. */
+  /** The leader of `term`, if known. A term has at most one. */
   leader: NodeId | null = null
-  /** Never falls; at most the last index of the log. */
+  /** Never decreases, and never exceeds the last log index. */
   commitIndex: Index
-  /** Up to where entries were handed out to be applied, or a snapshot in their place. */
+  /** The last index delivered to the state machine, as an entry or in a snapshot. */
   handedOutIndex: Index = 0
-  /** Up to where the state machine says that it has applied them; until it has said anything, the snapshot of the start. */
+  /** The last index that the state machine reported as applied. Initially the snapshot's index. */
   appliedIndex: Index
-  /** The state machine has said something: it stands on that snapshot, and what that stands for may go from the log. */
+  /** The state machine has reported progress, so it has loaded the initial snapshot and the log may be compacted. */
   hasApplied = false
-  /** What the wall clock showed last, ms: one that was put right is right again. */
+  /** The last wall clock reading, in ms. It may go back, so that a corrected clock takes effect. */
   now = 0
-  /** By how much it has gone on since this leader appended its last entry, ms; of a jump a second at most. */
+  /** Wall time since this leader's last append. A clock jump counts as at most one second. */
   sinceEntryMs = 0
-  /** Ticks since the start. */
+  /** Ticks since startup. */
   ticks = 0
-  /** Ticks since a leader was heard, a vote was given or a campaign began; a leader's: since it checked its quorum. */
+  /** Ticks since the last leader contact, vote or campaign. On a leader, since the last quorum check. */
   electionElapsed = 0
   /** Ticks since this leader's last heartbeats. */
   heartbeatElapsed = 0
-  /** After so many ticks without a leader this node campaigns; drawn anew at every change of role or term. */
+  /** The randomized election timeout in ticks. Redrawn on every change of role or term. */
   electionTimeout: number
-  /** The tick at which a leader, of whatever term, was last heard; the start counts, as nobody knows what came before it. */
+  /** Tick of the last contact with a leader of any term. Startup counts, because earlier contact is unknown. */
   leaderHeardAtTick = 0
   /** When to consider a pre-vote ahead of the election timeout; see `onPeerConnected`. */
   earlyPreVoteTick: number | null = null
-  /** Until this tick the leader is taken for dead, and this node is in a hurry to find another (election.ts). */
+  /** Until this tick the leader is presumed dead, and elections use short timeouts (election.ts). */
   hurriedUntilTick = 0
-  /** Answers to this campaign; a set per voter, so that a duplicate answer does not count twice. */
+  /** Responses to the current campaign, keyed by voter so that duplicates count once. */
   readonly votes = new Map<NodeId, boolean>()
-  /** While following: up to where the log is known to be the leader's of this term. */
+  /** Follower only: the log is known to match this term's leader up to this index. */
   matchedIndex: Index = 0
-  /** While leader: each other member, and who is just being removed, in the order of ids. */
+  /** Leader only: the progress of each other member, including those being removed, ordered by id. */
   readonly progress = new Map<NodeId, Progress>()
-  /** While leader: the ids of the proposals appended in this term that the log still holds. */
+  /** Leader only: the ids of this term's proposals that are still in the log. */
   readonly ownTermIds = new Set<ProposalId>()
-  /** While leader. */
+  /** Leader only. */
   transfer: Transfer | null = null
-  /** While leader: until this tick it needs to ask nobody before it answers a read (leaseReads). */
+  /** Leader only: until this tick, reads need no quorum round (`leaseReads`). */
   leaseUntilTick = 0
-  /** While leader: rounds up to this context give no lease. */
+  /** Leader only: read rounds up to this context grant no lease. */
   leaseAfterContext = 0
 
-  /** Since the last take. */
+  /** Output since the last `take`. */
   send: Message[] = []
   sendSnapshot: RaftEffects['sendSnapshot'][number][] = []
   readable: RaftEffects['reads'][number][] = []
@@ -108,22 +108,22 @@ export class Core {
     this.pending = new PendingProposals()
     this.term = hardState.term
     this.vote = hardState.vote
-    // Who begins with nothing may have had its id before, and be a voter in configurations that counted on what it has forgotten.
+    // A node with an empty log may have used its id before, as a voter whose acknowledgements it has forgotten.
     this.isRecovering = hardState.isRecovering || this.log.lastIndex === 0
-    // The first entry is the founders' common promise: nothing can take its place.
+    // Entry 1 is always committed, because all initial voters promised it.
     this.commitIndex = Math.max(Math.min(1, this.log.lastIndex), this.log.snapshotIndex, hardState.commit)
     this.appliedIndex = this.log.snapshotIndex
     assert(this.term >= this.log.lastTerm, 'the stored term is not below the log')
     assert(this.commitIndex <= this.log.lastIndex, 'the stored commit index is not above the log')
     this.#random = new Random(seed)
     this.electionTimeout = this.drawElectionTimeout()
-    // Random, so that an answer to a request of an earlier life is not taken for one to a request of this life (R9).
+    // Start at a random id, so that a response to an earlier process cannot match a request of this one (R9).
     this.reads = new PendingReads(1 + this.#random.below(2 ** 32) * 2 ** 20)
   }
 
   /**
-   * True for a node that may campaign. Also one that its newest configuration removes, while that is not committed: it may be
-   * the only one whose log a leader can be made of (thesis 4.2.2). Its own vote counts only where it is a voter.
+   * Whether this node may campaign. That includes a node whose removal is not yet committed, because it may have the
+   * only log that can win an election (thesis 4.2.2). Its own vote counts only where it is a voter.
    */
   get isVoter(): boolean {
     const { log } = this
@@ -137,7 +137,7 @@ export class Core {
     return id !== this.id && isMember(this.log.configuration, id)
   }
 
-  /** Whether an entry of the present term is committed: only then does a leader know what is (thesis 6.4). */
+  /** A leader knows the true commit index only once it has committed an entry of its own term (thesis 6.4). */
   get hasCommittedOwnTerm(): boolean {
     return this.log.term(this.commitIndex) === this.term
   }
@@ -147,8 +147,8 @@ export class Core {
   }
 
   /**
-   * True while a leader was heard recently: then a campaign is none of this node's business (thesis 4.2.3). A lease rests on
-   * that: with leases it holds whatever happened since, also after a restart.
+   * Leader stickiness (thesis 4.2.3): a node that recently heard from a leader ignores campaigns. Leases depend on
+   * this, so with `leaseReads` it holds regardless of later events, including a restart.
    */
   get isSticky(): boolean {
     const { leaseReads, electionTicks } = this.options
@@ -160,7 +160,7 @@ export class Core {
     this.enter({ role: 'follower', term, leader })
   }
 
-  /** Changes role. A higher term comes with a free vote; a lower one is never entered. */
+  /** Changes role. A higher term clears the vote. */
   enter(place: { role: Role; term: Term; leader: NodeId | null }): void {
     assert(place.term >= this.term, 'the term does not fall')
     this.#endReads()
@@ -184,41 +184,41 @@ export class Core {
     this.leaseAfterContext = 0
   }
 
-  /** Something was said since the last take that may leave at once. */
+  /** Whether there is output that need not wait for the disk. */
   get hasSaid(): boolean {
     const { send, sendSnapshot, readable, readsRefused, refused } = this
     return send.length + sendSnapshot.length + readable.length + readsRefused.length + refused.length > 0
   }
 
-  /** As it is now; what of it is durable, `persistence` knows. */
+  /** The current hard state. `persistence` tracks how much of it is durable. */
   get hardState(): HardState {
     const { term, vote, commitIndex: commit, isRecovering } = this
     return { term, vote, commit, isRecovering }
   }
 
-  /** No lease holds, nor will one from the rounds up to `context`. */
+  /** Revokes the lease, and any that the rounds up to `context` would grant. */
   endLease(context: number): void {
     this.leaseUntilTick = 0
     this.leaseAfterContext = Math.max(this.leaseAfterContext, context)
   }
 
-  /** In a hurry, soon: to ask again while others come to see that the leader is gone. */
+  /** During a fast election the timeout is short, to retry while other voters notice that the leader is gone. */
   drawElectionTimeout(): number {
     if (this.isHurried) return 2 + this.#random.below(4)
     return this.options.electionTicks + this.#random.below(this.options.electionTicks)
   }
 
-  /** No other request of this node's, in whatever process, has it. */
+  /** A random value that is unique among this node's requests, across restarts. */
   drawNonce(): number {
     return this.#random.below(2 ** 32) * 2 ** 20 + this.#random.below(2 ** 20)
   }
 
-  /** May leave at once: for what promises nothing that is not durable yet. */
+  /** For messages that promise nothing which is not yet durable. */
   sendNow(to: NodeId, body: Outgoing): void {
     this.send.push(this.#message(to, body))
   }
 
-  /** Leaves when everything decided so far is durable (R1). */
+  /** Sends the message once all state changes so far are durable (R1). */
   sendWhenDurable(to: NodeId, body: Outgoing): void {
     this.persistence.sendWhenDurable(this.#message(to, body))
   }
@@ -233,7 +233,7 @@ export class Core {
     this.commitIndex = index
   }
 
-  /** No read outlives the role and the term that it came in (R9). */
+  /** Fails all pending reads. A read never outlives the role and term in which it arrived (R9). */
   #endReads(): void {
     const { own, remote } = this.reads.endAll()
     this.readsRefused.push(...own)

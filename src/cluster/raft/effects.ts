@@ -3,45 +3,47 @@ import type { Configuration } from './configuration.ts'
 import type { Entry, HardState, Index, Term } from './entry.ts'
 import type { Message, ProposalContent, RefusalReason } from './messages.ts'
 
-/** What the core is told. */
+/** The input of the core. */
 export type RaftEvent =
-  /** `now`: the wall clock of this node, ms. */
+  /** `now` is this node's wall clock, in ms. */
   | { readonly kind: 'tick'; readonly now: number }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'propose'; readonly id: ProposalId; readonly content: ProposalContent }
-  /** Time has passed that no tick told of or will, as in a pause of the process: no lease outlives that. */
+  /** Time passed without ticks, as in a process pause. This revokes any lease. */
   | { readonly kind: 'ticks-missed' }
-  /** A linearizable read; `id` is the driver's, unique in the process's life. Answered by `reads` or `readsRefused`. */
+  /** A linearizable read, with an id unique in this process. Answered through `reads` or `readsRefused`. */
   | { readonly kind: 'read'; readonly id: number }
-  /** Hand leadership over: to the node, or to the voter that is furthest (null). Ends by a change of leader, or in an election timeout. */
+  /**
+   * Transfers leadership to the node, or with null to the most up-to-date voter. Gives up after an election timeout.
+   */
   | { readonly kind: 'transfer'; readonly to: NodeId | null }
-  /** The write of `Persist.seq` is durable. Comes exactly once for each, in order. */
+  /** The batch `Persist.seq` is durable. Exactly once per batch, in order. */
   | { readonly kind: 'persisted'; readonly seq: number }
-  /** The state machine has applied entries up to here: the measure of back-pressure. */
+  /** The state machine has applied up to this index. Used for backpressure. */
   | { readonly kind: 'applied'; readonly index: Index }
-  /** The state machine's snapshot is durable here: the log up to it may go. */
+  /** A local snapshot is durable, so the log up to it may be compacted. */
   | { readonly kind: 'snapshotted'; readonly snapshot: SnapshotMeta }
-  /** A leader's snapshot is whole, verified and durable here, but not installed. */
+  /** A leader's snapshot is complete, verified and durable, but not yet installed. */
   | { readonly kind: 'snapshot-received'; readonly from: NodeId; readonly term: Term; readonly snapshot: SnapshotMeta }
-  /** Sending the snapshot to the peer ended in vain. */
+  /** Sending a snapshot to the peer failed. */
   | { readonly kind: 'snapshot-failed'; readonly peer: NodeId }
-  /** A message of `send` or `Persist.then` provably did not leave this node. */
+  /** A message from `send` or `Persist.then` certainly did not leave this node. */
   | { readonly kind: 'unsent'; readonly message: Message }
   /**
-   * Whether this node's disk has no room but what the node keeps for itself; false at the start. `spareBytes`: of commands, so
-   * many bytes it may still take as a follower; told again while it is full, it counts if it is less than what is left.
+   * Whether free disk space is down to the reserve; initially false. `spareBytes` is how many bytes of commands the
+   * node may still accept as a follower. While the disk stays full, later events can only lower that allowance.
    */
   | { readonly kind: 'disk-full'; readonly isFull: boolean; readonly spareBytes: number }
   /** A peer has shown that this node started without entries that it once had synced. */
   | { readonly kind: 'rolled-back' }
   /** A connection to a peer opened. A hint that an election may now succeed. */
   | { readonly kind: 'peer-connected' }
-  /** The connection to the peer broke: what was in flight to it may be lost. */
+  /** The connection to the peer broke, so messages in flight may be lost. */
   | { readonly kind: 'unreachable'; readonly peer: NodeId }
-  /** The peer's machine refused the connection: its process is gone. A hint; quorum and pre-vote still decide. */
+  /** The peer's host refused a connection, so its process has exited. Only a hint: pre-vote and quorum still decide. */
   | { readonly kind: 'peer-gone'; readonly peer: NodeId }
 
-/** What a snapshot stands for. Everything up to `index` is in it, membership too. */
+/** Describes a snapshot, which covers everything up to `index`, including membership. */
 export type SnapshotMeta = {
   readonly index: Index
   readonly term: Term
@@ -50,46 +52,46 @@ export type SnapshotMeta = {
   readonly configuration: Configuration
 }
 
-/** One atomic, durable batch (R3): install or compact, truncate, append and hard state together. */
+/** One atomic write (R3): install or compact, truncate, append and hard state. */
 export type Persist = {
-  /** Strictly increasing by one. */
+  /** Increases by one per batch. */
   readonly seq: number
   readonly hardState: HardState
-  /** The whole log is replaced by this snapshot, which is durable already (R6); null: no. */
+  /** Replaces the whole log with this snapshot, which is already durable (R6). */
   readonly install: SnapshotMeta | null
-  /** The log now begins behind `firstIndex - 1` and `snapshot` (durable already) stands for what is gone; null: no. */
+  /** Drops the entries before `firstIndex`. `snapshot` covers them and is already durable. */
   readonly compact: { readonly firstIndex: Index; readonly snapshot: SnapshotMeta } | null
-  /** Delete every entry from this index on before appending (R5); null: nothing to delete. */
+  /** Deletes all entries from this index on, before appending (R5). */
   readonly truncateFrom: Index | null
   readonly entries: readonly Entry[]
-  /** False when only the commit hint moved: then no fsync is needed (R8). */
+  /** False if only the commit hint changed, which needs no fsync (R8). */
   readonly mustSync: boolean
-  /** Responses that may leave only once this batch is durable (R1). */
+  /** Messages to send once this batch is durable (R1). */
   readonly then: readonly Message[]
 }
 
-/** What the core wants done; the order of the fields is the order of the doing, except that `send` runs beside `persist`. */
+/** The output of the core. Perform the effects in field order, except that `send` runs in parallel with `persist`. */
 export type RaftEffects = {
   readonly persist: Persist | null
-  /** May leave at once, in parallel with the write (R2). */
+  /** May be sent immediately, in parallel with the write (R2). */
   readonly send: readonly Message[]
-  /** Stream this node's newest snapshot to the peer, in this term; ends by its `snapshot-installed` or a `snapshot-failed` event. */
+  /** Streams the newest snapshot to the peer. Ends with its `snapshot-installed` or a `snapshot-failed` event. */
   readonly sendSnapshot: readonly { readonly peer: NodeId; readonly term: Term; readonly snapshot: SnapshotMeta }[]
   /**
-   * The state machine starts anew from this snapshot, before anything of `apply`: the one that was installed is durable now; or
-   * it is the first take after the start, and the log began with a snapshot.
+   * Resets the state machine to this snapshot, before `apply`. Set when an installed snapshot becomes durable, and on
+   * the first `take` if the node started from a snapshot.
    */
   readonly restore: SnapshotMeta | null
-  /** Entries newly committed and durable here (R7), in index order, each exactly once. */
+  /** Entries that are committed and locally durable (R7), in index order, each exactly once. */
   readonly apply: readonly Entry[]
-  /** The read sees everything as soon as `index` is applied. */
+  /** Each read may proceed once `index` is applied. */
   readonly reads: readonly { readonly id: number; readonly index: Index }[]
-  /** No leader confirmed it (any more); it may simply be tried again. */
+  /** Reads that no leader confirmed. They are safe to retry. */
   readonly readsRefused: readonly number[]
   readonly refused: readonly { readonly id: ProposalId; readonly why: RefusalReason }[]
   /**
-   * Set when role, term, leader, configuration (or that it is committed), who counts or the log's beginning changed since the
-   * last take. That the log got on is no news: `persist` and `apply` show it.
+   * Set if the role, term, leader, configuration or its commitment, a recovery state or the log's start changed since
+   * the last `take`. Log growth alone does not count, because `persist` and `apply` show it.
    */
   readonly status: RaftStatus | null
 }
@@ -103,18 +105,18 @@ export type RaftStatus = {
   readonly leader: NodeId | null
   readonly commitIndex: Index
   readonly lastIndex: Index
-  /** 0: there is no snapshot. */
+  /** 0 if there is no snapshot. */
   readonly snapshotIndex: Index
-  /** First index that the log still holds. */
+  /** The first index still in the log. */
   readonly firstIndex: Index
   readonly configuration: Configuration
   /** Whether the newest configuration is committed. */
   readonly isConfigurationCommitted: boolean
-  /** Bytes of the log held in memory. */
+  /** Size of the in-memory log. */
   readonly logBytes: number
-  /** This node has lost what it promised, or never knew: it does not count. */
+  /** This node may have lost acknowledged state, and counts toward no quorum. */
   readonly isRecovering: boolean
-  /** While leader: what it knows of each other member, by id. */
+  /** Leader only: the other members, ordered by id. */
   readonly progress: readonly MemberProgress[]
 }
 
@@ -124,53 +126,53 @@ export type MemberProgress = {
   readonly state: 'probe' | 'replicate' | 'snapshot'
   /** Heard from within the last election timeout. */
   readonly isActive: boolean
-  /** It said that it has lost what it promised, and does not count yet. */
+  /** It reported a loss of acknowledged state, and does not count toward a quorum yet. */
   readonly isRecovering: boolean
-  /** It said that its disk is full. */
+  /** It reported a full disk. */
   readonly isDiskFull: boolean
 }
 
-/** How the core is made: what the store had at start, and the limits. */
+/** The stored state at startup, and the limits. */
 export type RaftOptions = {
   readonly id: NodeId
   readonly hardState: HardState
-  /** What stands for the part of the log that is compacted away; null: the log begins with entry 1. */
+  /** Covers the compacted part of the log. Null if the log starts at entry 1. */
   readonly snapshot: SnapshotMeta | null
   /**
-   * The log, contiguous, up to its end; begins at or before the snapshot's next index. Empty without a snapshot: a node that
-   * joins, which knows no configuration and follows whoever leads the cluster that it was admitted to.
+   * The contiguous log, starting no later than the index after the snapshot. A joining node has neither entries nor a
+   * snapshot. It knows no configuration, and follows the leader of the cluster that admitted it.
    */
   readonly entries: readonly Entry[]
   readonly seed: number
   readonly heartbeatTicks: number
   /** The election timeout is drawn from [electionTicks, 2 * electionTicks). */
   readonly electionTicks: number
-  /** Entries per append request: at most this many bytes, but at least one entry. */
+  /** Maximum bytes per append request. A larger entry is sent alone. */
   readonly appendBytesMax: number
-  /** Append requests in flight to one member: so many, and so many bytes, at most. */
+  /** Maximum append requests, and bytes, in flight to one member. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
-  /** A proposal's data may be at most this long. */
+  /** Maximum size of a proposal's data. */
   readonly proposalBytesMax: number
-  /** The leader refuses proposals while more than this waits uncommitted. */
+  /** The leader refuses proposals that would take the uncommitted entries over this size. */
   readonly uncommittedBytesMax: number
-  /** The state machine is handed no more than this many entries that it has not applied, and the leader refuses proposals meanwhile. */
+  /** Maximum entries delivered but not yet applied. A leader that lags further refuses proposals. */
   readonly unappliedEntriesMax: number
   /**
-   * The leader refuses proposals while the log in memory is longer than this. What a leader adds by itself (a noop each
-   * term) and what is in the log already is taken in any case: to refuse that would end replication. Other nodes let it grow to twice as much.
+   * The leader refuses proposals that would take the in-memory log over this size. Its own no-ops and existing entries
+   * are exempt, because refusing them would stop replication. Followers allow twice this size.
    */
   readonly logBytesMax: number
   /**
-   * Entries that compaction leaves behind the snapshot, for members that are a little behind; more while one that gets on
-   * lacks them; a quarter of `logBytesMax` at most.
+   * Entries kept before the snapshot index, for slightly lagging members. More are kept while a progressing member
+   * needs them, up to a quarter of `logBytesMax`.
    */
   readonly trailingEntries: number
-  /** Proposals, and reads, of this node that wait for their outcome. */
+  /** Maximum pending proposals and reads of this node. */
   readonly pendingProposalsMax: number
   readonly pendingReadsMax: number
-  /** A learner that caught up is promoted by itself while there are fewer voters than this. */
+  /** Learners are promoted automatically only while there are fewer voters than this. */
   readonly votersMax: number
-  /** Off: reads ask a majority. On: a leader that a majority confirmed within the election timeout answers alone (thesis 6.4.1). */
+  /** Lets a leader serve reads without a quorum round while a recent round's lease holds (thesis 6.4.1). */
   readonly leaseReads: boolean
 }

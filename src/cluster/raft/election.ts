@@ -8,9 +8,9 @@ import type { Message } from './messages.ts'
 import { otherVoters, tallyVotes } from './quorum.ts'
 
 /**
- * How a leader is found: time-out, pre-vote (thesis 9.6), vote. A node campaigns in a new term only after a majority said
- * that it would vote for it, so a node that was cut off disturbs nobody when it comes back; only who was asked to campaign by
- * the leader itself skips that (thesis 3.10). No vote counts before it is durable, the node's own neither.
+ * Leader election: timeout, pre-vote (thesis 9.6), then vote. A node increments its term only after a majority has
+ * granted its pre-vote, so a partitioned node does not disrupt the cluster when it returns. Only the target of a
+ * leadership transfer skips the pre-vote (thesis 3.10). A vote counts only once it is durable, including a node's own.
  */
 
 type PreVoteRequest = Extract<Message, { kind: 'pre-vote-request' }>
@@ -19,27 +19,27 @@ type VoteResponse = Extract<Message, { kind: 'pre-vote-response' | 'vote-respons
 type TimeoutNow = Extract<Message, { kind: 'timeout-now' }>
 
 /**
- * A tick of a node that is not the leader. A candidate's time begins when its own vote is durable, as its requests leave
- * only then: on a disk slower than an election timeout it would else start over for ever.
+ * Advances a non-leader's election timer. A candidate's timer starts when its own vote is durable, because its requests
+ * are sent only then. Otherwise a disk slower than the election timeout would restart the campaign forever.
  */
 export function tickElection(core: Core): void {
   if (core.role === 'candidate' && !core.votes.has(core.id)) return
   core.electionElapsed += 1
   if (!core.isVoter) {
-    // It can not look for another; but who asks it whom it follows must not hear of a leader that is long gone.
+    // A non-voter cannot campaign, but must not keep reporting a leader that is long gone.
     if (core.leader !== null && core.electionElapsed >= core.electionTimeout) core.becomeFollower(core.term, null)
     return
   }
   const isAlone = otherVoters(core.log.configuration, core.id).length === 0
-  // Alone, it still heeds a leader that was heard: one that is about to leave may answer reads by a lease.
+  // A sole voter still honors stickiness, because an outgoing leader may be serving lease reads.
   if (core.electionElapsed >= core.electionTimeout || (isAlone && !core.isSticky)) preCampaign(core)
   else if (takeEarlyPreVote(core)) preCampaign(core)
 }
 
 /**
- * The link to the leader broke, mostly because its process ended: there is no leader to protect any more, and of the
- * election timeout only the random part is left. A leader that lives is heard again soon, and one that a majority still
- * hears is not deposed, since pre-votes find none. A lease that this node has vouched for is kept.
+ * The link to the leader broke, usually because its process exited. Stickiness ends, and only the random part of the
+ * election timeout remains. This is safe: a live leader is soon heard again, and pre-vote protects one that a majority
+ * still hears. With leases, the full timeout applies.
  */
 export function onLeaderLost(core: Core): void {
   if (core.isHurried || core.options.leaseReads) return
@@ -47,10 +47,11 @@ export function onLeaderLost(core: Core): void {
 }
 
 /**
- * The leader's process is known to be gone, not only its link: this voter waits no longer, nor minds if others do not. When
- * everybody hears of it at about the same time, the voters' turns come one after the other, two ticks apart, so that they do
- * not split the vote. It is a hint: a message of that leader takes it back, and pre-vote and vote decide as ever. A lease
- * would not outlive a wrong hint, so with leases nobody hurries.
+ * The leader's process is known to have exited, so this voter starts a fast election and drops stickiness. Voters take
+ * turns two ticks apart, to avoid a split vote when all learn of it at once.
+ *
+ * This is only a hint: a message from the leader cancels it, and pre-vote and vote decide as usual. A wrong hint would
+ * break a lease, so it is ignored with `leaseReads`.
  */
 export function onLeaderGone(core: Core): void {
   if (!core.isVoter || core.isHurried || core.options.leaseReads || core.leader === null) return
@@ -87,8 +88,8 @@ function preCampaign(core: Core): void {
 }
 
 /**
- * The requests wait for the disk like a response: after a crash this node may campaign in the same term once more, with
- * a shorter log, and an answer to requests that went out too early would count for that one.
+ * Vote requests wait for the disk, like responses. After a crash this node could campaign in the same term again with a
+ * shorter log, and votes for a prematurely sent request would count for that campaign.
  */
 function campaign(core: Core, transfer: boolean): void {
   core.enter({ role: 'candidate', term: core.term + 1, leader: null })
@@ -99,7 +100,7 @@ function campaign(core: Core, transfer: boolean): void {
   }
 }
 
-/** A hard state has reached the disk: if it holds this candidate's vote for itself, that counts from now on. */
+/** Counts a candidate's vote for itself once the hard state that holds it is durable. */
 export function countOwnVote(core: Core, durable: HardState): void {
   if (core.role !== 'candidate' || durable.term !== core.term) return
   assert(durable.vote === core.id, 'a candidate has voted for itself')
@@ -107,11 +108,11 @@ export function countOwnVote(core: Core, durable: HardState): void {
   count(core)
 }
 
-/** The request's term is the one in which the sender would campaign; nothing is promised, nothing changes here. */
+/** The request carries the term that the sender would campaign in. Granting it changes no persistent state. */
 export function onPreVoteRequest(core: Core, message: PreVoteRequest): void {
   if (message.term > core.term && core.isSticky) return
   const granted = message.term > core.term && core.log.isUpToDate(message.lastIndex, message.lastTerm)
-  // Of two that ask at the same time the one with the smaller id goes first: else both campaign, and split the vote.
+  // Of two simultaneous pre-candidates, the larger id yields. Otherwise both would campaign and split the vote.
   if (granted && core.role === 'pre-candidate' && compareIds(message.from, core.id) < 0)
     core.becomeFollower(core.term, null)
   core.sendWhenDurable(
@@ -120,9 +121,9 @@ export function onPreVoteRequest(core: Core, message: PreVoteRequest): void {
   )
 }
 
-/** The request is of this node's term, or of a lower one, which is told the present one. */
+/** The request has the current term or a lower one. The response tells a stale sender the current term. */
 export function onVoteRequest(core: Core, message: VoteRequest): void {
-  // The term may have come by another message than this one: that frees from no lease.
+  // Check stickiness again: another message may have raised the term, which does not end a lease.
   const isFree = core.vote === null && core.leader === null && (message.transfer || !core.isSticky)
   const granted =
     message.term === core.term &&
@@ -135,7 +136,7 @@ export function onVoteRequest(core: Core, message: VoteRequest): void {
   core.sendWhenDurable(message.from, { kind: 'vote-response', granted })
 }
 
-/** A granted pre-vote bears the term that would be campaigned in; a rejection of this node's term bears that. */
+/** A granted pre-vote carries the prospective term. All other responses carry the current term. */
 export function onVoteResponse(core: Core, message: VoteResponse): void {
   const role = message.kind === 'vote-response' ? 'candidate' : 'pre-candidate'
   if (core.role !== role) return
@@ -144,8 +145,8 @@ export function onVoteResponse(core: Core, message: VoteResponse): void {
 }
 
 /**
- * The leader hands over. Only a voter that follows it, in its term, may take that up: then its log is as long as it knew. Who
- * could take no entries does not.
+ * Starts the campaign of a leadership transfer. Only a voter that follows the sender in this term may, since its log is
+ * then as long as the leader believes. A node with a full disk declines.
  */
 export function onTimeoutNow(core: Core, message: TimeoutNow): void {
   if (core.isDiskFull || !core.isVoter) return

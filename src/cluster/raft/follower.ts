@@ -7,11 +7,11 @@ import type { Message } from './messages.ts'
 import { endRecovery, isHeldBack, noticeLoss } from './recovery.ts'
 
 /**
- * What a node does with what the leader of its term says: it lets its log become the leader's, and answers when that is
- * durable. The committed part of the log never changes again. Called with messages of the node's own term.
+ * The follower's side of replication. It makes its log match the leader's, and responds once that is durable. Committed
+ * entries never change. These functions receive only messages of the current term.
  */
 
-/** A follower's log may be so many times as long as a leader's. */
+/** A follower's log may grow to this multiple of the leader's limit. */
 const overfullShare = 2
 
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
@@ -27,23 +27,23 @@ export function onAppendRequest(core: Core, message: AppendRequest): void {
     core.sendWhenDurable(message.from, { kind: 'append-rejected', prevIndex, hintIndex, hintTerm })
     return
   }
-  // What the log has already is passed over: a late or short request takes nothing away (R5).
+  // Skip entries that the log already has, so that a late or short request truncates nothing (R5).
   const at = entries.findIndex((entry) => !log.matches(entry.index, entry.term))
   const news = at < 0 ? [] : entries.slice(at)
   if (news.length > 0 && (isOverfull(core) || !isRoomFor(core, news))) return
   takeOver(core, message, news)
-  // What is compacted here is every leader's.
+  // Compacted entries were committed, so they match every leader's log.
   const match = Math.max(prevIndex + entries.length, log.baseIndex)
   core.matchedIndex = Math.max(core.matchedIndex, match)
-  // The log is known to be the leader's up to `match`, not to its end.
+  // The log is known to match the leader's only up to `match`.
   core.commitTo(Math.min(commit, match))
   endRecovery(core)
   core.sendWhenDurable(message.from, { kind: 'append-accepted', match })
 }
 
 /**
- * The commit index of a heartbeat is at most what this node has acknowledged to the leader in this term: who is recovering may
- * not have that any more.
+ * A heartbeat's commit index never exceeds what this node acknowledged in this term, but a recovering node may have
+ * lost those entries.
  */
 export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void {
   if (!follow(core, message)) return
@@ -61,15 +61,14 @@ export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void 
 }
 
 /**
- * The log in memory is as long as no leader's grows by itself, so it is this node's state machine that lags, and with it the
- * snapshots that would let the log go. A request that finds no room counts as lost: the leader sends it again after a
- * heartbeat.
+ * No leader lets its log grow this large, so the local state machine must be lagging, and with it the snapshots that
+ * allow compaction. The request is dropped, and the leader resends it after a heartbeat.
  */
 function isOverfull({ log, options }: Core): boolean {
   return log.bytes > overfullShare * options.logBytesMax
 }
 
-/** False when the sender can not be the leader of this term, because another node is. */
+/** Accepts the sender as leader and resets the election timer. Returns false if this term has another leader. */
 export function follow(core: Core, leader: { readonly from: NodeId; readonly term: Term }): boolean {
   if (core.leader !== null && core.leader !== leader.from) return false
   const wasHurried = core.isHurried
@@ -86,9 +85,9 @@ export function follow(core: Core, leader: { readonly from: NodeId; readonly ter
 }
 
 /**
- * A leader whose log contradicts what is committed here was elected by nodes that lost it, as by data directories restored
- * from old copies. To obey would lose acknowledged writes, and to go on beside it would serve two truths: this node stops and
- * says so.
+ * Appends the entries, truncating a conflicting suffix. A leader that conflicts with a committed entry was elected by
+ * nodes that lost it, for example by restoring old data directories. Obeying it would lose acknowledged writes, and
+ * ignoring it would split the cluster, so this node stops with an error.
  */
 function takeOver(core: Core, { from, term }: AppendRequest, news: readonly Entry[]): void {
   const first: Index | undefined = news[0]?.index

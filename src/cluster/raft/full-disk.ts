@@ -8,11 +8,12 @@ import { isActive } from './replication.ts'
 import { furthestVoter, startTransfer } from './transfer.ts'
 
 /**
- * What disks without room change. A majority has to be able to agree still: on what was under way when it ran out of room, on a
- * leader's noop, so that there can be reads, and on changes, so that nodes with room can come. Only commands can wait. So a
- * leader takes no more of them while its own disk is full, or so many that no majority has room; and a follower takes, out of
- * what its node keeps for itself, a bounded part (`spareBytes`) of commands, and the rest always: it is as small as the
- * votes that it writes. A few full disks stop nobody: those nodes fall behind when they have taken that part, and catch up when there is room.
+ * Behavior on full disks. A majority must still be able to commit entries that were in flight, a new leader's no-op
+ * (which reads need), and membership changes (which add nodes with space). Only commands can wait.
+ *
+ * A leader therefore refuses commands while its own disk is full, or while no majority has space. A full follower uses
+ * its reserve for a bounded amount of commands (`spareBytes`), and always accepts other entries, which are as small as
+ * its votes. A minority of full disks blocks nothing: those nodes fall behind, and catch up when they have space.
  */
 
 export function onDiskFull(core: Core, { isFull, spareBytes }: RaftEvent & { kind: 'disk-full' }): void {
@@ -22,30 +23,30 @@ export function onDiskFull(core: Core, { isFull, spareBytes }: RaftEvent & { kin
   core.isDiskFull = isFull
 }
 
-/** Whether this leader may take commands. A member that has not said that its disk is full has room. */
+/** Whether this leader may accept commands. A member is assumed to have space until it reports otherwise. */
 export function isRoomForCommands(core: Core): boolean {
   if (core.isDiskFull) return false
-  // Asked for every command: null, and nothing is made, while there is room everywhere.
+  // This runs for every command, so allocate only if some disk is full.
   let full: Map<NodeId, boolean> | null = null
   for (const [member, { isDiskFull }] of core.progress)
     if (isDiskFull === true) full = (full ?? new Map()).set(member, false)
   return full === null || tallyVotes(core.log.configuration, full) !== 'lost'
 }
 
-/** Whether this follower may take the entries, of which it has none yet. */
+/** Whether this follower may append these new entries. */
 export function isRoomFor(core: Core, entries: readonly Entry[]): boolean {
   return !core.isDiskFull || core.spareBytes > 0 || entries.every(({ kind }) => kind !== 'command')
 }
 
-/** It has taken them. */
+/** Deducts appended entries from the allowance. */
 export function spend(core: Core, entries: readonly Entry[]): void {
   if (core.isDiskFull) for (const entry of entries) core.spareBytes -= entryBytes(entry)
 }
 
 /**
- * A leader whose disk is full hands over to a voter that is known to have room, as soon as the others that live are a majority
- * without it. It tries that again when its word was lost (transfer.ts), or when another has led since (follower.ts); not when the
- * heir campaigned in vain, since it would do so again and again.
+ * A leader with a full disk transfers leadership to a voter known to have space, once the other active members form a
+ * majority without it. It retries if the transfer timed out (transfer.ts) or another node has led since (follower.ts).
+ * It does not retry after the target lost its campaign, which could repeat forever.
  */
 export function handOverForRoom(core: Core): void {
   if (!core.isHandOverDue || core.transfer !== null) return

@@ -1,6 +1,6 @@
 import type { Index } from './entry.ts'
 
-/** The append requests that are out to one member and not acknowledged, oldest first: what the window counts. */
+/** The flow control window of one member: its unacknowledged append requests, oldest first. */
 export class Inflights {
   #requests: { readonly upTo: Index; readonly bytes: number }[] = []
   #bytes = 0
@@ -9,18 +9,18 @@ export class Inflights {
     return this.#requests.length === 0
   }
 
-  /** The request that goes over `bytesMax` is still let out: one larger than that must be able to leave, too. */
+  /** The last request may exceed `bytesMax`, so that an oversized one can be sent at all. */
   isFull(countMax: number, bytesMax: number): boolean {
     return this.#requests.length >= countMax || this.#bytes >= bytesMax
   }
 
-  /** A request left whose last entry is `upTo`, above those of all that are out. */
+  /** Records a request whose last entry is `upTo`, which is higher than that of all earlier requests. */
   add(upTo: Index, bytes: number): void {
     this.#requests.push({ upTo, bytes })
     this.#bytes += bytes
   }
 
-  /** Everything up to `match` is acknowledged, by whichever answer. */
+  /** Frees the requests that `match` acknowledges. */
   freeUpTo(match: Index): void {
     const kept = this.#requests.findIndex((request) => request.upTo > match)
     const freed = this.#requests.splice(0, kept === -1 ? this.#requests.length : kept)

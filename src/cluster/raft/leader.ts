@@ -11,13 +11,12 @@ import { appendOwn, followConfiguration, isActive, isReplicationDue, replicate, 
 import { continueTransfer, furthestVoter, startTransfer, tickTransfer } from './transfer.ts'
 
 /**
- * What a leader does by itself: begin its term, keep the others from campaigning, and stay leader only while a majority
- * answers and its own disk works.
+ * The leader's own duties: start its term, send heartbeats, and step down if it loses its quorum or its disk stalls.
  */
 
 /**
- * The noop lets what earlier terms left behind be committed without waiting for a proposal (thesis 6.4). Everybody is to hear
- * of that at once: it decides about proposals that were made to earlier leaders.
+ * The no-op commits the entries of earlier terms without waiting for a proposal (thesis 6.4). All members are told of
+ * its commit immediately, because it decides the outcome of proposals made to earlier leaders.
  */
 export function becomeLeader(core: Core): void {
   assert(core.role === 'candidate' && core.vote === core.id, 'a leader was a candidate')
@@ -53,7 +52,7 @@ export function tickLeader(core: Core): void {
   promoteCaughtUp(core)
 }
 
-/** Whether a majority answered within an election timeout (thesis 6.2). */
+/** CheckQuorum: whether a majority responded within an election timeout (thesis 6.2). */
 function hasQuorum(core: Core): boolean {
   const answers = new Map([[core.id, true]])
   for (const [member, progress] of core.progress) if (isActive(core, progress)) answers.set(member, true)
@@ -61,9 +60,10 @@ function hasQuorum(core: Core): boolean {
 }
 
 /**
- * A leader whose disk stands still for half an election timeout hands over to the furthest voter, if its log is known (it
- * takes no proposals meanwhile, so that one can catch up); for a whole one, it gives up: heartbeats alone would keep the
- * others from electing one that works (R12).
+ * Handles a stalled disk, and returns false if the leader must step down (R11). After half an election timeout, it
+ * transfers leadership to the most up-to-date voter if that one is replicating. Proposals are refused meanwhile, so the
+ * target can catch up. After a whole timeout it steps down, because its heartbeats would block the election of a
+ * working leader.
  */
 function isServedByItsDisk(core: Core): boolean {
   const { options, persistence, progress, log } = core
@@ -76,7 +76,7 @@ function isServedByItsDisk(core: Core): boolean {
   return true
 }
 
-/** Whether `lead` may have anything to do. */
+/** Whether `lead` may have work to do. */
 export function isLeadingDue(core: Core): boolean {
   const { transfer, isHandOverDue, log } = core
   const { configuration } = log
@@ -84,7 +84,7 @@ export function isLeadingDue(core: Core): boolean {
   return isJoint(configuration) || !configuration.voters.includes(core.id) || isReplicationDue(core)
 }
 
-/** At every take: what follows from all that came in since the last one. */
+/** Runs on every `take`, and acts on all events since the last one. */
 export function lead(core: Core): void {
   settleConfiguration(core)
   if (core.role !== 'leader') return

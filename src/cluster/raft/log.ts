@@ -5,36 +5,36 @@ import type { Persist, SnapshotMeta } from './effects.ts'
 import { entryBytes } from './entry.ts'
 import type { Entry, Index, Term } from './entry.ts'
 
-/** What a batch has to write of the log. */
+/** The log's part of a write batch. */
 type Unwritten = Pick<Persist, 'install' | 'compact' | 'truncateFrom' | 'entries'>
 
 /**
- * The log in memory: the entries behind its base, which of them were handed to the disk, and which are durable there. It
- * guarantees contiguous indexes and non-decreasing terms, and that a finished write counts only for entries that still
- * stand where that write put them. A snapshot stands for what is gone; all of that was committed. What may be truncated,
- * compacted or replaced is its owner's decision.
+ * The in-memory log. It holds the entries after its base, and tracks which of them are being written and which are
+ * durable. Indexes are contiguous and terms never decrease. A finished write counts only for entries that have not been
+ * replaced since. A snapshot covers the compacted entries, all of which were committed. The owner decides when to
+ * truncate, compact or install.
  */
 export class RaftLog {
-  /** The place before the first entry that is held. Of all that is gone, only its term and time are still known. */
+  /** The position before the first retained entry. It is the only compacted position whose term and time are known. */
   #base: { readonly index: Index; readonly term: Term; readonly time: number }
   #snapshot: SnapshotMeta | null
   #entries: Entry[] = []
-  /** At the position of an entry: the bytes up to and including it, counted from some place at or before the base. */
+  /** Cumulative sizes, parallel to `#entries`, counted from some point at or before the base. */
   #bytesUpTo: number[] = []
   #bytesUpToBase = 0
-  /** The configuration at the base, or of the snapshot, then all later ones: the last one rules from its append on (R13). */
+  /** The configuration at the base or snapshot, then all later ones. The last is in effect from its append (R12). */
   #configurations: { readonly index: Index; readonly configuration: Configuration }[]
   #durableIndex: Index
-  /** The last index that some taken batch contains; what is above waits for the next one. */
+  /** The last index included in a batch. Later entries wait for the next one. */
   #writtenIndex: Index
-  /** What the next batch has to do first: see `Persist`. */
+  /** Pending operations for the next batch: see `Persist`. */
   #install: SnapshotMeta | null = null
   #compact: Persist['compact'] = null
   #truncateFrom: Index | null = null
-  /** For each batch under way: up to where the log will be durable when it ends. Truncation lowers it. */
+  /** For each batch in flight, the index that it will make durable. Truncation lowers it. */
   readonly #writes: { readonly seq: number; upTo: Index }[] = []
 
-  /** Both are durable, and of one log; that begins with a configuration, or is empty because this node only joins. */
+  /** The snapshot and entries are durable and belong to one log, which starts with a configuration or is empty. */
   constructor({ snapshot, entries }: { snapshot: SnapshotMeta | null; entries: readonly Entry[] }) {
     const [first] = entries
     this.#snapshot = snapshot
@@ -48,7 +48,7 @@ export class RaftLog {
       this.append(entries)
     } else {
       assert(snapshot !== null && first.index <= snapshot.index, 'there is no gap behind the snapshot')
-      // Nobody knows the term before it any more, so it is the base itself.
+      // The preceding term is unknown, so the first entry becomes the base.
       this.#base = first
       this.append(entries.slice(1))
     }
@@ -59,12 +59,12 @@ export class RaftLog {
     assert(this.term(snapshot.index) === snapshot.term, 'the log holds what the snapshot stands for')
   }
 
-  /** Of the place before the first entry that is held. */
+  /** The index before the first retained entry. */
   get baseIndex(): Index {
     return this.#base.index
   }
 
-  /** The newest snapshot of this node: everything up to it may be gone, and nothing behind it is. */
+  /** The newest local snapshot. Entries up to it may be compacted; later ones never are. */
   get snapshot(): SnapshotMeta | null {
     return this.#snapshot
   }
@@ -86,12 +86,12 @@ export class RaftLog {
     return (this.#entries.at(-1) ?? this.#base).time
   }
 
-  /** Of the entries that are held. */
+  /** Total size of the retained entries. */
   get bytes(): number {
     return this.#bytesUpToLast - this.#bytesUpToBase
   }
 
-  /** Everything up to here is on this node's disk as it stands here. */
+  /** The disk matches this log up to this index. */
   get durableIndex(): Index {
     return this.#durableIndex
   }
@@ -100,24 +100,24 @@ export class RaftLog {
     return this.#newestConfiguration.configuration
   }
 
-  /** Where the newest configuration stands; of one that came with a snapshot, at the latest there. */
+  /** The index of the newest configuration. For one from a snapshot, the snapshot's index. */
   get configurationIndex(): Index {
     return this.#newestConfiguration.index
   }
 
-  /** The configuration that rules at the entry, which is not before the snapshot. */
+  /** The configuration in effect at `index`, which must not precede the snapshot. */
   configurationAt(index: Index): Configuration {
     const ruling = this.#configurations.findLast((one) => one.index <= index)
     assert(ruling !== undefined, () => `the configuration at ${index} is known`)
     return ruling.configuration
   }
 
-  /** The term of the entry at `index`, which is not before the base; 0 for index 0. */
+  /** The term at `index`, which must not precede the base. Index 0 has term 0. */
   term(index: Index): Term {
     return index === this.#base.index ? this.#base.term : this.entry(index).term
   }
 
-  /** Log time of the entry at `index`, which is not before the base. */
+  /** The log time at `index`, which must not precede the base. */
   time(index: Index): number {
     return index === this.#base.index ? this.#base.time : this.entry(index).time
   }
@@ -129,30 +129,30 @@ export class RaftLog {
   }
 
   /**
-   * True when the log holds an entry of this term at this index; (0, 0) is the place before the first. What is before the base
-   * was committed, so every leader has it: it is no conflict, though nobody can compare any more.
+   * Whether the entry at `index` has this term; (0, 0) always matches. Indexes before the base match too: they cannot
+   * be compared, but they were committed, so every leader has them.
    */
   matches(index: Index, term: Term): boolean {
     return index < this.#base.index || (index <= this.lastIndex && this.term(index) === term)
   }
 
-  /** True when a log that ends in (lastIndex, lastTerm) is at least as up to date as this one (paper 5.4.1). */
+  /** Whether a log that ends at (lastIndex, lastTerm) is at least as up to date as this one (paper 5.4.1). */
   isUpToDate(lastIndex: Index, lastTerm: Term): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex)
   }
 
-  /** True when this log is at least as up to date as one that ends in (lastIndex, lastTerm). */
+  /** Whether this log is at least as up to date as one that ends at (lastIndex, lastTerm). */
   reaches(lastIndex: Index, lastTerm: Term): boolean {
     return this.lastTerm > lastTerm || (this.lastTerm === lastTerm && this.lastIndex >= lastIndex)
   }
 
-  /** The entries of [from, to], which are behind the base. */
+  /** The entries in [from, to]. `from` must be after the base. */
   between(from: Index, to: Index): readonly Entry[] {
     assert(from > this.#base.index || to < from, () => `entry ${from} is not compacted`)
     return this.#entries.slice(from - this.#base.index - 1, Math.max(0, to - this.#base.index))
   }
 
-  /** The entries from `from` on that fit into `bytesMax` together, at least one if there is one. */
+  /** The entries from `from` on that fit in `bytesMax`, but at least one if any exists. */
   batch(from: Index, bytesMax: number): readonly Entry[] {
     const before = this.#bytesBefore(from)
     let to = from
@@ -160,14 +160,14 @@ export class RaftLog {
     return this.between(from, to)
   }
 
-  /** Bytes of the entries above `index`. */
+  /** Total size of the entries after `index`. */
   bytesAfter(index: Index): number {
     return this.#bytesUpToLast - this.#bytesBefore(index + 1)
   }
 
   /**
-   * The highest index at or below `upTo` whose term is at most `term`: terms never fall, so a binary search finds it. An
-   * index before the base, where that lies in what is gone.
+   * The highest index at or below `upTo` whose term is at most `term`. Terms never decrease, so this is a binary
+   * search. Returns an index before the base if the answer was compacted.
    */
   lastIndexWithTermAtMost(term: Term, upTo: Index): Index {
     let low = Math.max(0, Math.min(upTo, this.#base.index - 1))
@@ -207,10 +207,7 @@ export class RaftLog {
     this.#undurableFrom(index)
   }
 
-  /**
-   * The snapshot, of this node's own state machine, stands for everything up to it; the log begins at `firstIndex` from now
-   * on, which is at or before what follows the snapshot. Returns the entries that go.
-   */
+  /** Drops and returns the entries before `firstIndex`. The local snapshot must cover all of them. */
   compact(firstIndex: Index, snapshot: SnapshotMeta): readonly Entry[] {
     assert(
       firstIndex > this.#base.index && firstIndex <= snapshot.index + 1,
@@ -233,7 +230,7 @@ export class RaftLog {
     return gone
   }
 
-  /** The whole log is replaced by a leader's snapshot. What was being written before counts for nothing any more. */
+  /** Replaces the whole log with a leader's snapshot. Writes in flight no longer make it durable. */
   install(snapshot: SnapshotMeta): void {
     this.#base = snapshot
     this.#snapshot = snapshot
@@ -248,17 +245,17 @@ export class RaftLog {
     this.#undurableFrom(snapshot.index)
   }
 
-  /** Whether there is something to write that others may come to depend on. */
+  /** Whether there are unwritten changes that other nodes may come to depend on. */
   get hasUnwritten(): boolean {
     return this.#install !== null || this.#truncateFrom !== null || this.#writtenIndex < this.lastIndex
   }
 
-  /** Whether the log's beginning moved: nobody depends on that. */
+  /** Whether there is an unwritten compaction, on which no other node depends. */
   get hasUnwrittenBeginning(): boolean {
     return this.#compact !== null
   }
 
-  /** What batch `seq` has to write of the log: all that no batch contains yet. */
+  /** Assigns all unwritten changes to batch `seq`. */
   takeUnwritten(seq: number): Unwritten {
     const unwritten = {
       install: this.#install,
@@ -274,7 +271,7 @@ export class RaftLog {
     return unwritten
   }
 
-  /** Batch `seq` is durable; batches end in the order in which they were taken. */
+  /** Batch `seq` is durable. Batches finish in order. */
   written(seq: number): void {
     const write = this.#writes.shift()
     assert(write?.seq === seq, () => `write ${seq} is the oldest one under way`)

@@ -3,11 +3,12 @@ import type { ConfigurationChange } from './configuration.ts'
 import type { Entry, Index, Term } from './entry.ts'
 
 /**
- * What Raft nodes say to each other. `term` is the sender's current term, except in a pre-vote request, where it is the
- * term the sender would campaign in (thesis 9.6), and in the response that grants it, which repeats that term. A
- * `propose` is delivered at most once; every other message may be lost, repeated, or late. Who sends is a node of the same
- * cluster (the transport proves it), but not always a member of the configuration that the receiver knows: a node that lags
- * has to hear the leader, and answer the candidate, of a configuration that it has not got yet.
+ * A Raft message. `term` is the sender's current term, except in a pre-vote request and a response that grants it,
+ * where it is the prospective term (thesis 9.6).
+ *
+ * A `propose` is delivered at most once. Any other message may be lost, duplicated or delayed. The transport proves
+ * that the sender belongs to this cluster, but it may be absent from the receiver's configuration: a lagging node must
+ * accept the leader and candidates of a configuration that it has not received yet.
  */
 export type Message = { readonly from: NodeId; readonly to: NodeId; readonly term: Term } & MessageBody
 
@@ -18,7 +19,7 @@ export type MessageBody =
       readonly kind: 'vote-request'
       readonly lastIndex: Index
       readonly lastTerm: Term
-      /** The leader asked for this campaign: who has just heard the leader answers all the same (thesis 3.10). */
+      /** The leader requested this campaign, so voters ignore stickiness (thesis 3.10). */
       readonly transfer: boolean
     }
   | { readonly kind: 'vote-response'; readonly granted: boolean }
@@ -32,18 +33,18 @@ export type MessageBody =
   | { readonly kind: 'append-accepted'; readonly match: Index }
   | {
       readonly kind: 'append-rejected'
-      /** The prevIndex of the request that is answered. */
+      /** The `prevIndex` of the rejected request. */
       readonly prevIndex: Index
-      /** Where the logs may agree at best: the follower's last index whose term is at most the request's prevTerm. */
+      /** The best possible match: the follower's last index whose term is at most the request's `prevTerm`. */
       readonly hintIndex: Index
       readonly hintTerm: Term
     }
-  /** `read`: the newest read context of this leader that waits for a majority, 0 for none; minted by the leader, never reused (R9). */
-  /** `match`: what this leader counts the receiver for; a log that ends before it has lost what it acknowledged (recovery.ts). */
+  /** `read` is the leader's newest read context that awaits a quorum, or 0. Contexts are never reused (R9). */
+  /** `match` is what the receiver has acknowledged. A shorter log has lost data (recovery.ts). */
   | { readonly kind: 'heartbeat-request'; readonly commit: Index; readonly read: number; readonly match: Index }
   /**
-   * `isDiskFull`: the sender takes few more commands (full-disk.ts).
-   * `honorsLease`: the sender has `leaseReads`, so it helps to elect no other leader for an election timeout.
+   * `isDiskFull`: the sender accepts few more commands (full-disk.ts).
+   * `honorsLease`: the sender has `leaseReads`, so it votes for no other leader for an election timeout.
    */
   | {
       readonly kind: 'heartbeat-response'
@@ -53,20 +54,20 @@ export type MessageBody =
     }
   | { readonly kind: 'propose'; readonly id: ProposalId; readonly content: ProposalContent }
   | { readonly kind: 'propose-refused'; readonly id: ProposalId; readonly why: RefusalReason }
-  /** A follower asks for a read index; `id` is the follower's own and comes back (thesis 6.4). */
+  /** A follower requests a read index. The response echoes `id` (thesis 6.4). */
   | { readonly kind: 'read-request'; readonly id: number }
   | { readonly kind: 'read-response'; readonly id: number; readonly index: Index }
   | { readonly kind: 'read-refused'; readonly id: number }
-  /** The follower has the snapshot (or a log beyond it) durable. Its bytes go on a lane of their own, by the driver. */
+  /** The follower has the snapshot, or a log beyond it, durable. The driver transfers the bytes on a separate lane. */
   | { readonly kind: 'snapshot-installed'; readonly index: Index }
-  /** Campaign now, without pre-vote (thesis 3.10). */
+  /** Tells the receiver to campaign immediately, without a pre-vote (thesis 3.10). */
   | { readonly kind: 'timeout-now' }
   /**
-   * In the place of every answer of a node that has lost what it promised: to be counted for nothing, and told from where on
-   * it may count again (recovery.ts). `nonce` is of its process and attempt, and comes back.
+   * Sent instead of any other response by a node that lost acknowledged state. It asks the leader to stop counting it,
+   * and to name the index from which it counts again (recovery.ts). `nonce` identifies the attempt and is echoed.
    */
   | { readonly kind: 'recovery-request'; readonly nonce: number }
-  /** The receiver may count once it has the entry at `index` and hears from this leader, in this term, that it is committed. */
+  /** The receiver counts again once it has the entry at `index`, and this leader reports it committed in this term. */
   | { readonly kind: 'recovery-response'; readonly nonce: number; readonly index: Index }
 
 export type ProposalContent =
@@ -76,8 +77,8 @@ export type ProposalContent =
 export type MessageKind = MessageBody['kind']
 
 /**
- * Why a proposal was not, or is no longer, on its way. All but the last say that it provably never entered a log;
- * `overwritten`, that it did and a newer leader's entry stands in its place, so that it will never be committed.
+ * Why a proposal failed. All reasons but the last guarantee that it never entered a log. `overwritten` means that it
+ * may have, but a newer leader's entry has superseded it, so it will never be committed.
  */
 export type RefusalReason =
   | 'no-leader'
@@ -85,10 +86,10 @@ export type RefusalReason =
   | 'transferring'
   | 'overloaded'
   | 'too-large'
-  /** The leader's disk, or those of so many voters that no majority has room, are full up to what nodes keep for themselves. */
+  /** The leader's disk is full, or so many voters' disks are that no majority has space. */
   | 'disk-full'
-  /** Another change is not committed yet, this leader has committed nothing of its own term yet, or too few voters are known to be well. */
+  /** Another change is uncommitted, the leader has committed nothing in its term, or too few voters are healthy. */
   | 'change-under-way'
-  /** The change makes no sense now: it is so already, or would leave no voter. */
+  /** The change is invalid: it has no effect, or would leave no voter. */
   | 'change-refused'
   | 'overwritten'

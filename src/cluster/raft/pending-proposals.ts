@@ -1,18 +1,17 @@
 import type { NodeId, ProposalId } from '../../model/ids.ts'
 import type { Entry, Term } from './entry.ts'
 
-/** One proposal of this node on its way: the term it was made in, and the leader of that term that decides about it. */
+/** The term in which a proposal was made, and the leader that decides it. */
 type Pending = { readonly term: Term; readonly leader: NodeId; readonly tick: number }
 
 /**
- * The proposals of this node whose outcome is open. A proposal leaves when its entry is applied, when it is refused, or
- * when it is too old: then its outcome stays unknown, and whoever waits has a deadline of its own. How many there may be
- * is checked by who adds (`pendingProposalsMax`).
+ * This node's proposals that have no outcome yet. A proposal is removed when it is applied, refused or too old. In the
+ * last case its outcome stays unknown, and the caller's own deadline applies. Callers enforce `pendingProposalsMax`.
  */
 export class PendingProposals {
-  /** In the order of proposing, so terms and ticks never fall from first to last. */
+  /** In proposal order, so terms and ticks never decrease. */
   readonly #pending = new Map<ProposalId, Pending>()
-  /** Of the last entry that was applied. No pending proposal is of a lower one. */
+  /** The term of the last applied entry. No pending proposal has a lower one. */
   #appliedTerm: Term = 0
 
   get size(): number {
@@ -27,23 +26,24 @@ export class PendingProposals {
     this.#pending.set(id, pending)
   }
 
-  /** Takes out a proposal that `from` refused in `term`; false when that was not its to decide. */
+  /** Removes a refused proposal. Returns false if the sender was not the leader that decides it. */
   refusedBy(id: ProposalId, by: { from: NodeId; term: Term }): boolean {
     const pending = this.#pending.get(id)
     if (pending === undefined || pending.leader !== by.from || by.term < pending.term) return false
     return this.#pending.delete(id)
   }
 
-  /** Takes out a proposal that never left this node; false when it is not pending. */
+  /** Removes a proposal that never left this node. Returns false if it is not pending. */
   unsent(id: ProposalId): boolean {
     return this.#pending.delete(id)
   }
 
   /**
-   * The entry is applied. Takes out the proposal that it carries, and returns those that can now never be committed: a
-   * proposal made in term t is appended by the leader of t only, as an entry of term t, because a leader refuses what was
-   * forwarded in another term than its own. Terms never fall along the log, so behind a committed entry of a higher term
-   * none of term t can follow, and what stood before it has been applied already.
+   * Removes the proposal of an applied entry, and returns the proposals that can no longer be committed.
+   *
+   * A proposal made in term t can only become an entry of term t, because a leader refuses proposals from other terms.
+   * Terms never decrease along the log. Once an entry of a higher term is applied, no entry of term t can follow, and
+   * all earlier ones have been applied.
    */
   applied(entry: Entry): readonly ProposalId[] {
     this.#pending.delete(entry.id)
@@ -58,12 +58,12 @@ export class PendingProposals {
     return overwritten
   }
 
-  /** A snapshot takes the place of entries: whether they carried one of these is not known here, and never will be. */
+  /** Called when a snapshot replaces entries, because it is unknowable which proposals they contained. */
   forgetAll(): void {
     this.#pending.clear()
   }
 
-  /** Forgets what was proposed at `tick` or before: a lost message must not keep its place for ever. */
+  /** Drops proposals made at or before `tick`, so that lost messages do not occupy slots forever. */
   forgetUntil(tick: number): void {
     for (const [id, pending] of this.#pending) {
       if (pending.tick > tick) return

@@ -1,30 +1,30 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { Index } from './entry.ts'
 
-/** A read of another node: who asked, and by which of its ids. */
+/** A read request from another node, with that node's id for it. */
 export type RemoteRead = { readonly from: NodeId; readonly id: number }
 
-/** Reads that came in together, and with what they will be answered. */
+/** Reads that arrived together and share a read index. */
 type Batch = { readonly own: readonly number[]; readonly remote: readonly RemoteRead[] }
 
-/** A leader's question to its voters whether it still leads. */
+/** One round of heartbeats that confirms leadership. */
 export type ReadRound = Batch & { readonly context: number; readonly index: Index; readonly sentAtTick: number }
 
 /**
- * The reads that wait: at the leader for a majority's answer, elsewhere for the leader's. How many there may be is checked by
- * who adds (`pendingReadsMax`). All of them end with the role and the term (R9); nothing of a term is known in the next.
+ * Reads that wait for a quorum (on the leader) or for the leader (elsewhere). All of them end when the role or term
+ * changes (R9). Callers enforce `pendingReadsMax`.
  */
 export class PendingReads {
-  /** Came in since the last take, or wait until the leader has committed something of its own term. */
+  /** Reads that arrived since the last `take`, or that wait for the leader's first commit of its term. */
   #own: number[] = []
   #remote: RemoteRead[] = []
-  /** Oldest first, so contexts, ticks and indexes never fall. */
+  /** Oldest first, so contexts, ticks and indexes never decrease. */
   #rounds: ReadRound[] = []
-  /** The newest context of this term: minted here, never used twice. */
+  /** The newest context of this term. Contexts are never reused. */
   #context = 0
-  /** By the id of the request to the leader, oldest first. */
+  /** Keyed by the id of the request to the leader, oldest first. */
   readonly #forwarded = new Map<number, { readonly own: readonly number[]; readonly tick: number }>()
-  /** Of requests to leaders. Goes on through all terms, from a place that the next life of this node does not share. */
+  /** The next id for a request to a leader. It continues across terms, and starts at a random value in each process. */
   #nextRequest: number
   #size = 0
 
@@ -32,17 +32,17 @@ export class PendingReads {
     this.#nextRequest = firstRequest
   }
 
-  /** Reads, wherever they wait. */
+  /** The number of pending reads in all stages. */
   get size(): number {
     return this.#size
   }
 
-  /** The newest context that was minted in this term. */
+  /** The newest context of this term. */
   get context(): number {
     return this.#context
   }
 
-  /** The newest context that reads, or the lease, wait for; 0: none. */
+  /** The newest context that awaits a quorum, or 0. */
   get awaitedContext(): number {
     return this.#rounds.at(-1)?.context ?? 0
   }
@@ -61,7 +61,7 @@ export class PendingReads {
     this.#size += 1
   }
 
-  /** Begins a round with everything that is new, which may be nothing (for the lease). */
+  /** Starts a round with all new reads. A round that renews the lease may have none. */
   beginRound(index: Index, tick: number): ReadRound {
     this.#context += 1
     const round = { ...this.#takeNew(), context: this.#context, index, sentAtTick: tick }
@@ -69,7 +69,7 @@ export class PendingReads {
     return round
   }
 
-  /** Takes out the rounds that are answered when `context` is. */
+  /** Removes and returns the rounds up to `context`. */
   endRounds(context: number): readonly ReadRound[] {
     const kept = this.#rounds.findIndex((round) => round.context > context)
     const ended = this.#rounds.splice(0, kept === -1 ? this.#rounds.length : kept)
@@ -77,14 +77,14 @@ export class PendingReads {
     return ended
   }
 
-  /** Everything that is new, answered without a round. */
+  /** Removes and returns the new reads, to be answered without a round. */
   endNew(): Batch {
     const batch = this.#takeNew()
     this.#size -= batch.own.length + batch.remote.length
     return batch
   }
 
-  /** Puts everything that is new into one request to the leader. */
+  /** Groups the new reads into one request to the leader, and returns its id. */
   forward(tick: number): number {
     const request = this.#nextRequest
     this.#nextRequest += 1
@@ -92,7 +92,7 @@ export class PendingReads {
     return request
   }
 
-  /** Takes out the reads of a request; none when it is not open. */
+  /** Removes and returns the reads of a forwarded request, if it is still pending. */
   endForwarded(request: number): readonly number[] {
     const own = this.#forwarded.get(request)?.own ?? []
     this.#forwarded.delete(request)
@@ -100,7 +100,7 @@ export class PendingReads {
     return own
   }
 
-  /** Takes out the reads of requests that left at `tick` or before. */
+  /** Removes and returns the reads that were forwarded at or before `tick`. */
   endForwardedUntil(tick: number): readonly number[] {
     const ended: number[] = []
     for (const [request, forwarded] of this.#forwarded) {
@@ -110,7 +110,7 @@ export class PendingReads {
     return ended
   }
 
-  /** Takes out everything, and begins counting contexts anew: the role or the term has changed. */
+  /** Removes and returns all reads, and resets the context. Called when the role or term changes. */
   endAll(): Batch {
     const forwarded = this.endForwardedUntil(Infinity)
     const batches = [...this.#rounds, this.#takeNew()]

@@ -5,38 +5,37 @@ import type { RaftLog } from './log.ts'
 import type { Message } from './messages.ts'
 
 /**
- * Turns what the core has decided since the last take into one batch, and keeps messages back until all that was decided
- * before them is durable (R1). Batches end in the order in which they were taken; how many are under way is up to the
- * driver, each holds only what is new.
+ * Turns the state changes since the last `take` into one batch, and holds messages back until all earlier changes are
+ * durable (R1). Batches are incremental and finish in order. The driver decides how many are in flight.
  */
 export class Persistence {
-  /** Of the newest batch taken, or of the start. */
+  /** The hard state of the newest batch, or the initial one. */
   #hardState: HardState
   #takenSeq = 0
   #persistedSeq = 0
-  /** The newest batch with more in it than the commit hint and the log's beginning: no message depends on those. */
+  /** The newest synced batch. No message depends on a batch that holds only a commit hint. */
   #syncSeq = 0
   readonly #underWay: { readonly seq: number; readonly hardState: HardState; readonly tick: number }[] = []
-  /** Said since the last take; they depend on everything decided so far. */
+  /** Messages queued since the last `take`. They depend on all changes so far. */
   #waiting: Message[] = []
-  /** Said while a batch was under way and nothing new was to be written: they leave when it ends. */
+  /** Messages that need no new write, but wait for a batch in flight. */
   #held: { readonly untilSeq: number; readonly message: Message }[] = []
 
   constructor(hardState: HardState) {
     this.#hardState = hardState
   }
 
-  /** The tick at which the oldest batch that is still under way was taken; null: the disk has done everything. */
+  /** The tick at which the oldest unfinished batch was taken, or null if there is none. */
   get underWaySinceTick(): number | null {
     return this.#underWay[0]?.tick ?? null
   }
 
-  /** Sends the message once everything decided before it is durable. */
+  /** Queues the message until all earlier changes are durable. */
   sendWhenDurable(message: Message): void {
     this.#waiting.push(message)
   }
 
-  /** Whether a take would give anything. */
+  /** Whether `take` would return anything. */
   isDue(hardState: HardState, log: RaftLog): boolean {
     if (this.#waiting.length > 0 || hardState.commit !== this.#hardState.commit) return true
     return this.#mustSync(hardState, log) || this.#held.some(({ untilSeq }) => untilSeq <= this.#persistedSeq)
@@ -62,7 +61,7 @@ export class Persistence {
     return { persist, send: this.#release() }
   }
 
-  /** The batch is durable: the hard state that it brought to the disk. */
+  /** Marks the batch as durable, and returns the hard state that it wrote. */
   persisted(seq: number): HardState {
     const batch = this.#underWay.shift()
     assert(batch?.seq === seq, () => `batch ${seq} is the oldest one under way`)
@@ -70,7 +69,7 @@ export class Persistence {
     return batch.hardState
   }
 
-  /** A new beginning too: the snapshots before it are deleted when this batch is durable. */
+  /** A compaction must be synced too, because older snapshots are deleted once this batch is durable. */
   #mustSync({ term, vote, isRecovering }: HardState, log: RaftLog): boolean {
     const before = this.#hardState
     return (

@@ -1,56 +1,59 @@
 import { Inflights } from './inflights.ts'
 import type { Index, Term } from './entry.ts'
 
-/** What a leader knows of one other member. Made when it is elected or the member added, changed by replication.ts only. */
+/** The leader's view of one other member. It is created on election, or when the member is added. */
 export type Progress = {
-  /** Highest index known durable there, with the same log below. Within a term it falls only when the member says that it lost that. */
+  /**
+   * The highest index known to be durable and matching. Within a term, it decreases only if the member reports a loss.
+   */
   match: Index
-  /** Where the next append request begins; in `replicate` it runs ahead of what is acknowledged. Invariant: match < next. */
+  /** The first index of the next append request. In `replicate` it advances optimistically. Invariant: match < next. */
   next: Index
   /**
-   * `probe`: where the logs agree is not known, so one request is out at most, with one entry at most. `replicate`: it is
-   * known, requests follow each other without waiting. `snapshot`: it lacks what is compacted here.
+   * - `probe`: the match point is unknown, so at most one request with at most one entry is in flight.
+   * - `replicate`: the match point is known, and requests are pipelined.
+   * - `snapshot`: the member needs entries that were compacted.
    */
   state: 'probe' | 'replicate' | 'snapshot'
   /**
-   * In `probe` and `snapshot`, what has to come before anything is sent: the answer to the probe, or to the snapshot; or, after
-   * the link broke or a snapshot failed, any sign of life. In `replicate`, always `nothing`.
+   * What must arrive before more is sent: the response to a probe or snapshot, or any message at all after a broken
+   * link or failed snapshot. Always `nothing` in `replicate`.
    */
   awaiting: 'nothing' | 'answer' | 'sign-of-life'
-  /** Requests that are out in `replicate`. */
+  /** Requests in flight in `replicate`. */
   readonly inflights: Inflights
-  /** The snapshot that is on its way, in `snapshot`. */
+  /** The snapshot being sent, in `snapshot`. */
   snapshot: { readonly index: Index; readonly term: Term } | null
-  /** The tick at which what is out was sent, or last known to get on. What is out for too long is asked for. */
+  /** Tick of the last send or acknowledgement of in-flight entries. The leader follows up if it gets too old. */
   sentAtTick: number
-  /** Highest commit index told: what is told again, because it may be lost, is the heartbeats'. */
+  /** The highest commit index sent. Heartbeats repeat it in case of loss. */
   toldCommit: Index
-  /** Somebody there waits until it hears that this index is committed; else the news can wait for the next message. */
+  /** A caller on the member awaits the commit of this index. Other commits can ride on the next message. */
   awaitedCommit: Index
-  /** The newest read context that it has answered. */
+  /** The newest read context that it has acknowledged. */
   ackedRead: number
   /** The newest read context for which it has promised to honor a lease. */
   ackedLease: number
-  /** The tick at which it was last heard; -Infinity: not since this leader was elected. */
+  /** Tick of its last message, or -Infinity if there was none since the election. */
   heardAtTick: number
-  /** Set when it is no member any more: it is still to hear that the entry at `index`, which says so, is committed. */
+  /** Set for a removed member that has yet to learn that its removal at `index` is committed. */
   leaving: { readonly index: Index; readonly untilTick: number } | null
-  /** Heartbeat rounds in a row at which it was found to have caught up (learners). */
+  /** Learners only: consecutive heartbeat rounds in which it was caught up. */
   caughtUpRounds: number
-  /** What was committed at the last of all rounds: to have caught up is to have that at the next one. */
+  /** The commit index at the previous round. A learner that has reached it by the next round is caught up. */
   committedAtRound: Index
-  /** What it last said of its disk; null: nothing yet. */
+  /** Its last reported disk state, or null before the first report. */
   isDiskFull: boolean | null
-  /** Set while the member counts for nothing: until it says that it has the entry at `index`, and knows it committed (recovery.ts). */
+  /** Set while it is recovering, until it confirms that it has the entry at `index` committed (recovery.ts). */
   recovery: { readonly nonce: number; readonly index: Index } | null
 }
 
-/** Whether what the member has acknowledged counts: for what is committed, for reads, leases and hand-over. */
+/** Whether the member counts toward quorums, for commits, reads, leases and leadership transfer. */
 export function counts({ recovery }: Progress): boolean {
   return recovery === null
 }
 
-/** What a leader assumes first: the logs agree to its end (paper 5.3), to be probed. */
+/** A leader first assumes that the member has its whole log (paper 5.3), and probes that. */
 export function newProgress(lastIndex: Index): Progress {
   return {
     match: 0,

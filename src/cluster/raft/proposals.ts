@@ -9,12 +9,12 @@ import type { Message, ProposalContent, RefusalReason } from './messages.ts'
 import { appendOwn } from './replication.ts'
 
 /**
- * How a proposal gets into the log, or is refused: at the leader at once, elsewhere by being forwarded once. A refusal
- * says that the proposal never entered a log and never will. That rests on two things: a message is delivered at most
- * once (transport), and a leader appends only what was proposed in its own term.
+ * Proposals. A leader appends them directly, and other nodes forward them to the leader once. A refusal here guarantees
+ * that the proposal never entered a log and never will. That relies on two facts: the transport delivers a message at
+ * most once, and a leader appends only proposals made in its own term.
  */
 
-/** A proposal that neither was applied nor refused for so many election timeouts is forgotten: its outcome is unknown. */
+/** A proposal with no outcome after this many election timeouts is dropped, and its outcome stays unknown. */
 const pendingElectionTimeouts = 20
 
 type Proposal = { readonly id: ProposalId; readonly content: ProposalContent }
@@ -45,7 +45,7 @@ function handIn(core: Core, proposal: Proposal): RefusalReason | null {
   return null
 }
 
-/** Appends what the proposal asks for, or says why this leader does not. */
+/** Appends the proposal, or returns the reason to refuse it. */
 function append(core: Core, { id, content }: Proposal): Entry | RefusalReason {
   if (core.transfer !== null) return 'transferring'
   if (content.kind === 'change') {
@@ -55,7 +55,7 @@ function append(core: Core, { id, content }: Proposal): Entry | RefusalReason {
   return reasonToRefuseCommand(core, content) ?? appendOwn(core, { kind: 'command', id, data: content.data })
 }
 
-/** One proposal is always taken when nothing waits, however small the limit. */
+/** `uncommittedBytesMax` always admits one proposal when nothing is uncommitted. */
 function reasonToRefuseCommand(
   core: Core,
   command: Extract<ProposalContent, { kind: 'command' }>,
@@ -74,7 +74,7 @@ function isTooLarge(core: Core, content: ProposalContent): boolean {
   return content.kind === 'command' && content.data.length > core.options.proposalBytesMax
 }
 
-/** A proposal that another node forwarded; it waits to hear that it is committed. */
+/** Handles a forwarded proposal. Its sender is told as soon as the entry is committed. */
 export function onPropose(core: Core, message: Extract<Message, { kind: 'propose' }>): void {
   const { id, from } = message
   const isLeaderOfItsTerm = core.role === 'leader' && message.term === core.term

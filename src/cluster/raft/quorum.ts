@@ -4,20 +4,20 @@ import type { Configuration } from './configuration.ts'
 import type { Index } from './entry.ts'
 
 /**
- * What a majority is. While a joint change is under way (`votersOutgoing` not empty) everything needs a majority of both
- * sets of voters (thesis 4.3). Functions of their arguments; nobody's role or log is known here.
+ * Quorum arithmetic, as pure functions. In a joint configuration (`votersOutgoing` is not empty), every decision needs
+ * a majority of both sets of voters (thesis 4.3).
  */
 
 export type Tally = 'won' | 'lost' | 'open'
 
-/** The highest index that a majority has reached, by what `matchOf` says of each voter. */
+/** The highest index that a quorum has reached, according to `matchOf`. */
 export function quorumIndex(configuration: Configuration, matchOf: (voter: NodeId) => Index): Index {
   const { voters, votersOutgoing } = configuration
   const index = majorityIndex(voters, matchOf)
   return votersOutgoing.length === 0 ? index : Math.min(index, majorityIndex(votersOutgoing, matchOf))
 }
 
-/** Who is not in `votes` has not answered yet; votes of others than voters do not count. */
+/** Voters missing from `votes` have not responded yet. Votes of non-voters are ignored. */
 export function tallyVotes(configuration: Configuration, votes: ReadonlyMap<NodeId, boolean>): Tally {
   const tallies = majorities(configuration).map((voters) => tallyMajority(voters, votes))
   if (tallies.includes('lost')) return 'lost'
@@ -32,12 +32,12 @@ export function isMember(configuration: Configuration, id: NodeId): boolean {
   return isVoter(configuration, id) || configuration.learners.includes(id)
 }
 
-/** Every voter but `self`, each once, in the order of ids. */
+/** All voters except `self`, unique and sorted. */
 export function otherVoters(configuration: Configuration, self: NodeId): readonly NodeId[] {
   return sortedOthers([...configuration.voters, ...configuration.votersOutgoing], self)
 }
 
-/** Every node that gets the log, but `self`, each once, in the order of ids. */
+/** All voters and learners except `self`, unique and sorted. */
 export function otherMembers(configuration: Configuration, self: NodeId): readonly NodeId[] {
   const { voters, votersOutgoing, learners } = configuration
   return sortedOthers([...voters, ...votersOutgoing, ...learners], self)
@@ -52,7 +52,7 @@ function majorities(configuration: Configuration): readonly (readonly NodeId[])[
   return votersOutgoing.length === 0 ? [voters] : [voters, votersOutgoing]
 }
 
-/** Counted, not sorted: it is asked for at every acknowledgement, of a few voters. */
+/** Counts instead of sorting, because it runs on every acknowledgement and there are few voters. */
 function majorityIndex(voters: readonly NodeId[], matchOf: (voter: NodeId) => Index): Index {
   const majority = Math.floor(voters.length / 2) + 1
   let best = 0

@@ -17,11 +17,54 @@ import { letGo, onSnapshotReceived, onSnapshotted, snapshotMeta } from './snapsh
 import { onTargetUnreachable, startTransfer } from './transfer.ts'
 
 /**
- * One node of Raft, as a function of its events: `step` tells it what happened, `take` asks what it wants done. It never
- * waits, reads no clock, and draws random numbers only from its seed: the same events give the same effects. What is wrong
- * with a message is never a reason to throw; a broken invariant is (std/assert), and then the node has to stop. One of them
- * is the cluster's: a leader that would overwrite a committed entry proves that a majority has lost what it acknowledged
- * (follower.ts).
+ * The Raft core: one node of the consensus protocol, as a deterministic state machine. "Paper" refers to Ongaro and
+ * Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended version), and "thesis" to Ongaro,
+ * "Consensus: Bridging Theory and Practice".
+ *
+ * ## Usage
+ *
+ * The core does no I/O, reads no clock, and draws random numbers only from its seed, so equal events produce equal
+ * effects. A driver (consensus/raft-driver.ts) passes it events with `step`, and collects the resulting work with
+ * `take`:
+ *
+ * 1. Write `persist`, and send `send` in parallel.
+ * 2. Once the write is durable, step `persisted` and send the batch's `then` messages.
+ * 3. Pass `restore` and then `apply` to the state machine, and report its progress with `applied`.
+ * 4. Complete the reads and refused proposals.
+ *
+ * effects.ts defines the events and effects, and messages.ts defines the messages between nodes.
+ *
+ * ## Modules
+ *
+ * - core.ts holds the state, and receive.ts filters and dispatches messages.
+ * - election.ts, leader.ts and transfer.ts: pre-vote, voting, CheckQuorum and leadership transfer.
+ * - proposals.ts, replication.ts and follower.ts: forwarding, pipelined replication and commitment.
+ * - log.ts, persistence.ts and snapshots.ts: the in-memory log, write batches and compaction.
+ * - reads.ts: ReadIndex and lease reads.
+ * - configuration-change.ts and quorum.ts: learners and joint consensus.
+ * - recovery.ts and full-disk.ts extend Raft to nodes that lose durable state or run out of disk space.
+ *
+ * ## Rules
+ *
+ * Comments in the core, its driver and the stores cite these rules by number.
+ *
+ * - R1: A message that promises something is sent only once the promise is durable.
+ * - R2: A leader replicates in parallel with its own write, and counts itself only for what is durable.
+ * - R3: A batch is written atomically.
+ * - R4: The log has one writer, and batches become durable in order.
+ * - R5: A follower truncates its log only at a conflicting entry.
+ * - R6: A snapshot is durable before the log refers to it.
+ * - R7: An entry is applied only once it is committed and locally durable.
+ * - R8: The stored commit index is a hint, and needs no fsync.
+ * - R9: Read contexts are never reused, and no read outlives its role and term.
+ * - R10: A failed write stops the node, and is never retried.
+ * - R11: A paused process or stalled disk must not depose a working leader, or keep a stalled one in office.
+ * - R12: A configuration takes effect when it is appended.
+ * - R13: Messages are validated before use.
+ *
+ * An invalid message never causes an exception. A violated invariant does (std/assert.ts), and the node must then stop.
+ * One invariant concerns the whole cluster: a leader that would overwrite a committed entry proves that a majority has
+ * lost acknowledged data (follower.ts).
  */
 export class Raft {
   readonly #core: Core
@@ -95,8 +138,8 @@ export class Raft {
   }
 
   /**
-   * Whether there is anything to take. Most of what a node hears changes nothing for now: a tick, or the acknowledgement of
-   * what is committed already. Never false while there is something.
+   * Whether `take` may return anything; never a false negative. Most events, such as ticks and acknowledgements of
+   * committed entries, have no immediate effect.
    */
   get hasEffects(): boolean {
     const core = this.#core
@@ -111,7 +154,7 @@ export class Raft {
     )
   }
 
-  /** What is to be done now. Each effect is handed out once. */
+  /** Returns the pending effects, each exactly once. */
   take(): RaftEffects {
     const core = this.#core
     beginReads(core)
@@ -159,14 +202,14 @@ export class Raft {
   }
 
   /**
-   * What a snapshot that the state machine takes after it applied `index` stands for; null when it is not newer than the
-   * one that there is (or is not applied): then none is needed.
+   * The metadata for a snapshot taken after applying `index`. Null if that index is not newer than the current
+   * snapshot, or was not delivered yet.
    */
   snapshotMeta(index: Index): SnapshotMeta | null {
     return snapshotMeta(this.#core, index)
   }
 
-  /** The entries of [first, last] that the log holds in memory. */
+  /** The entries in [first, last] that are still in memory. */
   entries(first: Index, last: Index): readonly Entry[] {
     const { log } = this.#core
     return log.between(Math.max(first, log.baseIndex + 1), Math.min(last, log.lastIndex))
@@ -207,7 +250,7 @@ export class Raft {
     else if (message.kind === 'timeout-now') onTargetUnreachable(core, message.to)
   }
 
-  /** A snapshot that is durable here, and in the place of entries that were not handed out. */
+  /** A durable snapshot that covers entries which were not delivered to the state machine. */
   get #newSnapshot(): SnapshotMeta | null {
     const { log, handedOutIndex } = this.#core
     const { snapshot, durableIndex } = log
@@ -221,8 +264,8 @@ export class Raft {
   }
 
   /**
-   * Up to where entries may be handed out: committed and durable here (R7); nothing while a snapshot that takes the place of
-   * entries is not durable, and no more than the state machine may have before it: the rest waits in the log.
+   * The highest index that may be delivered: committed, locally durable (R7) and within `unappliedEntriesMax`. Nothing
+   * is delivered while an installed snapshot is not yet durable.
    */
   get #applicableIndex(): Index {
     const { log, commitIndex, handedOutIndex, appliedIndex, options } = this.#core
@@ -257,7 +300,7 @@ export class Raft {
       told.isConfigurationCommitted === log.configurationIndex <= commitIndex &&
       told.firstIndex === log.baseIndex + 1 &&
       told.snapshotIndex === log.snapshotIndex &&
-      // That a member counts again may be all the news there is.
+      // The end of a member's recovery may be the only change.
       told.progress.every(({ node, isRecovering: wasRecovering }) => {
         const member = progress.get(node)
         return member === undefined || counts(member) !== wasRecovering
@@ -272,5 +315,5 @@ export class Raft {
   }
 }
 
-/** So much of a clock that is set counts at most; with ticks farther apart, log time that is ahead goes on more slowly still. */
+/** Caps the effect of a clock jump. With ticks further apart than this, log time that is ahead advances more slowly. */
 const betweenTicksMsMax = 1000

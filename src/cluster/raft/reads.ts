@@ -8,10 +8,12 @@ import { isVoter, quorumIndex } from './quorum.ts'
 import { sendHeartbeat } from './replication.ts'
 
 /**
- * Linearizable reads without the log (thesis 6.4): the leader notes its commit index, makes sure that it still leads by a round
- * of heartbeats that a majority answers, and whoever asked waits until that index is applied. All reads of one take share a
- * round. The leader has to have committed something of its own term first. A follower asks the leader. With `leaseReads` a
- * round's majority vouches for the time in which it will elect nobody else, counted from when it was asked.
+ * Linearizable reads by ReadIndex (thesis 6.4). The leader records its commit index and confirms its leadership with a
+ * round of heartbeats. The reader then waits until that index is applied. All reads of one `take` share a round. The
+ * leader must first have committed an entry of its own term, and followers forward their reads to it.
+ *
+ * With `leaseReads`, a confirmed round also grants a lease for the time in which its quorum elects no other leader,
+ * counted from when the round was sent.
  */
 
 type ReadRequest = Extract<Message, { kind: 'read-request' }>
@@ -23,7 +25,7 @@ export function read(core: Core, id: number): void {
   else core.reads.add(id)
 }
 
-/** Begins what is needed for the reads that came in since the last take. */
+/** Starts processing the reads that arrived since the last `take`. */
 export function beginReads(core: Core): void {
   if (!core.reads.hasNew) return
   if (core.role !== 'leader') {
@@ -43,14 +45,14 @@ function askVoters(core: Core): void {
   confirmReads(core)
 }
 
-/** Before the heartbeats of every interval: with leases, they ask for the next one. */
+/** Called before each round of heartbeats, so that the round also renews the lease. */
 export function renewLease(core: Core): void {
   if (!core.options.leaseReads || !core.hasCommittedOwnTerm) return
   core.reads.beginRound(core.commitIndex, core.ticks)
   confirmReads(core)
 }
 
-/** Answers the rounds that a majority has answered; in a joint configuration, one of each. */
+/** Completes the rounds that a quorum has acknowledged. */
 export function confirmReads(core: Core): void {
   for (const round of core.reads.endRounds(quorumContext(core, 'ackedRead'))) {
     answer(core, round)
@@ -65,8 +67,8 @@ function quorumContext(core: Core, acked: 'ackedRead' | 'ackedLease'): number {
 }
 
 /**
- * The declared bound on how much clocks drift apart is one heartbeat in an election timeout. Besides, a tick may come up to one
- * late, so what is counted as a span of ticks may be one longer here, and two shorter at a voter.
+ * Clock drift is assumed to be at most one heartbeat per election timeout. A tick may also be up to one interval late,
+ * so a span of ticks may be one longer on the leader and two shorter on a voter.
  */
 function extendLease(core: Core, round: ReadRound): void {
   const { leaseReads, electionTicks, heartbeatTicks } = core.options
@@ -88,7 +90,7 @@ function answer(
     core.sendNow(from, { kind: 'read-response', id, index })
     const progress = core.progress.get(from)
     if (progress === undefined) continue
-    // The answer says that much is committed; if it may not have all of that yet, it waits for more than the answer.
+    // The response doubles as a commit notification, unless the member may still lack entries up to `index`.
     if (progress.match >= index) progress.toldCommit = Math.max(progress.toldCommit, index)
     else progress.awaitedCommit = Math.max(progress.awaitedCommit, index)
   }
@@ -101,7 +103,7 @@ export function onReadRequest(core: Core, message: ReadRequest): void {
   else core.sendNow(from, { kind: 'read-refused', id })
 }
 
-/** The leader's commit index, as far as this log is known to be the leader's, is this node's. */
+/** The read index also advances the commit index, as far as this log is known to match the leader's. */
 export function onReadResponse(core: Core, message: ReadResponse): void {
   if (core.leader !== message.from || core.role === 'leader') return
   const { id: request, index } = message
@@ -117,12 +119,12 @@ export function refuseForwarded(core: Core, request: number): void {
   core.readsRefused.push(...core.reads.endForwarded(request))
 }
 
-/** The link to the leader broke: what was asked of it may be lost. */
+/** Fails the forwarded reads when the link to the leader breaks. */
 export function failForwarded(core: Core, peer: NodeId): void {
   if (core.leader === peer) core.readsRefused.push(...core.reads.endForwardedUntil(core.ticks))
 }
 
-/** What the leader has not answered within an election timeout is taken for lost. */
+/** Fails forwarded reads that got no response within an election timeout. */
 export function tickReads(core: Core): void {
   core.readsRefused.push(...core.reads.endForwardedUntil(core.ticks - core.options.electionTicks))
 }

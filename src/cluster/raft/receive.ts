@@ -10,11 +10,11 @@ import { acknowledged, onAppendAccepted, onAppendRejected, onHeartbeatResponse }
 import { isWellFormed } from './well-formed.ts'
 
 /**
- * What becomes of a message: whom this node hears at all, what the sender's term does to its own, and which part the message
- * is for. What is wrong with it is never a reason to throw.
+ * Message intake: filters by sender, applies the term rules, and dispatches. An invalid message is dropped, and never
+ * causes an exception.
  */
 
-/** Brings the node to the message's term where that is due (paper 5.1), then lets its part have it. */
+/** Adopts a higher term where required (paper 5.1), then dispatches the message. */
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id || !isWellFormed(message) || !isHeard(core, message)) return
   if (message.term < core.term) {
@@ -85,9 +85,9 @@ export function receive(core: Core, message: Message): void {
 }
 
 /**
- * A message of a lower term changes nothing, but who asks is told the present term: a leader that was deposed unseen
- * steps down, and so the node that is ahead of it (it may have campaigned alone) can be led again. The refusal of a
- * proposal stays true in any later term.
+ * A message with a lower term changes nothing, but a request gets a response with the current term. That makes a
+ * deposed leader step down, so that a node whose term ran ahead can rejoin. The refusal of a proposal stays valid in
+ * any later term.
  */
 function receiveFromThePast(core: Core, message: Message): void {
   switch (message.kind) {
@@ -135,9 +135,9 @@ function receiveFromThePast(core: Core, message: Message): void {
 }
 
 /**
- * Members are heard. Others only as far as they may be members of a newer configuration, that this node has not got yet
- * (thesis 4.1): who leads its term or a later one, and a candidate whose log goes beyond this node's; and as far as they answer
- * the leader that is just removing them. Nobody else can make it change its term, and nobody becomes a member by speaking.
+ * Accepts messages from members. A non-member is accepted only if it may belong to a newer configuration (thesis 4.1),
+ * as a leader of this or a later term or a candidate with a more up-to-date log, or if it is responding to the leader
+ * that is removing it. No other node can change this node's term, and no message makes its sender a member.
  */
 function isHeard(core: Core, message: Message): boolean {
   if (message.from === core.id) return false
@@ -151,7 +151,7 @@ function isHeard(core: Core, message: Message): boolean {
   return isCandidate && !core.log.reaches(message.lastIndex, message.lastTerm)
 }
 
-/** A pre-vote speaks of a term that nobody has entered yet; all else comes from a node that is in its term. */
+/** A pre-vote carries a term that no node has entered yet. All other messages carry the sender's real term. */
 function raisesTerm(message: Message): boolean {
   if (message.kind === 'pre-vote-request') return false
   return !(message.kind === 'pre-vote-response' && message.granted)

@@ -8,44 +8,61 @@ import { advanceCommit, appendOwn, beginProbing, hear } from './replication.ts'
 import { onTargetUnreachable } from './transfer.ts'
 
 /**
- * How a node M that lost some of what it promised, or never knew it, comes to count again. It gives no vote, and the leader L
- * of its term T hears of it only that. L then appends a noop X, and counts M for nothing. M ends recovering when it hears from
- * L, in T, that X is committed, and has it. When that is durable it says so, and counts again: whom L relies on, as when it
- * changes the voters, can also vote. Why that is safe, whatever M lost, its terms and votes too: X is committed by a majority Q
- * (in a joint configuration, of both), each of which acknowledged X after M's loss, in T, and none of which is M, or was
- * recovering at L then. By induction over all elections and recoveries, in time:
- * 1. Who elects a leader of a term above T holds X: its majority shares a node with Q, which is not M; had that one voted
- *    before it acknowledged X, it would have been in a later term than T. So before M's loss there was no such leader.
- * 2. No vote that M gave in a term U and forgot helps two leaders. If U <= T, M votes in U no more: who asks has no entry of
- *    T, and M, having X, refuses it. If U > T, the log of the C that M voted for is from before X, and by 1 without entries of
- *    a term in ]T, U[: who is in Q refuses it, having X; who granted it before is not in Q: C is not elected. (If C is M, it
- *    may ask in U again. Late grants of the request that it forgot are of nodes outside Q, whose logs had nothing of a
- *    term above T, by 1, nor anything committed that is not before X, by 3: the log that M has now is no worse.)
- * 3. Every entry that was committed with M's help, or that M had, and is committed, is before X in L's log. One of a term
- *    below T L has since its election, as ever: M kept all that it promised until its last vote. One of T L appended before M
- *    had it. One of a term above T there was not, by 1.
- * 4. So M is, from its end on, as good as if it had lost nothing; and before, it gives no vote, so that no majority of voters
- *    is without what is committed. That L, or a leader that was not told, counts what M acknowledged before its loss (also
- *    when it comes late, which is below X) is right for the same reason: M tells nothing new before it was answered.
- * Where Q needs M (of one voter, or of two) it stays recovering: only an operator can say that nothing was lost.
- * The nonce keeps answers to an earlier process of M, which may since have acknowledged more, from ending anything. A request
- * that comes late or twice makes L doubt an M that is well, and what M says at its end may be lost: so L repeats its answer with
- * its heartbeats, and M, being well, sends it back. It names the X, so M was well after L came to doubt it, and L has heard of
- * no loss since.
+ * Recovery of a node that may have lost acknowledged state: entries, terms or votes.
+ *
+ * ## Protocol
+ *
+ * Let M be the recovering node, and L the leader of its term T.
+ *
+ * 1. M does not vote, and responds to L only with a `recovery-request`.
+ * 2. L stops counting M, appends a no-op X, and responds with X's index.
+ * 3. M finishes once it has X and hears from L, in T, that X is committed.
+ * 4. When that is durable, M tells L and counts again. Every member that L relies on, as in a membership change, can
+ *    therefore also vote.
+ *
+ * If every quorum needs M, as with one or two voters, M stays in recovery. Only an operator can then declare that
+ * nothing was lost.
+ *
+ * The nonce keeps a response to an earlier process of M, which may have acknowledged more since, from ending a
+ * recovery. A late or duplicate request can make L stop counting a healthy M, and M's final message can be lost. L
+ * therefore repeats its response with every heartbeat, and a healthy M echoes it. The echo names X, which shows that M
+ * was healthy after L stopped counting it, and L has heard of no loss since.
+ *
+ * ## Safety
+ *
+ * X is committed by a quorum Q (both majorities, in a joint configuration). Each node of Q acknowledged X in T, after
+ * M's loss. None of them is M, or was recovering at L at that time. By induction over all elections and recoveries, in
+ * time order:
+ *
+ * 1. Every quorum that elects a leader of a term above T includes a node that has X. It shares a node other than M with
+ *    Q, and had that node voted before it acknowledged X, it would already have been past T. So no such leader existed
+ *    before M's loss.
+ * 2. A vote that M cast in term U and forgot cannot help to elect two leaders. If U <= T, M never votes in U again: the
+ *    candidate has no entry of T, and M has X. If U > T, the candidate C that M voted for has a log from before X, and
+ *    by (1) no entries of a term between T and U. The nodes of Q have X and refuse C, and nodes that granted earlier
+ *    are not in Q, so C is not elected. If C is M itself, it may campaign in U again. Late grants for its forgotten
+ *    request come from nodes outside Q. Their logs had no entry of a term above T by (1), and no committed entry after
+ *    X by (3), so M's new log is no worse.
+ * 3. Every committed entry that M had, or helped to commit, precedes X in L's log. L has had those of terms below T
+ *    since its election, because M kept all its promises until its last vote. L appended those of T before M had them.
+ *    By (1), there were none of a term above T.
+ * 4. After recovery, M is thus equivalent to a node that lost nothing. Before that it does not vote, so no electing
+ *    majority lacks a committed entry. For the same reason, L or an uninformed leader may count what M acknowledged
+ *    before its loss, even if that arrives late: it is below X, and M acknowledges nothing new until L has responded.
  */
 
 type RecoveryRequest = Extract<Message, { kind: 'recovery-request' }>
 type RecoveryResponse = Extract<Message, { kind: 'recovery-response' }>
 
-/** Of a node that is recovering: what it has asked the leader of its term. Ends with the term, the leader and the process. */
+/** A recovering node's request to its current leader. Discarded when the term, leader or process changes. */
 export type Recovery = {
-  /** Which request, of all that this node ever made. */
+  /** Unique among all requests that this node has ever made. */
   readonly nonce: number
-  /** The leader's answer: where X is; null: it has not answered. */
+  /** The index of X, or null until the leader responds. */
   index: Index | null
 }
 
-/** True while this node may not take part yet; its request is all that the leader hears of it. */
+/** Returns true, and sends the recovery request, while this node must not respond to the leader in any other way. */
 export function isHeldBack(core: Core): boolean {
   if (!core.isRecovering) return false
   core.recovery ??= { nonce: core.drawNonce(), index: null }
@@ -55,7 +72,7 @@ export function isHeldBack(core: Core): boolean {
   return true
 }
 
-/** `match`: what this node has acknowledged to the leader of its term. A log that ends before it has lost what was durable. */
+/** `match` is what this node has acknowledged to the current leader. A shorter log has lost durable entries. */
 export function noticeLoss(core: Core, match: Index): void {
   if (match > core.log.lastIndex) core.isRecovering = true
 }
@@ -66,7 +83,7 @@ export function onRolledBack(core: Core): void {
   core.isRecovering = true
 }
 
-/** Whenever this node has got on in its leader's log, or heard what is committed of it. */
+/** Ends recovery if X is present and committed. Call whenever the matched or commit index advances. */
 export function endRecovery(core: Core): void {
   const { nonce, index } = core.recovery ?? { index: null }
   if (index === null || core.matchedIndex < index || core.commitIndex < index) return
@@ -76,7 +93,7 @@ export function endRecovery(core: Core): void {
   core.sendWhenDurable(core.leader, { kind: 'recovery-response', nonce, index })
 }
 
-/** What a leader does when a member has lost something: a request that is repeated is answered alike. */
+/** The leader's side. A repeated request gets the same response. */
 export function onRecoveryRequest(core: Core, { from, nonce }: RecoveryRequest): void {
   const progress = hear(core, from)
   if (core.role !== 'leader' || progress === undefined) return
@@ -89,7 +106,7 @@ export function onRecoveryRequest(core: Core, { from, nonce }: RecoveryRequest):
   remind(core, from, progress)
 }
 
-/** Nothing holds any more that the member has said. */
+/** Discards everything that the member has acknowledged. */
 function forget(core: Core, member: NodeId, progress: Progress): void {
   progress.match = 0
   progress.toldCommit = 0
@@ -101,7 +118,7 @@ function forget(core: Core, member: NodeId, progress: Progress): void {
   onTargetUnreachable(core, member)
 }
 
-/** Tells a member that does not count from where on it will. */
+/** Tells a recovering member the index from which it counts again. */
 export function remind(core: Core, member: NodeId, { recovery }: Progress): void {
   if (recovery !== null) core.sendNow(member, { kind: 'recovery-response', ...recovery })
 }
@@ -114,7 +131,7 @@ export function onRecoveryResponse(core: Core, message: RecoveryResponse): void 
   else if (core.recovery?.nonce === nonce) core.recovery.index ??= index
 }
 
-/** The member is well: it has recovered, or the request that made this leader doubt it came late, or twice. */
+/** The member is healthy: it has recovered, or its request was late or a duplicate. */
 function countAgain(core: Core, { from, nonce, index }: RecoveryResponse): void {
   const progress = hear(core, from)
   if (progress?.recovery?.nonce !== nonce || progress.recovery.index !== index) return

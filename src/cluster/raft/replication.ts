@@ -11,9 +11,9 @@ import type { Progress } from './progress.ts'
 import { otherMembers, quorumIndex } from './quorum.ts'
 
 /**
- * How the leader's log gets to the other members, and what of it is committed. What is to be sent is decided when effects are
- * taken (`replicate`), so that everything appended in between goes in one request. A lost message holds nothing up for long:
- * a member that answers heartbeats but not the rest is asked again.
+ * The leader's side of log replication and commitment. `replicate` decides what to send on each `take`, so entries
+ * appended in between share one request. A lost message causes only a short delay, because the leader follows up with a
+ * member that responds to heartbeats but not to appends.
  */
 
 type AppendAccepted = Extract<Message, { kind: 'append-accepted' }>
@@ -21,8 +21,9 @@ type AppendRejected = Extract<Message, { kind: 'append-rejected' }>
 type HeartbeatResponse = Extract<Message, { kind: 'heartbeat-response' }>
 
 /**
- * Appends an entry of the leader's own term, stamped with log time, which follows the clock but never falls. Where it is ahead,
- * as after a leader whose clock was, it goes on at half the pace: else nothing would expire until the clock has caught up.
+ * Appends an entry of the leader's term. Its log time follows the wall clock but never decreases. If log time is ahead,
+ * as after a leader with a fast clock, it advances at half speed. Otherwise nothing would expire until the clock caught
+ * up.
  */
 export function appendOwn(core: Core, content: { kind: EntryKind; id: ProposalId; data: Uint8Array }): Entry {
   const { log, term, now, sinceEntryMs } = core
@@ -36,8 +37,8 @@ export function appendOwn(core: Core, content: { kind: EntryKind; id: ProposalId
 }
 
 /**
- * Makes the newest configuration's members those that get the log. Who is removed still gets it for an election timeout, or
- * until it was told that this is committed: a node that knows that it is out asks for no votes.
+ * Updates the replication targets to the newest configuration. A removed member still gets entries for an election
+ * timeout, or until it is told that its removal is committed, so that it does not start campaigning.
  */
 export function followConfiguration(core: Core): void {
   const { log, progress, ticks, options } = core
@@ -51,16 +52,13 @@ export function followConfiguration(core: Core): void {
       known.awaitedCommit = known.leaving.index
       progress.set(node, known)
     } else {
-      // Who comes back may have lost what it had.
+      // A re-added member may have lost its log, so reset its progress.
       progress.set(node, known?.leaving === null ? known : newProgress(log.lastIndex))
     }
   }
 }
 
-/**
- * Sends each member what it lacks and may get now: entries, the question where its log ends (after a broken link, too), or
- * the news that what it waits for is committed.
- */
+/** Sends each member what it needs and may receive now: entries, a probe, a snapshot or an awaited commit index. */
 export function replicate(core: Core): void {
   for (const [member, progress] of core.progress) {
     const { leaving } = progress
@@ -76,7 +74,7 @@ export function replicate(core: Core): void {
   }
 }
 
-/** Whether `replicate` has anything to do. */
+/** Whether `replicate` has work to do. */
 export function isReplicationDue(core: Core): boolean {
   for (const progress of core.progress.values())
     if (progress.leaving !== null || mayGetMore(core, progress) || isNewsAwaited(core, progress)) return true
@@ -89,12 +87,12 @@ function mayGetMore({ log, options }: Core, { awaiting, state, next, inflights }
   return next <= log.lastIndex && !inflights.isFull(options.inflightMax, options.inflightBytesMax)
 }
 
-/** It waits for the news of a commit, and can be told now. */
+/** Whether the member awaits a commit, and a higher commit index can be sent to it now. */
 function isNewsAwaited({ commitIndex }: Core, { awaitedCommit, toldCommit, match }: Progress): boolean {
   return awaitedCommit > toldCommit && Math.min(match, commitIndex) > toldCommit
 }
 
-/** Sends from `next` on: one entry as a probe, as much as a request may carry to a member whose log is known. */
+/** Sends entries from `next` on: one when probing, otherwise a full batch. */
 function sendAppend(core: Core, member: NodeId, progress: Progress): void {
   const isProbe = progress.state === 'probe'
   const entries = core.log.batch(progress.next, isProbe ? 0 : core.options.appendBytesMax)
@@ -128,7 +126,7 @@ function sendEntries(
   })
 }
 
-/** What the member lacks is compacted here: it gets this node's newest snapshot, and meanwhile nothing else. */
+/** The member needs compacted entries. It gets the newest snapshot, and no entries meanwhile. */
 function sendSnapshot(core: Core, member: NodeId, progress: Progress): void {
   const { snapshot } = core.log
   assert(snapshot !== null, 'a snapshot stands for what is compacted')
@@ -140,7 +138,9 @@ function sendSnapshot(core: Core, member: NodeId, progress: Progress): void {
   core.sendSnapshot.push({ peer: member, term: core.term, snapshot })
 }
 
-/** A heartbeat. Its commit index covers only what the member has acknowledged: the rest of its log may be another's. */
+/**
+ * The commit index is capped at what the member acknowledged, because the rest of its log may be from another leader.
+ */
 export function sendHeartbeat(core: Core, member: NodeId, progress: Progress): void {
   const commit = Math.min(progress.match, core.commitIndex)
   progress.toldCommit = Math.max(progress.toldCommit, commit)
@@ -151,7 +151,7 @@ export function onAppendAccepted(core: Core, message: AppendAccepted): void {
   acknowledged(core, message.from, message.match)
 }
 
-/** The member has everything up to `match` durable, by entries or by a snapshot, as this leader has it. */
+/** The member's durable log or snapshot matches this leader's log up to `match`. */
 export function acknowledged(core: Core, member: NodeId, match: Index): void {
   const progress = hear(core, member)
   if (progress === undefined || match > core.log.lastIndex) return
@@ -175,9 +175,9 @@ function beginReplicating(progress: Progress): void {
 }
 
 /**
- * Goes back to where the logs may agree. The follower names the last of its entries whose term is not above the one that
- * was asked for; of this leader's entries up to there, those of a higher term than that entry's can not match either.
- * So every probe leaves at least one term behind, and not one entry.
+ * Backs up to where the logs may match. The follower's hint is its last entry with a term no higher than the requested
+ * one. The leader's entries with a higher term than the hint's cannot match either. Each probe thus skips at least a
+ * whole term rather than one entry.
  */
 export function onAppendRejected(core: Core, message: AppendRejected): void {
   const { from, prevIndex, hintIndex, hintTerm } = message
@@ -187,7 +187,7 @@ export function onAppendRejected(core: Core, message: AppendRejected): void {
   if (progress.state === 'probe' && !isAnswerToProbe) return
   if (prevIndex <= progress.match) {
     if (counts(progress)) return
-    // What it acknowledged is from before its loss.
+    // The acknowledgement predates the member's loss.
     progress.match = 0
     progress.toldCommit = 0
   }
@@ -203,7 +203,7 @@ export function beginProbing(progress: Progress, next: Index): void {
   progress.inflights.clear()
 }
 
-/** A member that lives, but has not answered for too long what else it was sent, is asked: one of the two was lost. */
+/** If a live member has left a request unanswered for too long, the request or its response was lost, so follow up. */
 export function onHeartbeatResponse(core: Core, message: HeartbeatResponse): void {
   const progress = hear(core, message.from)
   if (progress === undefined) return
@@ -222,7 +222,7 @@ export function onHeartbeatResponse(core: Core, message: HeartbeatResponse): voi
   }
 }
 
-/** An empty request behind everything that was sent: it is accepted if that arrived, else rejected. */
+/** Sends an empty request after all sent entries. It is accepted if they arrived, and rejected otherwise. */
 function askAboutEntries(core: Core, member: NodeId, progress: Progress): void {
   progress.sentAtTick = core.ticks
   const prevIndex = progress.next - 1
@@ -230,7 +230,7 @@ function askAboutEntries(core: Core, member: NodeId, progress: Progress): void {
   else beginProbing(progress, progress.match + 1)
 }
 
-/** Accepted if the snapshot is there, and only the news of it was lost. */
+/** Sends an empty request that is accepted if the snapshot was installed and only the acknowledgement was lost. */
 function askAboutSnapshot(core: Core, member: NodeId, progress: Progress): void {
   const { snapshot } = progress
   assert(snapshot !== null, 'a snapshot is on its way')
@@ -239,16 +239,16 @@ function askAboutSnapshot(core: Core, member: NodeId, progress: Progress): void 
   core.sendNow(member, { kind: 'append-request', prevIndex, prevTerm, entries: [], commit: prevIndex })
 }
 
-/** The link to the member broke: what was out is taken for lost, and nothing more is sent until it is heard again. */
+/** The link broke. Requests in flight count as lost, and replication pauses until the member is heard again. */
 export function onUnreachable(core: Core, peer: NodeId): void {
   const progress = core.progress.get(peer)
-  // How a snapshot fares, its own lane tells.
+  // A snapshot transfer has its own lane, and reports its own failure.
   if (progress === undefined || progress.state === 'snapshot') return
   beginProbing(progress, progress.state === 'probe' ? progress.next : progress.match + 1)
   progress.awaiting = 'sign-of-life'
 }
 
-/** The snapshot goes again when the member is heard again, if it is still needed. */
+/** The snapshot is resent, if still needed, once the member is heard again. */
 export function onSnapshotFailed(core: Core, peer: NodeId): void {
   const progress = core.progress.get(peer)
   if (progress?.state !== 'snapshot') return
@@ -265,8 +265,8 @@ export function hear(core: Core, from: NodeId): Progress | undefined {
 }
 
 /**
- * Commits what a majority has durable, this leader counted by its own disk like any other (R2). Only an entry of its own
- * term is committed by counting; those before it are then committed with it (paper 5.4.2).
+ * Commits what a quorum has durable, counting the leader by its own disk (R2). Only an entry of the current term is
+ * committed by counting, and earlier entries are committed with it (paper 5.4.2).
  */
 export function advanceCommit(core: Core): void {
   const index = quorumIndex(core.log.configuration, (voter) =>

@@ -8,18 +8,18 @@ import { endRecovery, isHeldBack } from './recovery.ts'
 import { isActive } from './replication.ts'
 
 /**
- * What snapshots do to the log (paper 7): a node's own lets the log begin later, a leader's takes the place of a log that
- * ends too early, or conflicts. What is not applied here is never compacted; what is committed here is never replaced.
+ * Log compaction (paper 7). A local snapshot lets the log start later. A leader's snapshot replaces a log that is too
+ * short or conflicts. Unapplied entries are never compacted, and committed entries are never replaced.
  */
 
-/** What a snapshot of the state machine after it applied `index` stands for; null when it would stand for nothing new. */
+/** The metadata for a snapshot taken after applying `index`, or null if it would cover nothing new. */
 export function snapshotMeta(core: Core, index: Index): SnapshotMeta | null {
   const { log } = core
   if (index <= log.snapshotIndex || index > core.handedOutIndex) return null
   return { index, term: log.term(index), time: log.time(index), configuration: log.configurationAt(index) }
 }
 
-/** This node's own snapshot is durable. Some entries stay behind it, for members that are a little behind. */
+/** Compacts the log once a local snapshot is durable. Some entries are kept for slightly lagging members. */
 export function onSnapshotted(core: Core, snapshot: SnapshotMeta): void {
   const { log } = core
   if (snapshot.index <= log.snapshotIndex) return
@@ -29,8 +29,8 @@ export function onSnapshotted(core: Core, snapshot: SnapshotMeta): void {
 }
 
 /**
- * Now and then: the log begins where it may. That can be later than at the last snapshot, since members have got on, or the node
- * ended before the log on the disk knew of its snapshot. Not before the state machine stands on that.
+ * Periodically compacts further. That is possible once members have caught up, or if the node stopped before the log on
+ * disk recorded its snapshot. It waits until the state machine has loaded the snapshot.
  */
 export function letGo(core: Core): void {
   const { log, appliedIndex, hasApplied } = core
@@ -41,7 +41,7 @@ export function letGo(core: Core): void {
   for (const entry of log.compact(firstIndex, snapshot)) core.ownTermIds.delete(entry.id)
 }
 
-/** What a member that gets on still lacks stays: it would need a snapshot, and at the end of that the next one, for ever. */
+/** Keeps the entries that a progressing member needs. Otherwise it could need one snapshot after another forever. */
 function beginningBehind(core: Core, snapshot: SnapshotMeta): Index {
   const { log, options, progress } = core
   let lackedFrom = snapshot.index - options.trailingEntries + 1
@@ -57,13 +57,13 @@ function beginningBehind(core: Core, snapshot: SnapshotMeta): Index {
 }
 
 /**
- * A leader's snapshot is durable here. A log that has its last entry has all that it stands for: nothing is lost, and what
- * follows may be acknowledged already. Else it takes the place of the whole log.
+ * A leader's snapshot is durable. A log that contains its last entry is kept, because later entries may already be
+ * acknowledged. Otherwise the snapshot replaces the whole log.
  */
 export function onSnapshotReceived(core: Core, received: { from: NodeId; term: Term; snapshot: SnapshotMeta }): void {
   const { from, term, snapshot } = received
   const { index } = snapshot
-  // A deposed leader's: the present one knows what this node needs.
+  // Ignore a deposed leader's snapshot. The current leader knows what this node needs.
   if (from === core.id || term < core.term || snapshot.term > term) return
   if (term > core.term) core.becomeFollower(term, null)
   if (!follow(core, received)) return
@@ -80,5 +80,5 @@ export function onSnapshotReceived(core: Core, received: { from: NodeId; term: T
   core.sendWhenDurable(from, { kind: 'snapshot-installed', index })
 }
 
-/** What stays behind a snapshot is at most this part of the bytes that the log may hold, however large its entries. */
+/** Trailing entries take at most `logBytesMax` divided by this. */
 const trailingShare = 4

@@ -5,11 +5,13 @@ import type { Progress } from './progress.ts'
 import { isActive } from './replication.ts'
 
 /**
- * How a leader hands over (thesis 3.10): it takes no more proposals, brings the target's log to the end of its own, and tells
- * it to campaign at once. When no other leader came of it within an election timeout, it goes on leading.
+ * Leadership transfer (thesis 3.10). The leader refuses proposals, brings the target up to date, and tells it to
+ * campaign immediately. If no new leader emerges within an election timeout, it resumes normal operation.
  */
 
-/** To the node, or to the furthest voter (null). Of no leader, or to no other voter that counts, nothing comes. */
+/**
+ * Null picks the most up-to-date voter. Ignored on a non-leader, or if the target is recovering or not another voter.
+ */
 export function startTransfer(core: Core, to: NodeId | null): void {
   const target = to ?? furthestVoter(core)
   if (core.role !== 'leader' || target === null || target === core.transfer?.to) return
@@ -18,7 +20,7 @@ export function startTransfer(core: Core, to: NodeId | null): void {
   core.transfer = { to: target, untilTick: core.ticks + core.options.electionTicks, isTold: false }
 }
 
-/** The next step of the transfer under way, if it is due. */
+/** Tells the target to campaign once it has the whole log. */
 export function continueTransfer(core: Core): void {
   const { transfer } = core
   if (transfer === null || transfer.isTold) return
@@ -34,18 +36,18 @@ export function tickTransfer(core: Core): void {
   core.isHandOverDue = core.isDiskFull
 }
 
-/** The target can not be reached, so nothing comes of it. */
+/** Aborts a transfer to an unreachable target. */
 export function onTargetUnreachable(core: Core, peer: NodeId): void {
   if (core.transfer?.to === peer) core.transfer = null
 }
 
 export function tellToCampaign(core: Core, voter: NodeId): void {
-  // It may campaign at any time in this term; no lease holds against that.
+  // The target may campaign at any time in this term, so no lease is safe.
   core.endLease(Infinity)
   core.sendNow(voter, { kind: 'timeout-now' })
 }
 
-/** The other voter that lives, counts and may lead, and whose log is longest, the first by id of several. */
+/** The active, non-recovering and eligible voter with the longest log. Ties go to the smallest id. */
 export function furthestVoter(core: Core, mayLead: (voter: Progress) => boolean = wouldLead): NodeId | null {
   let furthest: { node: NodeId; match: number } | null = null
   for (const [node, progress] of core.progress) {
@@ -56,7 +58,7 @@ export function furthestVoter(core: Core, mayLead: (voter: Progress) => boolean 
   return furthest?.node ?? null
 }
 
-/** A voter whose disk is full does not take leadership over. */
+/** A voter with a full disk declines leadership. */
 function wouldLead({ isDiskFull }: Progress): boolean {
   return isDiskFull !== true
 }

@@ -4,8 +4,8 @@ import type { Entry } from './entry.ts'
 import type { Message, ProposalContent } from './messages.ts'
 
 /**
- * Which messages can be used at all (R14): whole numbers in range, appended entries without a gap and in the order of
- * terms. The types were checked where the frame was decoded; who may speak is checked by the core.
+ * Validates a message (R13): integers are in range, and appended entries are contiguous with non-decreasing terms. The
+ * codec has checked the types, and receive.ts checks the sender.
  */
 export function isWellFormed(message: Message): boolean {
   if (!isCount(message.term) || message.term < 1) return false
@@ -69,7 +69,7 @@ function isUsable(content: ProposalContent): boolean {
   return content.kind === 'command' || isNodeId(content.change.node)
 }
 
-/** A place in a log: index and term are both 0 before the first entry, and both positive from there on. */
+/** Index and term are both 0 before the first entry, and both positive afterwards. */
 function isPlace(index: number, term: number): boolean {
   return isCount(index) && isCount(term) && (index === 0) === (term === 0)
 }

@@ -1,9 +1,11 @@
-/** CRC-32C (Castagnoli) as LevelDB's files carry it: eight bytes a step, since whole files go through it. */
+/**
+ * CRC-32C (Castagnoli), as used in LevelDB's files. It processes eight bytes per step, because it reads whole files.
+ */
 
 const polynomial = 0x82f63b78
 const tables = makeTables()
 
-/** Over `bytes[from, to)`. */
+/** The checksum of `bytes[from, to)`. */
 export function crc32c(bytes: Uint8Array, from: number, to: number): number {
   const [t0, t1, t2, t3, t4, t5, t6, t7] = tables
   let crc = -1
@@ -25,7 +27,7 @@ export function crc32c(bytes: Uint8Array, from: number, to: number): number {
   return ~crc >>> 0
 }
 
-/** LevelDB stores a checksum turned, so that one of bytes that hold checksums is not weak. */
+/** LevelDB masks stored checksums, because a CRC over data that contains CRCs is weak. */
 export function unmask(stored: number): number {
   const turned = (stored - 0xa282ead8) >>> 0
   return ((turned >>> 17) | (turned << 15)) >>> 0

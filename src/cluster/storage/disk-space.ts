@@ -1,6 +1,6 @@
 import { statfs } from 'node:fs/promises'
 
-/** What a process may still write under the folder. */
+/** The disk space available to this process under the folder. */
 export async function freeBytes(folder: string): Promise<number> {
   const { bavail, bsize } = await statfs(folder)
   return bavail * bsize

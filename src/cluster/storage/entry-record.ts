@@ -7,21 +7,22 @@ import { damaged, readUint64, unseal, viewOf, writeUint64, writeVersion } from '
 import type { Damage } from './log-record.ts'
 
 /**
- * The bytes of an entry's record: beside the checksum of every record a hash chain, so that a lost, swapped or changed
- * entry is found. This is the path of every write: a batch is encoded into one piece of memory, with few objects.
+ * Encodes entry records. Besides the checksum that every record has, entries form a hash chain, which detects lost,
+ * swapped and modified entries. Every write passes through here, so a batch is encoded into one buffer with few
+ * allocations.
  */
 
 export type StoredEntry = { readonly entry: Entry; readonly prevHash: Uint8Array; readonly hash: Uint8Array }
 
-// version u8 | its complement u8 | 2 bytes 0 | crc u32 of all behind it | hash 8 bytes of all behind it |
-// prevHash 8 bytes | term u64 | index u64 | time u64 | data length u32 | id length u16 | kind u8 | 1 byte 0 | id | data
-/** Where the chain hash of an entry stands in its record. */
+// version u8 | its complement u8 | 2 zero bytes | crc u32 of the rest | hash of the rest, 8 bytes | prevHash 8 bytes |
+// term u64 | index u64 | time u64 | data length u32 | id length u16 | kind u8 | 1 zero byte | id | data
+/** The offset of the chain hash in an entry record. */
 export const hashAt = 8
 const hashBytes = 8
 const hashedFrom = 16
 const fixedBytes = 56
 
-/** Memory that is written again with each batch: new memory for every write is most of what the garbage collector has to do. */
+/** A buffer that is reused for each batch. Allocating one per write would dominate garbage collection. */
 export class EncodingRoom {
   #kept = new Memory(0)
 
@@ -35,7 +36,7 @@ export class EncodingRoom {
 
 class Memory {
   readonly all: Buffer
-  /** The same: a piece of a Buffer costs several times one of these, and each record needs a few. */
+  /** The same memory. Each record needs a few subarrays, and those of a Buffer cost several times more. */
   readonly bytes: Uint8Array
   readonly view: DataView
 
@@ -46,10 +47,10 @@ class Memory {
   }
 }
 
-/** Larger batches are rare. */
+/** Larger batches are rare, so their buffers are not retained. */
 const keptRoomBytesMax = 1024 * 1024
 
-/** The records of entries that follow each other, the first behind an entry of that hash. They last until the room is used again. */
+/** Encodes consecutive entries, chaining the first to `prevHash`. The records are valid until the buffer is reused. */
 export function encodeEntries(
   entries: readonly Entry[],
   prevHash: Uint8Array,
@@ -60,7 +61,7 @@ export function encodeEntries(
   const { all, bytes, view } = room.of(size)
   const records: Uint8Array[] = []
   let at = 0
-  /** Where the hash of the entry before stands in `bytes`. */
+  /** The offset of the previous entry's hash in `bytes`. */
   let beforeAt: number | null = null
   for (const entry of entries) {
     const { id, data } = entry
@@ -90,7 +91,7 @@ export function encodeEntries(
   return records
 }
 
-/** The chain hash in an entry's record: a view of it. */
+/** A view of the chain hash in an entry record. */
 export function hashOfEntry(record: Uint8Array): Uint8Array {
   return record.subarray(hashAt, hashedFrom)
 }
@@ -115,7 +116,7 @@ export function decodeEntry(bytes: Uint8Array): StoredEntry | Damage {
   return { entry: { index, term, kind, id, time, data }, prevHash, hash: new Uint8Array(hashOfEntry(bytes)) }
 }
 
-/** The hash that was just written, alone: the checksum begins with it. */
+/** Scratch copy of the hash just written, with which the checksum starts. */
 const written = new Uint8Array(hashBytes)
 
 function isHashRight(record: Uint8Array): boolean {
@@ -124,7 +125,7 @@ function isHashRight(record: Uint8Array): boolean {
   return true
 }
 
-/** As text of one character for a byte, which costs a quarter of what a buffer does. */
+/** Returns one character per byte, which costs a quarter as much as a buffer. */
 function chainHash(hashed: Uint8Array): string {
   return hash('sha256', hashed, 'binary')
 }

@@ -3,15 +3,15 @@ import { entryKey, entryKeyBytes, indexOfKey } from './log-record.ts'
 import type { Records } from './records.ts'
 
 /**
- * Deletes the keys that the head has left behind, beside the writes, and has the disk give back their room. None of them is
- * ever written again, so the order of these batches does not matter.
+ * Deletes the keys of compacted entries in the background, and reclaims their disk space. Those keys are never written
+ * again, so the order of these batches does not matter.
  */
 export class LeftBehind {
   readonly #records: Records
   readonly #failed: (error: unknown) => void
   readonly #work: (() => Promise<void>)[] = []
   #underWay: Promise<void> | null = null
-  /** Bytes of entries written since the disk was last told to give back what was deleted. */
+  /** Entry bytes written since space was last reclaimed. */
   #writtenBytes = 0
   #isEnding = false
 
@@ -24,7 +24,7 @@ export class LeftBehind {
     this.#writtenBytes += bytes
   }
 
-  /** Entries from one up to the other are no longer of the log. */
+  /** Deletes the entries in [from, to]. */
   leave(from: Index, to: Index): void {
     if (from > to) return
     this.#begin(async () => {
@@ -34,7 +34,7 @@ export class LeftBehind {
     })
   }
 
-  /** Whatever an earlier process has left below the index. */
+  /** Deletes any entries below the index that an earlier process left behind. */
   leaveUnknown(firstIndex: Index): void {
     this.#begin(async () => {
       const rows = this.#records.iterate(entryKey(0), entryKey(firstIndex))
@@ -50,17 +50,17 @@ export class LeftBehind {
     })
   }
 
-  /** Writes what stands between the keys anew. */
+  /** Compacts a key range. */
   compact(from: Uint8Array, to: Uint8Array): void {
     this.#begin(() => this.#records.compact(from, to))
   }
 
-  /** Nothing is under way. */
+  /** Resolves when no work is in progress. */
   async atRest(): Promise<void> {
     await this.#underWay
   }
 
-  /** Begins nothing more, and resolves when nothing is under way. */
+  /** Starts no further work, and resolves when the current work has finished. */
   async end(): Promise<void> {
     this.#isEnding = true
     await this.#underWay
@@ -78,7 +78,7 @@ export class LeftBehind {
       this.#isEnding = true
       this.#failed(error)
     }
-    // In the same turn as the last look: what comes later begins anew.
+    // Cleared in the same turn as the last queue check, so that later work starts a new run.
     this.#underWay = null
   }
 
@@ -88,7 +88,7 @@ export class LeftBehind {
     await batch.write({ sync: false })
   }
 
-  /** LevelDB by itself keeps deleted entries until it happens to merge their files. */
+  /** LevelDB keeps deleted entries until it happens to compact their files. */
   async #giveBack(to: Index): Promise<void> {
     if (this.#writtenBytes < giveBackBytes || this.#isEnding) return
     this.#writtenBytes = 0
@@ -98,10 +98,10 @@ export class LeftBehind {
 
 const keysPerBatch = 1000
 
-/** Bytes of entries after which it is worth the merging of files to have deleted ones off the disk. */
+/** Entry bytes written after which a forced compaction is worthwhile. */
 const giveBackBytes = 4 * 1024 * 1024
 
-/** Each is good until the next. */
+/** Reuses one buffer, so each key is valid only until the next. */
 function* entryKeys(from: Index, to: Index): Generator<Uint8Array> {
   const key = new Uint8Array(entryKeyBytes)
   for (let at = from; at <= to; at += 1) yield entryKey(at, key)

@@ -6,14 +6,15 @@ import type { RecordReader, Row } from './records.ts'
 import { isMissing } from './slot-file.ts'
 
 /**
- * Proves the files of a LevelDB folder sound before LevelDB sees them, which would believe a damaged table and pass over a
- * lost one's log; and reads what is left of a damaged folder. Changes nothing. What a write-ahead log lacks is not judged:
- * what a crash leaves of it looks like damage. What the log lost by it, its hash chain and head tell.
+ * Verifies a LevelDB folder before LevelDB opens it, and salvages records from a corrupt one. LevelDB would trust a
+ * corrupt table and silently skip a lost log. Nothing here modifies the folder.
+ *
+ * Gaps in a write-ahead log are not judged here, because a crash leaves a tail that looks like corruption. The Raft
+ * log's hash chain and head record detect what was lost.
  */
 
 /**
- * `new`: nothing was ever written. `unmade`: neither, but what stands there of its making, which a power cut met, LevelDB
- * refuses to open.
+ * `new`: nothing was ever written. `unmade`: likewise, but a power cut during creation left files that LevelDB rejects.
  */
 export async function inspectFolder(folder: string): Promise<'new' | 'unmade' | 'sound' | { readonly why: string }> {
   const names = await namesIn(folder)
@@ -41,7 +42,7 @@ export async function inspectFolder(folder: string): Promise<'new' | 'unmade' | 
   return why === null ? 'sound' : { why }
 }
 
-/** Which files hold the records; what is wrong with CURRENT or the manifest as a sentence. */
+/** Lists the live files, or returns a sentence on what is wrong with CURRENT or the manifest. */
 export async function readManifest(folder: string): Promise<Manifest | string> {
   const name = await currentManifest(folder)
   if (name === undefined) return 'the file CURRENT is damaged: it names no manifest'
@@ -60,8 +61,8 @@ async function currentManifest(folder: string): Promise<string | undefined> {
 type LogFile = { readonly number: number; readonly bytes: Uint8Array }
 
 /**
- * The write-ahead logs, the oldest first: 1000000.log comes after 999999.log. One that can not be read now, for want of a
- * permission or of handles, LevelDB would pass over, and delete: so that is an error here.
+ * The write-ahead logs in numeric order, so 1000000.log follows 999999.log. A log that cannot be read (permissions,
+ * descriptor limit) is an error here, because LevelDB would skip and then delete it.
  */
 async function readLogs(folder: string, names: readonly string[]): Promise<readonly LogFile[]> {
   const logs: LogFile[] = []
@@ -74,8 +75,8 @@ async function readLogs(folder: string, names: readonly string[]): Promise<reado
 }
 
 /**
- * Each change has a number above the one before. LevelDB would end the process of one that comes twice, as where a write went
- * astray, and of a number that is too high, as in what is no write-ahead log.
+ * Sequence numbers must increase. LevelDB aborts the process on a duplicate, as after a misdirected write, and on one
+ * that is too large, as in a file that is not a write-ahead log.
  */
 function disorder(logs: readonly LogFile[]): string | null {
   let before = -1
@@ -105,7 +106,7 @@ async function tableDamage(
   return bad === undefined ? null : `the table ${name} is damaged: ${bad.why}`
 }
 
-/** What can be read of a damaged folder: of each key the newest change in the sound blocks of whatever files are there. */
+/** Reads the newest value of each key from the intact blocks of a corrupt folder. */
 export async function salvage(folder: string): Promise<RecordReader> {
   const newest = new Map<string, Change>()
   const take = (changes: readonly Change[]): void => {
@@ -116,7 +117,7 @@ export async function salvage(folder: string): Promise<RecordReader> {
   }
   const names = await namesIn(folder)
   const manifest = await readManifest(folder)
-  // Files that the manifest has done with hold what was deleted since.
+  // Skip files that the manifest has retired, because they hold data that was deleted since.
   const isLive = (name: string): boolean => {
     const [table, log] = [fileNumber(name, 'table'), fileNumber(name, 'log')]
     if (table !== null) return typeof manifest === 'string' || manifest.tables.some(({ number }) => number === table)
@@ -139,7 +140,7 @@ export async function salvage(folder: string): Promise<RecordReader> {
   return readerOf(rows)
 }
 
-/** Over rows in the order of their keys. */
+/** `rows` must be sorted by key. */
 function readerOf(rows: readonly Row[]): RecordReader {
   return {
     get: (key) => Promise.resolve(rows.find((row) => Buffer.compare(row[0], key) === 0)?.[1]),
@@ -157,7 +158,7 @@ function readerOf(rows: readonly Row[]): RecordReader {
   }
 }
 
-/** Its order is that of the bytes. */
+/** Sorts in the same order as the bytes. */
 function nameOfKey(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')
 }
@@ -184,7 +185,7 @@ export async function namesIn(folder: string): Promise<string[]> {
   }
 }
 
-/** Null: there is none. */
+/** Returns null if the file does not exist. */
 export async function readIfThere(file: string): Promise<Uint8Array | null> {
   try {
     return await readFile(file)
@@ -194,5 +195,5 @@ export async function readIfThere(file: string): Promise<Uint8Array | null> {
   }
 }
 
-/** LevelDB begins another each time that it opens: as soon as there is anything to lose, CURRENT names a later one. */
+/** LevelDB starts a new manifest on every open, so CURRENT names a later one as soon as there is data to lose. */
 const firstManifest = 'MANIFEST-000001'

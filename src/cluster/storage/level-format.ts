@@ -1,28 +1,28 @@
 import { crc32c, unmask } from './crc32c.ts'
 
 /**
- * The bytes of LevelDB's files, as far as it takes to prove them sound and to read what is left of damaged ones: LevelDB
- * itself, as we get it, checks no block of a table, may crash on a damaged one, and passes over damage in its logs in
- * silence. Nothing here throws, whatever the bytes.
+ * Parses enough of LevelDB's file formats to verify files and salvage corrupt ones. The LevelDB build in use verifies
+ * no table blocks, may crash on a corrupt one, and silently skips corruption in its logs. Nothing here throws on any
+ * input.
  */
 
 const blockBytes = 32 * 1024
 const headerBytes = 7
-/** A record stands in one piece, or in a first one, middle ones (3) and a last one. */
+/** Fragment types: a record is either one full fragment, or a first, middle ones (3) and a last. */
 const full = 1
 const first = 2
 const last = 4
 
 export type ParsedLog = {
-  /** The whole records, in their order. */
+  /** The complete records, in order. */
   readonly records: readonly Uint8Array[]
-  /** Where the first bytes stand that are no record; null: all are. */
+  /** The offset of the first invalid bytes, if any. */
   readonly badAt: number | null
-  /** Nothing sound follows them: so a crash may leave a log. */
+  /** No valid record follows the invalid bytes, as after a crash. */
   readonly isTail: boolean
 }
 
-/** A write-ahead log or manifest. */
+/** Parses a write-ahead log or manifest. */
 export function parseLog(bytes: Uint8Array): ParsedLog {
   const records: Uint8Array[] = []
   let badAt: number | null = null
@@ -36,7 +36,7 @@ export function parseLog(bytes: Uint8Array): ParsedLog {
   while (at < bytes.length) {
     const blockEnd = Math.min(at - (at % blockBytes) + blockBytes, bytes.length)
     if (blockEnd - at < headerBytes) {
-      // What is left of a block is 0; what is left of a file is a header that was not written to its end.
+      // A block's remainder is padding. A file's remainder is a torn header.
       if (blockEnd % blockBytes !== 0) bad(at)
       at = blockEnd
       continue
@@ -66,21 +66,21 @@ export function parseLog(bytes: Uint8Array): ParsedLog {
   return { records, badAt, isTail }
 }
 
-/** A change of a key: `value` null deletes it. The one with the highest `seq` holds. */
+/** A write of one key. A null `value` deletes it, and the highest `seq` wins. */
 export type Change = { readonly key: Uint8Array; readonly value: Uint8Array | null; readonly seq: number }
 
-/** Behind the numbers of its changes. */
+/** Size of a batch header: sequence number and count. */
 const batchFrom = 12
-/** No number of a change reaches it. */
+/** Exclusive upper bound of sequence numbers. */
 export const numbersEnd = 2 ** 56
 
-/** The numbers that one record of a write-ahead log gives its changes. */
+/** The range of sequence numbers in one write-ahead log record. */
 export function numbersIn(record: Uint8Array): { readonly first: number; readonly last: number } {
   const first = uint64(record, 0)
   return { first, last: record.length < batchFrom ? first : first + uint32(record, 8) - 1 }
 }
 
-/** What one record of a write-ahead log changes. */
+/** The changes in one write-ahead log record. */
 export function parseBatch(record: Uint8Array): Change[] {
   const changes: Change[] = []
   const reader = new Reader(record, batchFrom)
@@ -98,7 +98,7 @@ export function parseBatch(record: Uint8Array): Change[] {
 export type TableFile = { readonly number: number; readonly size: number }
 export type Manifest = { readonly logNumber: number; readonly tables: readonly TableFile[] }
 
-/** Which files hold the records, from the manifest's records; undefined when they do not say so. */
+/** The live files according to the manifest's records, or undefined if those are invalid. */
 export function parseManifest(records: readonly Uint8Array[]): Manifest | undefined {
   const tables = new Map<number, TableFile>()
   let logNumber: number | undefined
@@ -131,13 +131,13 @@ export function parseManifest(records: readonly Uint8Array[]): Manifest | undefi
 const editTags = { comparator: 1, logNumber: 2, numbers: [3, 4, 9], compactPointer: 5, deletedFile: 6, newFile: 7 }
 
 export type ParsedTable = {
-  /** Those in the sound blocks. */
+  /** The changes in the intact blocks. */
   readonly changes: () => Change[]
-  /** What is wrong, and with which keys: behind `after` (null: from the first on) up to `upTo`. */
+  /** The corrupt blocks, each with its key range (`after`, `upTo`]. A null `after` is the start of the table. */
   readonly bad: readonly { readonly why: string; readonly after: Uint8Array | null; readonly upTo: Uint8Array }[]
 }
 
-/** A table file; what is wrong with it as a whole as a sentence. */
+/** Parses a table file, or returns a sentence on why it is unreadable as a whole. */
 export function parseTable(bytes: Uint8Array): ParsedTable | string {
   const footerAt = bytes.length - 48
   if (footerAt < 0 || magic.some((byte, at) => bytes[bytes.length - 8 + at] !== byte)) return 'its footer is invalid'
@@ -168,7 +168,7 @@ function changeOf([key, value]: readonly [Uint8Array, Uint8Array]): Change {
 
 const magic = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb]
 
-/** Behind each block stand one byte of type (0: not compressed, as all of ours) and the checksum. */
+/** A block is followed by a type byte (always 0, uncompressed) and its checksum. */
 function readBlock(bytes: Uint8Array, handle: BlockHandle | undefined): Uint8Array | undefined {
   if (handle === undefined || handle.at + handle.size + 5 > bytes.length) return undefined
   const end = handle.at + handle.size
@@ -176,7 +176,7 @@ function readBlock(bytes: Uint8Array, handle: BlockHandle | undefined): Uint8Arr
   return bytes.subarray(handle.at, end)
 }
 
-/** Keys share their beginning with the one before. */
+/** Each key shares a prefix with the previous one. */
 function blockRows(block: Uint8Array): [Uint8Array, Uint8Array][] {
   const rows: [Uint8Array, Uint8Array][] = []
   const restarts = block.length < 4 ? 0 : uint32(block, block.length - 4)
@@ -197,7 +197,7 @@ function blockRows(block: Uint8Array): [Uint8Array, Uint8Array][] {
 
 type BlockHandle = { readonly at: number; readonly size: number }
 
-/** Reads on from a place; undefined, and at the end from then on, when the bytes do not reach. */
+/** A bounds-checked cursor. After a read past the end, it returns undefined and stays at the end. */
 class Reader {
   readonly #bytes: Uint8Array
   #at: number

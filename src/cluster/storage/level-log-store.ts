@@ -5,9 +5,9 @@ import { LevelRecords } from './level-records.ts'
 import { RecordLogStore } from './record-log-store.ts'
 import { DiskSlotFile } from './slot-file.ts'
 
-/** The log store of a data directory: LevelDB under `raft/`, the vote file beside it. */
+/** The log store of a data directory: LevelDB in `raft/`, and the vote file next to it. */
 export class LevelLogStore extends RecordLogStore {
-  /** `firstGeneration`: of a data directory that is new; see RecordLogStoreOptions. */
+  /** `firstGeneration` applies to a new data directory: see RecordLogStoreOptions. */
   constructor(dataDir: string, { clock = realClock, firstGeneration = 1 }: LevelLogStoreOptions = {}) {
     super({
       where: path.join(dataDir, 'raft'),
@@ -19,7 +19,7 @@ export class LevelLogStore extends RecordLogStore {
   }
 }
 
-/** For a data directory that may be made now: the second of that, so that it is above those of the node's earlier lives. */
+/** The current time in seconds, so that a new data directory's generation exceeds the node's earlier ones. */
 export function firstGenerationNow(clock: Clock): number {
   return Math.floor(clock.now() / 1000)
 }

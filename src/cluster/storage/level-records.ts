@@ -10,9 +10,9 @@ import type { DamagedRecords, FilesReport, RecordBatch, Records, Row, RowIterato
 import { syncFolder, syncParentOf } from './sync-folder.ts'
 
 /**
- * Records in LevelDB, under `<dataDir>/raft/`. Its files are proven sound before it opens them: it may crash on a damaged
- * table, and reads around what is lost. A folder that is replaced goes to `<dataDir>/damaged/`; the new one is made
- * whole beside it, as `raft.new`, and gets its name last.
+ * Records in LevelDB, in `<dataDir>/raft/`. The files are verified before LevelDB opens them, because it may crash on a
+ * corrupt table and silently skips lost data. To replace the folder, a complete new one is built as `raft.new`, the old
+ * one moves to `<dataDir>/damaged/`, and the new one is renamed last.
  */
 export class LevelRecords implements Records {
   readonly #dataDir: string
@@ -31,14 +31,14 @@ export class LevelRecords implements Records {
     this.#asideFolder = path.join(dataDir, 'damaged')
     this.#scrub = new LevelScrub(this.#folder, {
       atRest: (look) => this.#atRest(look),
-      // Nothing stands behind the last key: only the log is written out.
+      // This range is beyond the last key, so it only flushes the write-ahead log.
       flush: () => this.compact(Uint8Array.of(0xff), Uint8Array.of(0xff, 0xff)),
     })
   }
 
   async open(): Promise<DamagedRecords | null> {
     assert(this.#db === null, 'the records are opened twice')
-    // For its owner alone, as it holds all that the cluster keeps; one that is there stays as open as it is.
+    // Owner-only, because it holds all cluster data. An existing directory keeps its mode.
     await mkdir(this.#dataDir, { recursive: true, mode: 0o700 })
     await this.#finishReplace()
     const found = await this.#inspect()
@@ -50,7 +50,7 @@ export class LevelRecords implements Records {
       if (codeOf(error) !== 'LEVEL_CORRUPTION') throw error
       return { why: `LevelDB cannot open it: ${messageOf(error)}`, remains: await salvage(this.#folder) }
     }
-    // LevelDB syncs its files but not the folders that they were made in; a process before may not have come to it.
+    // LevelDB syncs its files but not their folders, and an earlier process may have died before syncing them.
     for (const at of [this.#folder, this.#dataDir]) await syncFolder(at)
     await syncParentOf(this.#dataDir)
     return null
@@ -68,7 +68,7 @@ export class LevelRecords implements Records {
   }
 
   batch(): RecordBatch {
-    // A chained batch copies into LevelDB's own memory at once; the array form costs four times as much.
+    // A chained batch copies straight into LevelDB's memory. The array form costs four times as much.
     const batch = this.#opened().batch()
     return {
       put: (key, value) => void batch.put(key, value),
@@ -122,7 +122,7 @@ export class LevelRecords implements Records {
     await db?.close()
   }
 
-  /** A folder with its name is whole; one that was to take its place is, once the old one is gone. */
+  /** Completes or undoes an interrupted `replace`. The new folder is known to be complete once the old one is gone. */
   async #finishReplace(): Promise<void> {
     if ((await namesIn(this.#newFolder)).length === 0) return
     await this.#checkFree(this.#newFolder)
@@ -132,7 +132,7 @@ export class LevelRecords implements Records {
     await syncFolder(this.#dataDir)
   }
 
-  /** What another process is writing looks damaged: it is looked at twice, with nobody there in between. */
+  /** A folder that another process is writing looks corrupt, so check the lock and inspect again. */
   async #inspect(): Promise<'new' | 'sound' | { readonly why: string }> {
     const found = await inspectFolder(this.#folder)
     if (found === 'new' || found === 'sound') return found
@@ -143,7 +143,7 @@ export class LevelRecords implements Records {
     return 'new'
   }
 
-  /** LevelDB takes its lock before it looks at any file; so it is asked to open in a way that it must refuse. */
+  /** LevelDB takes its lock before it reads any file, so test the lock with an open that is bound to fail. */
   async #checkFree(folder: string): Promise<void> {
     if ((await namesIn(folder)).length === 0) return
     try {
@@ -174,7 +174,7 @@ export class LevelRecords implements Records {
   }
 }
 
-/** What `level` gives on this platform: classic-level, which its types do not say. */
+/** On Node.js, `level` returns a classic-level database, which its types do not show. */
 type Database = Level<Uint8Array, Uint8Array> & { compactRange(from: Uint8Array, to: Uint8Array): Promise<void> }
 
 const rowsPerRead = 1000
@@ -191,7 +191,7 @@ async function openDatabase(
   return db
 }
 
-/** Durable when resolved. */
+/** Resolves when the records are durable. */
 async function fill(folder: string, records: Iterable<Row>): Promise<void> {
   const db = await openDatabase(folder)
   try {
@@ -220,7 +220,7 @@ async function damageTold<Result>(reading: Promise<Result>): Promise<Result> {
   }
 }
 
-/** An error of opening stands behind one that says so. */
+/** The real code of a failed open is in the error's cause. */
 function codeOf(error: unknown): unknown {
   if (!(error instanceof Error)) return undefined
   const code = 'code' in error ? error.code : undefined

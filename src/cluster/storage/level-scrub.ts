@@ -6,16 +6,16 @@ import type { TableFile } from './level-format.ts'
 import type { FilesReport } from './records.ts'
 
 /**
- * The rounds over the files of an open LevelDB: manifest, each table, the write-ahead logs. A damaged log is invisible
- * through LevelDB until the next start; what stands in it is in memory still, and is mended by being written to a table.
+ * Scrubs the files of an open LevelDB in rounds: the manifest, each table, then the write-ahead logs. LevelDB would not
+ * notice a corrupt log until the next start. Its contents are still in memory, so flushing them to a table repairs it.
  */
 export class LevelScrub {
   readonly #folder: string
   readonly #ports: ScrubPorts
-  /** Tables of this round that are still to come, and what was found in them; null: a round begins. */
+  /** The tables left in this round, or null between rounds. `#found` holds corruption that is not yet reported. */
   #tables: TableFile[] | null = null
   readonly #found: NonNullable<FilesReport['damage']>[] = []
-  /** A log only grows. */
+  /** The last seen sizes. A write-ahead log never shrinks. */
   #logSizes = new Map<string, number>()
 
   constructor(folder: string, ports: ScrubPorts) {
@@ -61,7 +61,7 @@ export class LevelScrub {
 
   async #verifyLogs(): Promise<FilesReport> {
     const names = (await namesIn(this.#folder)).filter((name) => fileNumber(name, 'log') !== null)
-    // What is in the files while nothing is being written was written to its end.
+    // Sizes measured while no write is in progress cover only complete records.
     const sizes = await this.#ports.atRest(() => names.map((name) => this.#sizeOf(name)))
     const before = this.#logSizes
     this.#logSizes = new Map()
@@ -93,8 +93,8 @@ export class LevelScrub {
 }
 
 export type ScrubPorts = {
-  /** Calls it, and resolves with its answer, at a moment when no write is under way. */
+  /** Calls the function at a moment when no write is in progress, and resolves to its result. */
   readonly atRest: <Result>(look: () => Result) => Promise<Result>
-  /** Writes what stands in the write-ahead log to tables, and begins a new one. */
+  /** Flushes the write-ahead log to tables, and starts a new one. */
   readonly flush: () => Promise<void>
 }

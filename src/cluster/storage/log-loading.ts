@@ -9,24 +9,26 @@ import { RecordsDamaged } from './records.ts'
 import type { RecordReader, Row } from './records.ts'
 
 /**
- * Reads the whole log and proves it: each record by its checksum, the entries by their places and their hash chain from the
- * anchor to the end that the head states, head and snapshot record by each other. Damage is told by its place, and what
- * stands before it is kept. Nothing is ever cut away to make the rest look whole: what is missing may be committed.
+ * Loads and verifies the whole log. It checks each record's checksum, the entries' indexes and their hash chain from
+ * the anchor to the head record's last hash, and the head and snapshot records against each other.
+ *
+ * It reports the first corruption and keeps what precedes it. It never truncates the log to make it look intact,
+ * because the missing entries may be committed.
  */
 export type LoadedLog = {
   readonly meta: Meta | null
   readonly head: Head | null
   readonly snapshot: SnapshotMeta | null
-  /** From the beginning that the head states; with damage, up to there. */
+  /** From the head record's first index, up to the end or the first corruption. */
   readonly entries: readonly Entry[]
   readonly places: LogPlaces
-  /** No record at all. */
+  /** There are no records at all. */
   readonly isEmpty: boolean
-  /** The first damage found, as a sentence. */
+  /** The first corruption found, as a sentence. */
   readonly why: string | null
 }
 
-/** Error `storage-failed`: a newer, or much older, version wrote it. */
+/** Throws `storage-failed` if an incompatible version wrote the log. */
 export async function loadLog(reader: RecordReader, where: string): Promise<LoadedLog> {
   const loader = new Loader(reader, where)
   try {
@@ -39,7 +41,7 @@ export async function loadLog(reader: RecordReader, where: string): Promise<Load
   return { meta, head, snapshot, entries, places, isEmpty, why }
 }
 
-/** The end of the keys of entries: no index reaches it. */
+/** The exclusive upper bound of all entry keys. */
 export const entriesEnd: Uint8Array = Uint8Array.of(record.entryPrefix + 1)
 
 class Loader {
@@ -113,7 +115,7 @@ class Loader {
     if (end < lastIndex) this.#damage(`entry ${end + 1}`, `it is missing; the log must reach ${lastIndex}`)
   }
 
-  /** False at the first one that is not what must follow. */
+  /** Returns false if the row is not the expected next entry. */
   #take([key, value]: Row, lastIndex: Index): boolean {
     const { places } = this
     const expected = places.lastIndex + 1
@@ -146,7 +148,7 @@ class Loader {
       this.#damage('the head record', `its term ${hardState.term} is below the last entry's ${lastTerm}`)
   }
 
-  /** The snapshot stands for all that is gone, and for nothing that the log contradicts. */
+  /** The snapshot must cover all compacted entries and agree with the log. */
   #checkSnapshot({ firstIndex, lastIndex, snapshotIndex, hardState }: Head): void {
     if (this.snapshot === null) {
       if (snapshotIndex > 0 || firstIndex > 1) this.#damage('the snapshot record', 'it is missing')

@@ -3,19 +3,19 @@ import type { Index, Term } from '../raft/entry.ts'
 import { sameBytes } from './log-record.ts'
 
 /**
- * Term and chain hash of each entry of the log, in memory (16 bytes each): what a new entry is chained to, what the log
- * begins with after a compaction, and what a scrub must find on the disk.
+ * The term and chain hash of each log entry, in 16 bytes of memory per entry. They provide the hash for the next entry,
+ * the anchor after a compaction, and the values that a scrub expects on disk.
  */
 export class LogPlaces {
   #bytes = new Uint8Array(64 * placeBytes)
   #view = new DataView(this.#bytes.buffer)
-  /** Place of the first entry in the memory. */
+  /** The slot of the first entry in `#bytes`. */
   #from = 0
   #count = 0
   #firstIndex: Index
   #anchor: Uint8Array
 
-  /** An empty log that begins at the index, its first entry chained to the anchor. */
+  /** An empty log that starts at `firstIndex`, chained to `anchor`. */
   constructor(firstIndex: Index, anchor: Uint8Array) {
     this.#firstIndex = firstIndex
     this.#anchor = anchor
@@ -33,22 +33,22 @@ export class LogPlaces {
     return this.#anchor
   }
 
-  /** The hash is the 8 bytes from there on. */
+  /** The hash is the 8 bytes at `hashAt`. */
   append(term: Term, bytes: Uint8Array, hashAt = 0): void {
     if ((this.#from + this.#count + 1) * placeBytes > this.#bytes.length) this.#makeRoom()
     const at = (this.#from + this.#count) * placeBytes
     this.#view.setFloat64(at, term)
-    // Less than a view of them and a copy cost.
+    // Cheaper than creating a view and copying it.
     for (let place = 0; place < 8; place += 1) this.#bytes[at + 8 + place] = bytes[hashAt + place] ?? 0
     this.#count += 1
   }
 
-  /** Entries behind the index are gone. */
+  /** Drops the entries after `lastIndex`. */
   truncate(lastIndex: Index): void {
     if (lastIndex < this.lastIndex) this.#count = lastIndex - this.#firstIndex + 1
   }
 
-  /** The log begins at that index from now on, which is one of it or the one behind its end. */
+  /** Drops the entries before `firstIndex`, which is at most one past the end. */
   begin(firstIndex: Index): void {
     if (firstIndex === this.#firstIndex) return
     this.#anchor = this.hash(firstIndex - 1)
@@ -61,7 +61,7 @@ export class LogPlaces {
     return this.#view.getFloat64(this.#at(index))
   }
 
-  /** A copy; of the index before the first one too. */
+  /** Returns a copy. Also accepts the index before the first entry. */
   hash(index: Index): Uint8Array {
     if (index === this.#firstIndex - 1) return this.#anchor
     const at = this.#at(index)

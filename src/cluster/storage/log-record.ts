@@ -7,12 +7,15 @@ import { isNodeId } from '../../model/ids.ts'
 import type { FormingPromise, Quarantine } from './log-store.ts'
 
 /**
- * The bytes of the log's records but for the entries (entry-record.ts): meta (who the node is), head (hard state, where the
- * log begins and ends) and snapshot (what stands for the part that is gone). Each begins with its format version and
- * carries a CRC. Decoding never throws: what is wrong with the bytes comes back as a sentence.
+ * Encodes the log's records other than entries (entry-record.ts): meta (the node's identity), head (hard state and log
+ * bounds) and snapshot (what covers the compacted entries). Each starts with its format version and a CRC. Decoding
+ * never throws, but returns a description of the damage.
  */
 
-/** Of the log's records and the vote file. Every later one, too, begins with the version and its complement. */
+/**
+ * The format of the log's records and the vote file. Future formats must also start with the version and its
+ * complement.
+ */
 export const formatVersion = 3
 
 export type Meta = {
@@ -23,30 +26,30 @@ export type Meta = {
   readonly quarantine: StoredQuarantine | null
 }
 
-/** `lostHash`: the chain hash at `lostUpTo`; null when the log that began anew is not chained to the same beginning. */
+/** `lostHash` is the chain hash at `lostUpTo`, or null if the new log does not share the old one's chain. */
 export type StoredQuarantine = Quarantine & { readonly lostHash: Uint8Array | null }
 
-/** Rewritten in every batch, so that it always tells how the log must begin and end. */
+/** Rewritten in every batch, so that it always states where the log must start and end. */
 export type Head = {
-  /** Counts the batches of the directory's life. */
+  /** Counts the batches over the directory's lifetime. */
   readonly seq: number
   readonly hardState: HardState
-  /** What stands before it is compacted away, whether or not its keys are there still. */
+  /** Earlier entries are compacted, even if their keys still exist. */
   readonly firstIndex: Index
   /** `firstIndex - 1` while the log is empty. */
   readonly lastIndex: Index
-  /** Of the snapshot record; 0: there is none. */
+  /** The index in the snapshot record, or 0 if there is none. */
   readonly snapshotIndex: Index
-  /** What the first entry is chained to: the hash of the one before it, or `chainStart`. */
+  /** The hash that the first entry is chained to: its predecessor's, or `chainStart`. */
   readonly anchor: Uint8Array
   /** Chain hash of the last entry; the anchor while the log is empty. */
   readonly lastHash: Uint8Array
 }
 
-/** What is wrong with bytes. `isForeign`: nothing, but another version of the product wrote them. */
+/** Why bytes are unreadable. `isForeign` means that they are intact, but written by another version. */
 export type Damage = { readonly damage: string; readonly isForeign: boolean }
 
-/** What the first entry of all, or the first one behind an installed snapshot, is chained to. */
+/** The anchor of entry 1, and of the first entry after an installed snapshot. */
 export const chainStart: Uint8Array = new Uint8Array(8)
 
 export function isDamage(value: object): value is Damage {
@@ -59,7 +62,7 @@ export const entryPrefix = 0x02
 export const entryKeyBytes = 9
 export const snapshotKey = Uint8Array.of(0x03)
 
-/** Written into `key`, for who needs many of them in turn. */
+/** Pass `key` to reuse a buffer. */
 export function entryKey(index: Index, key: Uint8Array = new Uint8Array(entryKeyBytes)): Uint8Array {
   key[0] = entryPrefix
   const [high, low] = [Math.floor(index / 2 ** 32), index >>> 0]
@@ -70,7 +73,7 @@ export function entryKey(index: Index, key: Uint8Array = new Uint8Array(entryKey
   return key
 }
 
-/** Undefined when the key is not an entry's. */
+/** Returns undefined for a key that is not an entry's. */
 export function indexOfKey(key: Uint8Array): Index | undefined {
   if (key.length !== entryKeyBytes || key[0] !== entryPrefix) return undefined
   return readUint64(viewOf(key), 1)
@@ -92,7 +95,7 @@ export function decodeMeta(bytes: Uint8Array): Meta | Damage {
   return { ...identity, quarantine }
 }
 
-/** The part of a meta record that both homes hold. */
+/** The part of a meta record that the vote file duplicates. */
 export function identityOf(value: Record<string, unknown>): Omit<Meta, 'quarantine'> | undefined {
   const { nodeId, generation, promise, joined } = value
   if (typeof nodeId !== 'string' || !isNodeId(nodeId)) return undefined
@@ -134,7 +137,7 @@ export function decodeSnapshotMeta(bytes: Uint8Array): SnapshotMeta | Damage {
   return isDamage(value) ? value : snapshotOf(value)
 }
 
-/** What a snapshot stands for, as JSON holds it. */
+/** The JSON form of snapshot metadata. */
 export function fieldsOfSnapshot({ index, term, time, configuration }: SnapshotMeta): Record<string, unknown> {
   return { index, term, time, configuration: decoder.decode(encodeConfiguration(configuration)) }
 }
@@ -148,7 +151,7 @@ export function snapshotOf(value: Record<string, unknown>): SnapshotMeta | Damag
   return { index, term, time, configuration }
 }
 
-// A record of JSON: version u8 | its complement u8 | 2 bytes 0 | crc u32 of the rest | JSON
+// A JSON record: version u8 | its complement u8 | 2 zero bytes | crc u32 of the rest | JSON
 const jsonFrom = 8
 
 export function encodeJson(value: Record<string, unknown>): Uint8Array {
@@ -164,7 +167,7 @@ export function decodeJson(bytes: Uint8Array): Record<string, unknown> | Damage 
   return parseObject(bytes.subarray(jsonFrom))
 }
 
-/** JSON of an object. */
+/** Parses a JSON object. */
 export function parseObject(json: Uint8Array): Record<string, unknown> | Damage {
   let value: unknown
   try {
@@ -176,14 +179,14 @@ export function parseObject(json: Uint8Array): Record<string, unknown> | Damage 
   return value as Record<string, unknown>
 }
 
-/** What came before the complement: such a directory is whole, and of no use. */
+/** Formats 1 and 2 had no complement byte. Such a directory is intact but unsupported. */
 function isFirstFormats(bytes: Uint8Array): boolean {
   if (bytes.length < jsonFrom || bytes[1] !== 0 || bytes[2] !== 0 || bytes[3] !== 0) return false
   return (bytes[0] === 1 || bytes[0] === 2) && viewOf(bytes).getUint32(4) === crc32(bytes.subarray(jsonFrom))
 }
 
-// head: as above, with in the place of JSON: seq u64 | term u64 | commit u64 | firstIndex u64 | lastIndex u64 |
-//       snapshotIndex u64 | lastHash 8 bytes | anchor 8 bytes | recovering u8 | vote
+// The head record has the same header, followed by: seq u64 | term u64 | commit u64 | firstIndex u64 | lastIndex u64 |
+// snapshotIndex u64 | lastHash 8 bytes | anchor 8 bytes | recovering u8 | vote
 const headFixedBytes = 73
 
 export function encodeHead(head: Head): Uint8Array {
@@ -200,7 +203,7 @@ export function encodeHead(head: Head): Uint8Array {
   bytes.set(lastHash, 56)
   bytes.set(anchor, 64)
   bytes[72] = hardState.isRecovering ? 1 : 0
-  // An id of a node is ASCII.
+  // Node ids are ASCII.
   for (let at = 0; at < vote.length; at += 1) bytes[headFixedBytes + at] = vote.charCodeAt(at)
   return seal(bytes)
 }
@@ -227,14 +230,14 @@ export function decodeHead(bytes: Uint8Array): Head | Damage {
   }
 }
 
-/** Sets what every record begins with: version, complement, and the checksum of all behind it. */
+/** Writes the record header: version, complement, and the checksum of the rest. */
 export function seal(bytes: Uint8Array): Uint8Array {
   writeVersion(bytes, 0)
   viewOf(bytes).setUint32(4, crc32(bytes.subarray(8)))
   return bytes
 }
 
-/** What is wrong with how the record begins; undefined: nothing. */
+/** Validates the record header and checksum. Returns undefined if they are intact. */
 export function unseal(bytes: Uint8Array, atLeast: number): Damage | undefined {
   if (bytes.length < atLeast || bytes[2] !== 0 || bytes[3] !== 0) return damaged('it is truncated or not a record')
   const wrong = checkVersion(bytes, 0)
@@ -242,7 +245,7 @@ export function unseal(bytes: Uint8Array, atLeast: number): Damage | undefined {
   return viewOf(bytes).getUint32(4) === crc32(bytes.subarray(8)) ? undefined : damaged('its checksum does not match')
 }
 
-/** The version stands beside its complement, so that a changed one is not taken for that of another version. */
+/** The complement keeps a corrupt version byte from being mistaken for another format. */
 export function writeVersion(bytes: Uint8Array, at: number): void {
   bytes[at] = formatVersion
   bytes[at + 1] = formatVersion ^ 0xff
@@ -276,7 +279,7 @@ export function toHex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex')
 }
 
-/** A chain hash as `toHex` wrote it. */
+/** Parses a chain hash written by `toHex`. */
 export function hashOf(text: unknown): Uint8Array | undefined {
   if (typeof text !== 'string' || !/^[0-9a-f]{16}$/.test(text)) return undefined
   return new Uint8Array(Buffer.from(text, 'hex'))

@@ -9,8 +9,8 @@ import type { FilesReport, Records, Row } from './records.ts'
 import type { VoteFile } from './vote-file.ts'
 
 /**
- * The rounds of a scrub: the files below the records, each record by what memory knows of it, the vote file. It goes on
- * beside the writes: what looks wrong counts only when it still does while nothing was being written.
+ * Scrubs the log in rounds: the underlying files, each record against its expected value, then the vote file. It runs
+ * concurrently with writes, so a mismatch counts only if it persists while no write is in progress.
  */
 export class LogScrub {
   readonly #records: Records
@@ -41,13 +41,13 @@ export class LogScrub {
     }
   }
 
-  /** A write has ended. */
+  /** Call when a write has finished. */
   written(): void {
     this.#writes += 1
     for (const resume of this.#waiting.splice(0)) resume()
   }
 
-  /** The keys whose bytes below them are damaged: once what they name was written anew, to be compacted. */
+  /** The key range of corrupt blocks, to be compacted once its records have been rewritten. */
   takeConcerned(): { from: Uint8Array; to: Uint8Array } | null {
     const concerned = this.#concerned
     this.#concerned = null
@@ -121,7 +121,7 @@ export class LogScrub {
     return { records, bytes, isRoundDone: false, damage }
   }
 
-  /** The first of the entries from the next one up to that index that has no record. */
+  /** Finds the first entry from `#next` up to `index` that has no record. */
   async #missingBefore(index: Index): Promise<ScrubDamage | null> {
     while (this.#next < index) {
       const missing = Math.max(this.#next, this.#log.expected().places.firstIndex)
@@ -156,7 +156,7 @@ export class LogScrub {
     return { records: 0, bytes, isRoundDone: true, damage: why === null ? null : { why, mend: 'done' } }
   }
 
-  /** False only when the record was read, and found wrong, with no write under way; else the next round looks again. */
+  /** False only if the record was wrong while no write was in progress. Otherwise the next round checks again. */
   async #isSound(key: Uint8Array, check: (value: Uint8Array | undefined) => boolean): Promise<boolean> {
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
       if (!this.#log.atRest()) await new Promise<void>((resolve) => this.#waiting.push(resolve))
@@ -170,28 +170,28 @@ export class LogScrub {
   }
 }
 
-/** What the records must be, by the memory of who wrote them. */
+/** The expected contents of the records, from the writer's memory. */
 export type ScrubbedLog = {
   expected(): {
     readonly places: LogPlaces
-    /** Key and value of the records that are not entries. */
+    /** The records other than entries. */
     readonly others: readonly Row[]
   }
-  /** No write is under way. */
+  /** Whether no write is in progress. */
   atRest(): boolean
 }
 
 const attemptsMax = 5
 
 function isEntry(places: LogPlaces, index: Index, value: Uint8Array | undefined): boolean {
-  // Compacted since.
+  // The entry has been compacted since.
   if (index < places.firstIndex) return true
   if (index > places.lastIndex) return value === undefined
   const stored = value === undefined ? null : decodeEntry(value)
   return stored !== null && !isDamage(stored) && stored.entry.index === index && places.isHash(index, stored.hash)
 }
 
-/** The lowest index that a key may stand for which begins like this: LevelDB shortens the bounds of a block. */
+/** The lowest index of a key with this prefix. LevelDB shortens the bounds of a block. */
 function indexAt(bound: Uint8Array): Index {
   const prefix = bound[0] ?? 0
   if (prefix !== entryPrefix) return prefix < entryPrefix ? 0 : Number.MAX_SAFE_INTEGER

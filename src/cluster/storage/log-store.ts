@@ -3,56 +3,58 @@ import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry, HardState, Index } from '../raft/entry.ts'
 
 /**
- * The port of durable bytes for one node: who it is, what it promised, and the Raft log. One writer; a write is started
- * only when the one before has ended (R4). After any failed write the store is dead: every later call fails (R11).
+ * A node's durable identity, promises and Raft log. There is one writer, which starts a write only after the previous
+ * one has finished (R4). After a failed write, every later write fails too (R10).
  */
 export type LogStore = {
   /**
-   * Opens, verifies (checksums, hash chain, contiguity, head, the second home of term and vote) and loads everything; counts
-   * the boot generation up and makes that durable. Damage is no error: it is told (`StoredNode.damage`), nothing of this store
-   * is written (the records below may have dropped what they could not read), and the only calls that may follow are
-   * `quarantine` and `close`. Errors: `locked` (another process holds it), `storage-failed` (I/O, or who this node is can not
-   * be told any more).
+   * Opens, verifies and loads the store, then durably increments the boot generation. It checks checksums, the hash
+   * chain, contiguity, the head record and the vote file.
+   *
+   * Corruption is reported in `StoredNode.damage` rather than thrown. The store then writes nothing, though the
+   * database may have dropped unreadable data, and only `quarantine` and `close` may follow.
+   *
+   * Errors: `locked` (another process holds it), `storage-failed` (I/O failed, or the node's identity is lost).
    */
   open(options: { nodeId: NodeId | null }): Promise<StoredNode>
   /**
-   * After damage, of the log or of the snapshot that it stands on: sets what is there aside (kept until the node has recovered, for people to look at), and begins anew with
-   * `begin`, whose hard state is recovering, durably and so that a crash in between is finished at the next start.
+   * Replaces the log with `begin` after corruption of the log or its snapshot. The hard state of `begin` must be
+   * recovering. The old files are kept for inspection until the node has recovered. The replacement is durable, and the
+   * next start completes it after a crash.
    */
   quarantine(begin: QuarantinedLog): Promise<StoredNode>
   /**
-   * Why it came to a quarantine, while the node is recovering and in the one start after; else null. Ask again after writes: by
-   * its end it says whether the log was verified, and stays until `close`.
+   * The cause of the quarantine, during recovery and the first start after it. Writes update whether the log was
+   * verified. It stays available until `close`.
    */
   readonly lastQuarantine: Quarantine | null
   /**
-   * Makes durable that nothing of this node's log and snapshots is to be trusted at its next start; `why` is a sentence. May
-   * be called beside a write, and when the store is dead.
+   * Durably marks this node's log and snapshots as untrusted for its next start. `why` is a sentence. May be called
+   * during a write, or after a failed one.
    */
   condemn(why: string): Promise<void>
   /**
-   * Verifies the next piece of what is on the disk, beside the writes (at most some thousand records or a MiB), and begins anew
-   * behind the last. One call at a time; a failed one says nothing about the store.
+   * Verifies the next piece on disk (a few thousand records or about 1 MiB) concurrently with writes, and wraps around
+   * at the end. Allows one call at a time. A failed call does not fail the store.
    */
   scrub(): Promise<ScrubReport>
   /**
-   * A write like every other: writes these entries, which the log has and which are contiguous, once more in their place,
-   * found damaged by `scrub`; and with them the records that are not entries. An entry that is not what was written before
-   * is refused by an assertion.
+   * Rewrites contiguous entries that `scrub` found corrupt, along with the non-entry records. It counts as a write, and
+   * asserts that each entry equals the original.
    */
   rewrite(entries: readonly Entry[]): Promise<void>
-  /** Makes the batch durable as one: truncate, append, hard state. Resolves after fsync when `sync`. */
+  /** Writes the batch atomically: truncate, append and hard state. With `sync`, resolves after fsync. */
   write(batch: LogBatch): Promise<void>
-  /** Makes the forming promise durable. A second, different promise is refused by an assertion. */
+  /** Makes the bootstrap promise durable. Asserts that no different promise exists. */
   writePromise(promise: FormingPromise): Promise<void>
-  /** Makes durable that this node follows that cluster, at most once in a data directory's life. */
+  /** Durably binds this node to the cluster that it joins, at most once per data directory. */
   writeJoined(clusterId: ClusterId): Promise<void>
   close(): Promise<void>
 }
 
 export type LogBatch = {
   readonly hardState: HardState
-  /** As in raft/effects `Persist`. */
+  /** See `Persist` in raft/effects.ts. */
   readonly install: SnapshotMeta | null
   readonly compact: { readonly firstIndex: Index; readonly snapshot: SnapshotMeta } | null
   readonly truncateFrom: Index | null
@@ -60,35 +62,35 @@ export type LogBatch = {
   readonly sync: boolean
 }
 
-/** The promise to form exactly this cluster; made at most once in a data directory's life. */
+/** The promise to bootstrap exactly this cluster. Made at most once per data directory. */
 export type FormingPromise = { readonly clusterId: ClusterId; readonly voters: readonly NodeId[] }
 
 export type StoredNode = {
   readonly nodeId: NodeId
-  /** 1 at the first start; counts up at each. */
+  /** Increments on every start. */
   readonly generation: number
   readonly promise: FormingPromise | null
-  /** The cluster that this node was admitted to join, when it did not form one. */
+  /** The cluster that admitted this node, if it joined rather than bootstrapped. */
   readonly joined: ClusterId | null
   readonly hardState: HardState
-  /** What stands for the compacted part of the log; its bytes are the snapshot store's. */
+  /** Covers the compacted part of the log. The snapshot store holds its bytes. */
   readonly snapshot: SnapshotMeta | null
-  /** Empty until the cluster has formed, or a joining node got its first. With damage: the sound ones before it. */
+  /** Empty until bootstrap, or until a joining node receives entries. After corruption, the intact prefix. */
   readonly entries: readonly Entry[]
-  /** Null: what is on the disk is what was written. */
+  /** Null if the disk holds what was written. */
   readonly damage: LogDamage | null
-  /** While `hardState.isRecovering`, and for the one start after: why it came to that; null: it joins, or is well. */
+  /** The cause of a quarantine, during recovery and the first start after it. Null for a joining or healthy node. */
   readonly quarantine: Quarantine | null
 }
 
 export type LogDamage = {
   /** A sentence for the operator: which file or record, and what is wrong with it. */
   readonly why: string
-  /** The snapshots are not to be trusted either. */
+  /** The snapshots are untrusted too. */
   readonly condemned: boolean
 }
 
-/** What is known to be true of a log that was set aside: a snapshot and the sound entries that connect to it, either may lack. */
+/** The verified remains of a corrupt log: a snapshot and the intact entries that follow it. Either may be absent. */
 export type QuarantinedLog = {
   readonly why: string
   readonly hardState: HardState
@@ -98,9 +100,9 @@ export type QuarantinedLog = {
 
 export type Quarantine = {
   readonly why: string
-  /** The last entry that the damaged log is known to have had; 0: not known. */
+  /** The last index that the corrupt log is known to have had, or 0 if unknown. */
   readonly lostUpTo: Index
-  /** Whether the log was found to be, up to there, what it was by the hash chain; null: not got so far, or not to be told. */
+  /** Whether the refilled log matches the old hash chain at `lostUpTo`. Null if not reached yet, or not comparable. */
   readonly verified: boolean | null
 }
 
@@ -115,8 +117,8 @@ export type ScrubDamage = {
   /** A sentence that names the file or record, and what is wrong with it. */
   readonly why: string
   /**
-   * `done`: the store has mended it. Entries: to be given to `rewrite` (none when `first` is behind `last`). `restart`: not to
-   * be mended while the store is open; the next start finds it.
+   * `done`: the store has repaired it. `restart`: it cannot be repaired while open, and the next start will find it. A
+   * range: pass these entries to `rewrite` (none if `first` > `last`).
    */
   readonly mend: 'done' | 'restart' | { readonly first: Index; readonly last: Index }
 }

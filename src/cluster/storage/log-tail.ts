@@ -5,12 +5,12 @@ import type { ClusterId } from '../../model/ids.ts'
 import type { FormingPromise, LogBatch } from './log-store.ts'
 
 /**
- * The rules that every batch must keep, whatever the store: no term goes back, no vote changes within a term, nothing
- * committed is truncated (R5) or lost to a snapshot, no gap, no unsorted terms, and nothing is compacted away that no
- * snapshot stands for. A batch that breaks one is a bug of the caller, never written.
+ * The invariants of every batch, in any store. Terms never decrease, a vote never changes within a term, committed
+ * entries are never truncated (R5) or lost to a snapshot, entries are contiguous with ordered terms, and only entries
+ * that a snapshot covers are compacted. A batch that violates one is the caller's bug, and is never written.
  */
 
-/** Where a log begins and ends. `lastIndex` is `firstIndex - 1` while it is empty, `lastTerm` then the snapshot's, or 0. */
+/** The bounds of a log. While it is empty, `lastIndex` is `firstIndex - 1` and `lastTerm` is the snapshot's, or 0. */
 export type LogTail = {
   readonly hardState: HardState
   readonly snapshot: SnapshotMeta | null
@@ -19,7 +19,7 @@ export type LogTail = {
   readonly lastTerm: Term
 }
 
-/** The last index that stays of the entries that are there when the batch installs or truncates. */
+/** The last existing index that survives the batch's install or truncation. */
 export function keptIndex(tail: LogTail, batch: LogBatch): Index {
   if (batch.install !== null) return batch.install.index
   return batch.truncateFrom === null ? tail.lastIndex : Math.min(tail.lastIndex, batch.truncateFrom - 1)
@@ -78,7 +78,7 @@ function checkCompact(tail: LogTail, batch: LogBatch, compact: NonNullable<LogBa
   assert(snapshot.index <= end, () => `a snapshot of ${snapshot.index}, durable and committed is ${end}`)
 }
 
-/** What binds a data directory to a cluster is said once in its life. */
+/** A data directory is bound to a cluster only once. */
 export function assertSamePromise(stored: FormingPromise | null, promise: FormingPromise): void {
   if (stored === null) return
   assert(

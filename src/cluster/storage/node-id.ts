@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
-/** A node's id is permanent: the first start decides it, every later one must agree. `where` names the store. */
+/** A node's id is permanent: the first start sets it, and later ones must match. `where` names the store. */
 export function settleNodeId(options: { given: NodeId | null; stored: NodeId | null; where: string }): NodeId {
   const { given, stored, where } = options
   if (stored === null) return given ?? (`node-${randomBytes(4).toString('hex')}` as NodeId)

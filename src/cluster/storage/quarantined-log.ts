@@ -9,15 +9,15 @@ import type { QuarantinedLog } from './log-store.ts'
 import type { Row } from './records.ts'
 
 /**
- * How a log begins anew after damage, and whether it comes to be what the damaged one was: where the new one is chained to
- * the beginning of the old, the hash at the old one's end tells. It does not when the end was never committed, and came
- * out different.
+ * Builds the records of the log that replaces a corrupt one. If the new log shares the old one's hash chain, the hash
+ * at the old end later verifies that the same entries were refilled. It differs if that end was uncommitted and has
+ * been replaced.
  */
 
 export function quarantinedRecords(options: {
   begin: QuarantinedLog
   log: LoadedLog
-  /** Where the damaged log is known to have ended. */
+  /** The known end of the corrupt log. */
   end: { readonly index: Index; readonly hash: Uint8Array } | null
   seq: number
   identity: Omit<Meta, 'quarantine'>
@@ -49,7 +49,7 @@ export function quarantinedRecords(options: {
   return { rows: rowsOf(begin, meta, head), meta, head, places }
 }
 
-/** Encoded as they are taken: all of them together may be as long as the log is in memory. */
+/** Encodes lazily, because the rows together may be as large as the in-memory log. */
 function* rowsOf({ entries, snapshot }: QuarantinedLog, meta: Meta, head: Head): Generator<Row> {
   for (const [{ index }, bytes] of encoded(entries, head.anchor)) yield [record.entryKey(index), bytes]
   if (snapshot !== null) yield [record.snapshotKey, record.encodeSnapshotMeta(snapshot)]
@@ -67,7 +67,7 @@ function* encoded(entries: readonly Entry[], anchor: Uint8Array): Generator<[Ent
   }
 }
 
-/** What the damaged log had before that index; null: that is not known, or not of the same history. */
+/** The corrupt log's hash before `firstIndex`, or null if it is unknown or from another history. */
 function hashBefore(
   { head, places }: LoadedLog,
   { snapshot, entries }: QuarantinedLog,
@@ -83,7 +83,7 @@ function beginQuarantine(
   { begin, log, end }: { begin: QuarantinedLog; log: LoadedLog; end: { index: Index; hash: Uint8Array } | null },
   isChained: boolean,
 ): StoredQuarantine {
-  // What an earlier quarantine has lost, and this one not come to again.
+  // An earlier quarantine may have lost entries that were never refilled.
   const earlier = log.meta?.quarantine ?? null
   const isEarlier = earlier !== null && earlier.lostUpTo > (end?.index ?? 0)
   const lostHash = isEarlier ? earlier.lostHash : (end?.hash ?? null)
@@ -91,11 +91,11 @@ function beginQuarantine(
   return { why: begin.why, lostUpTo, lostHash: isChained ? lostHash : null, verified: null }
 }
 
-/** The quarantine as it is known now; the same object when that is nothing new. */
+/** Updates the verification result. Returns the same object if nothing changed. */
 export function quarantineAfter(quarantine: StoredQuarantine, places: LogPlaces, isBegun: boolean): StoredQuarantine {
   const { lostHash, lostUpTo } = quarantine
   if (lostHash === null) return quarantine
-  // A log that a snapshot has replaced is chained to nothing before it.
+  // An installed snapshot starts a new hash chain.
   if (isBegun) return { ...quarantine, lostHash: null }
   if (lostUpTo < places.firstIndex - 1) return quarantine
   const verified = lostUpTo > places.lastIndex ? null : record.sameBytes(places.hash(lostUpTo), lostHash)

@@ -31,10 +31,10 @@ import { VoteFile } from './vote-file.ts'
 import type { VoteRecord } from './vote-record.ts'
 
 /**
- * The log store over records and a vote file. The records make a synced batch atomic and durable, but find neither a lost
- * batch nor a changed byte: so each entry carries a checksum and a hash chain, each batch rewrites the head, and `open`
- * proves all of it, and that the vote file is not ahead of it. What a snapshot stands for is gone as soon as the head says
- * so; its keys are deleted later, beside the writes.
+ * A LogStore over a record database and a vote file. The database makes a synced batch atomic and durable, but detects
+ * neither a lost batch nor a flipped bit. Each entry therefore has a checksum and a chain hash, each batch rewrites the
+ * head record, and `open` verifies all of these and that the vote file is not ahead. Compacted entries are gone as soon
+ * as the head record says so. Their keys are deleted in the background.
  */
 export class RecordLogStore implements LogStore {
   readonly #where: string
@@ -54,12 +54,12 @@ export class RecordLogStore implements LogStore {
   #isUntouched = true
   #lastQuarantine: StoredQuarantine | null = null
   #writing = false
-  /** What the first failed write ended with; every later write ends with it too. */
+  /** The error of the first failed write. Every later write fails with it too. */
   #dead: Error | null = null
 
   constructor({ where, records, voteFile, clock, firstGeneration = 1 }: RecordLogStoreOptions) {
     this.#where = where
-    // 0 means that no start has come to its end: a clock that began at 0 must not say that for ever.
+    // Generation 0 means that no start has completed, so it must not result from a clock that starts at 0.
     this.#firstGeneration = Math.max(1, firstGeneration)
     this.#records = records
     const failed = (error: unknown): void => void this.#die(error)
@@ -157,7 +157,7 @@ export class RecordLogStore implements LogStore {
       const seq = before.seq + 1
       const head: Head = { seq, hardState, firstIndex, lastIndex, snapshotIndex, lastHash, anchor }
       writing.put(record.headKey, record.encodeHead(head))
-      // What moves the log's beginning is synced in any case: no key may be deleted before that is on the disk.
+      // Always sync a change of the first index, because no key may be deleted before that is durable.
       const sync = batch.sync || firstIndex !== before.firstIndex || nextMeta !== meta
       await writing.write({ sync })
       this.#head = head
@@ -167,7 +167,7 @@ export class RecordLogStore implements LogStore {
       const isPromise = hardState.term !== term || hardState.vote !== vote || hardState.isRecovering !== isRecovering
       if (isPromise && sync) await this.#vote.saveDurably(this.#voteRecord(nextMeta))
       else if (sync) this.#vote.save(this.#voteRecord(nextMeta))
-      // Not before: until the first write what is there may still be set aside.
+      // Cleanup waits for the first write, because until then the log may still be quarantined.
       if (this.#isUntouched) this.#leftBehind.leaveUnknown(firstIndex)
       else this.#leftBehind.leave(before.firstIndex, Math.min(firstIndex - 1, before.lastIndex))
       this.#isUntouched = false
@@ -202,7 +202,7 @@ export class RecordLogStore implements LogStore {
   async scrub(): Promise<ScrubReport> {
     this.#opened()
     try {
-      // What was rewritten for the last report may stand beside its damaged bytes until then.
+      // Wait for the compaction after a repair, which removes the corrupt copy.
       await this.#leftBehind.atRest()
       return await this.#scrub.next()
     } catch (error) {
@@ -239,19 +239,19 @@ export class RecordLogStore implements LogStore {
     }
   }
 
-  /** Before the first record is there, a file that can not be read is what a crash left of the first write of all. */
+  /** If there are no records yet, an unreadable vote file is the torn first write. */
   async #openVote(isNew: boolean): Promise<VoteRecord | Damage | null> {
     const found = await this.#vote.open()
     const isBroken = found !== null && record.isDamage(found) && !found.isForeign
     return isNew && isBroken && this.#vote.hasOneSlot ? null : found
   }
 
-  /** 0: none has come to its end. */
+  /** Generation 0 means that no start has completed. */
   #generationAfter({ generation }: Identity): number {
     return generation === 0 ? this.#firstGeneration : generation + 1
   }
 
-  /** Makes durable that a start has begun, in both homes. */
+  /** Durably records this start, in the log and the vote file. */
   async #begin(log: LoadedLog, identity: Identity): Promise<StoredNode> {
     const { nodeId, promise, joined } = identity
     const hardState = log.head?.hardState ?? emptyHead.hardState
@@ -262,7 +262,7 @@ export class RecordLogStore implements LogStore {
     this.#places = log.places
     this.#snapshot = log.snapshot
     this.#lastQuarantine = kept
-    // The file is there before the first record is: a record without a file is damage from the first one on.
+    // Create the vote file before the first record, so that records without it always mean corruption.
     if (log.isEmpty) await this.#vote.saveDurably(this.#voteRecord({ ...meta, generation: 0 }))
     const writing = this.#records.batch()
     writing.put(record.metaKey, record.encodeMeta(meta))
@@ -276,7 +276,7 @@ export class RecordLogStore implements LogStore {
     return { ...node, hardState, snapshot, entries, damage: null, quarantine: this.lastQuarantine }
   }
 
-  /** A log that is sound, and has to be set aside all the same: the snapshot on which it stands is lost. */
+  /** Describes an intact log that must be quarantined because its snapshot is lost. */
   #whole(): Damaged {
     const meta = this.#opened()
     assert(this.#isUntouched, 'a log is set aside before anything is written')
@@ -303,7 +303,7 @@ export class RecordLogStore implements LogStore {
     this.#leftBehind.written(size)
   }
 
-  /** Meta with what is known by now of the quarantine; the same one when that is nothing new. */
+  /** Updates the quarantine's verification result. Returns the same object if nothing changed. */
   #judged(meta: Meta, isBegun: boolean): Meta {
     if (meta.quarantine === null) return meta
     const quarantine = quarantineAfter(meta.quarantine, this.#places, isBegun)
@@ -343,7 +343,7 @@ export class RecordLogStore implements LogStore {
     return { places: this.#places, others }
   }
 
-  /** One write at a time (R4); whatever goes wrong in it ends the store (R11), since a retry may hide what was lost. */
+  /** One write at a time (R4). Any error fails the store permanently (R10), because a retry could hide lost data. */
   async #exclusively(write: (meta: Meta) => Promise<void>): Promise<void> {
     const meta = this.#opened()
     if (this.#dead !== null) throw this.#dead
@@ -382,12 +382,12 @@ export class RecordLogStore implements LogStore {
 }
 
 export type RecordLogStoreOptions = {
-  /** For people: the folder. */
+  /** The folder, for error messages. */
   readonly where: string
   readonly records: Records
   readonly voteFile: SlotFile
   readonly clock: Clock
-  /** Less than 1 is 1. A node that has lost its disk must not seem to be an earlier start of itself: others remember its starts. */
+  /** At least 1. Peers remember generations, so a node that lost its disk must not look like an earlier start. */
   readonly firstGeneration?: number
 }
 
@@ -397,7 +397,7 @@ type Damaged = {
   readonly why: string
   readonly log: LoadedLog
   readonly vote: VoteRecord | null
-  /** Of the last start. */
+  /** As of the last start. */
   readonly identity: Identity
 }
 

@@ -1,33 +1,33 @@
 /**
- * The port of the disk under the log: sorted records with atomic batches, as LevelDB offers them (level-records.ts). What a
- * record means is the log store's alone. Errors come as they are, but for two: `locked`, and `RecordsDamaged`. Bytes that
- * were changed on the disk may come back as they are: whoever reads verifies.
+ * The database under the log: sorted records with atomic batches, as in LevelDB (level-records.ts). Only the log store
+ * interprets them. Errors pass through unchanged, except for `locked` and `RecordsDamaged`. Corrupt bytes may be
+ * returned as they are, so the reader must verify them.
  */
 export type Records = RecordReader & {
   /**
-   * Null: open. Otherwise what is there is damaged and nothing was changed; only `replace`, `open` and `close` may follow.
-   * Finishes or undoes a `replace` that a crash has met. Error `locked`: another process holds it.
+   * Returns null on success. If the files are corrupt, it changes nothing, and only `replace`, `open` and `close` may
+   * follow. Completes or undoes an interrupted `replace`. Throws `locked` if another process holds the database.
    */
   open(): Promise<DamagedRecords | null>
-  /** One batch is written at a time, but for those that are not synced and whose order does not matter. */
+  /** Batches are written one at a time, except for unsynced ones whose order does not matter. */
   batch(): RecordBatch
-  /** Gives back the room of what was deleted or replaced between the keys. */
+  /** Reclaims the space of deleted and overwritten records in the key range. */
   compact(from: Uint8Array, to: Uint8Array): Promise<void>
-  /** Verifies the next piece of the files below the records, beside the writes, and begins anew behind the last. */
+  /** Verifies the next piece of the underlying files concurrently with writes, and wraps around at the end. */
   verify(): Promise<FilesReport>
   /**
-   * Open or not: closes, keeps the files that are there aside under this name (and no older ones), and opens with these
-   * records only. After a crash it has happened or it has not.
+   * Moves the current files aside under this name, deletes older such copies, and opens with only these records. Works
+   * whether open or closed, and is atomic across a crash.
    */
   replace(aside: string, records: Iterable<Row>): Promise<void>
-  /** Deletes what was kept aside. */
+  /** Deletes the files that were set aside. */
   removeAside(): Promise<void>
   close(): Promise<void>
 }
 
 export type RecordReader = {
   get(key: Uint8Array): Promise<Uint8Array | undefined>
-  /** In the order of the keys: `from` on, up to but without `to`. */
+  /** Iterates over [from, to) in key order. */
   iterate(from: Uint8Array, to: Uint8Array): RowIterator
 }
 
@@ -35,45 +35,45 @@ export type RecordReader = {
 export type Row = readonly [Uint8Array, Uint8Array]
 
 export type RowIterator = {
-  /** Some of the next rows; none at the end. */
+  /** The next rows, or none at the end. */
   next(): Promise<readonly Row[]>
   close(): Promise<void>
 }
 
 export type RecordBatch = {
-  /** Copies what it is given. */
+  /** Copies its arguments. */
   put(key: Uint8Array, value: Uint8Array): void
   delete(key: Uint8Array): void
-  /** All of it, or after a crash nothing; `sync`: durable, with every batch before it, when resolved. */
+  /** Atomic across a crash. With `sync`, resolves once this and all earlier batches are durable. */
   write(options: { sync: boolean }): Promise<void>
 }
 
-/** `remains`: what can still be read; any record may lack, or be an older one. */
+/** `remains` is what is still readable. Any record may be missing or outdated. */
 export type DamagedRecords = { readonly why: string; readonly remains: RecordReader }
 
 export type FilesReport = {
   readonly bytes: number
   readonly isRoundDone: boolean
-  /** The keys that may be concerned are what a mending has to write once more, and then to `compact`; null: as `mend` says. */
+  /** With `rewrite`, the repair is to rewrite the records in the key range and then `compact` it. */
   readonly damage:
     | { readonly why: string; readonly mend: 'done' | 'restart' }
     | { readonly why: string; readonly mend: 'rewrite'; readonly from: Uint8Array; readonly to: Uint8Array }
     | null
 }
 
-/** Bytes that are needed now are not what was written. */
+/** Thrown when a read encounters corruption. */
 export class RecordsDamaged extends Error {
   override readonly name = 'RecordsDamaged'
 }
 
-/** The port of one small file that is written in place (vote-file.ts). Errors come as they are. */
+/** A small file that is written in place (vote-file.ts). Errors pass through unchanged. */
 export type SlotFile = {
-  /** All of it; null when there is none. */
+  /** The whole file, or null if it does not exist. */
   read(): Promise<Uint8Array | null>
-  /** Makes the file when there is none. */
+  /** Creates the file if needed. */
   write(bytes: Uint8Array, at: number): Promise<void>
-  /** All writes before it are durable, and so is that the file is there. */
+  /** Makes all earlier writes, and the file's existence, durable. */
   sync(): Promise<void>
-  /** The next write opens it again. */
+  /** The next write reopens the file. */
   close(): Promise<void>
 }

@@ -8,7 +8,7 @@ import { syncFolder } from './sync-folder.ts'
 export class DiskSlotFile implements SlotFile {
   readonly #path: string
   #file: FileHandle | null = null
-  /** A process before may have made the file, and not come to that. */
+  /** An earlier process may have created the file and died before syncing its folder. */
   #isFolderSynced = false
 
   constructor(filePath: string) {

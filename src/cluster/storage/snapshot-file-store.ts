@@ -22,9 +22,9 @@ import { isMissing } from './slot-file.ts'
 import { syncFolder, syncParentOf } from './sync-folder.ts'
 
 /**
- * Snapshots as files under `<dataDir>/snapshots/`. A file gets its name only when it is whole, verified and synced, and the
- * folder is synced after that: what has a name survives a power cut. Reads and writes go piece by piece, so that the
- * thread is never away for longer than one piece takes.
+ * Stores snapshots as files in `<dataDir>/snapshots/`. A file gets its final name only once it is complete, verified
+ * and synced, and then the folder is synced, so a named snapshot survives a power cut. I/O is done in pieces, so the
+ * thread never blocks for long.
  */
 export class SnapshotFileStore implements SnapshotStore {
   readonly #folder: string
@@ -119,7 +119,7 @@ export class SnapshotFileStore implements SnapshotStore {
 
   async receivedOffset(snapshot: SnapshotMeta, size: number): Promise<number> {
     const name = snapshotName(snapshot)
-    // Whoever wrote it, it stands for the same state.
+    // A snapshot with the same name holds the same state, whichever node wrote it.
     if (this.#whole.has(name)) return size
     return this.#part?.name === name && this.#part.size === size ? this.#part.length : 0
   }
@@ -154,7 +154,7 @@ export class SnapshotFileStore implements SnapshotStore {
     this.#part = null
   }
 
-  /** Remembers it when it is whole and sets it aside when not; then says why. */
+  /** Registers an intact file. Sets a corrupt one aside and returns the reason. */
   async #openWhole(file: string): Promise<string | null> {
     const handle = await open(this.#pathOf(file), 'r')
     try {
@@ -172,7 +172,7 @@ export class SnapshotFileStore implements SnapshotStore {
     }
   }
 
-  /** What a process before this one had received so far: its checksum stands at its end, whatever a crash did to it. */
+  /** Resumes a partial download of an earlier process. The checksum, verified on completion, catches crash damage. */
   async #openPart(file: string): Promise<void> {
     const [, name, length] = /^(\d+-\d+)-(\d+)\.part$/.exec(file) ?? []
     const size = Number(length)
@@ -214,7 +214,7 @@ export class SnapshotFileStore implements SnapshotStore {
     return 'damaged'
   }
 
-  /** The file is synced: gives it the name by which it counts. */
+  /** Renames a synced file to its final name. */
   async #name(temporary: string, whole: WholeSnapshot): Promise<void> {
     const name = snapshotName(whole.snapshot)
     await rename(temporary, this.#pathOf(`${name}${wholeEnding}`))
@@ -261,13 +261,13 @@ export class SnapshotFileStore implements SnapshotStore {
 type WholeSnapshot = { readonly snapshot: SnapshotMeta; readonly size: number }
 type PartSnapshot = { readonly name: string; readonly size: number; readonly file: FileHandle; length: number }
 
-/** What is read, checked or written before others get their turn. */
+/** Bytes read, checked or written before yielding. */
 const pieceBytes = 1024 * 1024
 const wholeEnding = '.snapshot'
 const partEnding = '.part'
 const asideEnding = '.damaged'
 
-/** What is wrong with the file of that snapshot; null: nothing. */
+/** What is wrong with the snapshot's file, or null. */
 async function damageOf(place: string, snapshot: SnapshotMeta, pause: Pause): Promise<string | null> {
   let file: FileHandle
   try {
@@ -286,11 +286,11 @@ async function damageOf(place: string, snapshot: SnapshotMeta, pause: Pause): Pr
   }
 }
 
-/** What is waited for between two pieces. */
+/** Awaited between two pieces. */
 type Pause = () => Promise<void>
 const goOn: Pause = () => Promise.resolve()
 
-/** Verifies the file; its data is kept where `target` makes room for it, else only looked at. */
+/** Verifies the file. Its data is retained only if `target` allocates a buffer for it. */
 async function readSnapshot(
   file: FileHandle,
   { size, target, pause = goOn }: { size: number; target?: (length: number) => Uint8Array; pause?: Pause },

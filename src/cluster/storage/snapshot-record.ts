@@ -5,22 +5,23 @@ import { sameBytes, snapshotOf } from './log-record.ts'
 import type { Damage } from './log-record.ts'
 
 /**
- * The bytes of a stored snapshot, alike on every disk and on the way to another node: a head of fixed length, what it stands
- * for as JSON, the state machine's bytes. The checksum covers everything behind itself, so it can be computed piece by piece.
+ * The snapshot file format, on disk and on the wire: a fixed-size head, the metadata as JSON, then the state machine's
+ * bytes. The checksum covers everything after itself, so it can be computed incrementally.
  */
 
-/** Not the log's: a snapshot that somebody keeps outlives the formats of logs. */
+/** Independent of the log's format, because backups outlive log formats. */
 const snapshotFormat = 1
-// head: magic 4 bytes | format u8 | its complement u8 | 2 bytes 0 | crc u32 of all behind it | meta length u32 | data length u64
+// head: magic 4 bytes | format u8 | its complement u8 | 2 zero bytes | crc u32 of the rest | meta length u32 | data
+// length u64
 export const headBytes = 24
 export const checkedFrom = 12
 const magic = Uint8Array.of(0x51, 0x53, 0x4e, 0x50)
-/** More than any configuration of any cluster needs. */
+/** Exceeds the size of any configuration. */
 const metaBytesMax = 1024 * 1024
 
 export type SnapshotHead = { readonly checksum: number; readonly metaBytes: number; readonly dataBytes: number }
 
-/** Head and meta, with a checksum still to be set once that of the data is known. */
+/** Encodes the head and metadata. Set the checksum with `setChecksum` once the data's is known. */
 export function encodeBeginning(snapshot: SnapshotMeta, dataBytes: number): Uint8Array {
   const meta = new TextEncoder().encode(JSON.stringify(fieldsOfSnapshot(snapshot)))
   const bytes = new Uint8Array(headBytes + meta.length)
@@ -38,7 +39,7 @@ export function setChecksum(beginning: Uint8Array, checksum: number): void {
   new DataView(beginning.buffer, beginning.byteOffset).setUint32(8, checksum)
 }
 
-/** What the first `headBytes` of a file of that size say, if they can belong to one. */
+/** Decodes the first `headBytes` of a file, and validates them against its size. */
 export function decodeHead(bytes: Uint8Array, size: number): SnapshotHead | Damage {
   if (bytes.length < magic.length || magic.some((byte, at) => bytes[at] !== byte))
     return damaged('it is not a snapshot')
@@ -48,7 +49,7 @@ export function decodeHead(bytes: Uint8Array, size: number): SnapshotHead | Dama
   const view = new DataView(bytes.buffer, bytes.byteOffset, headBytes)
   const metaBytes = view.getUint32(12)
   const dataBytes = Number(view.getBigUint64(16))
-  // What the checksum does not cover is the same in every file.
+  // The bytes that the checksum does not cover are constant.
   if (bytes[6] !== 0 || bytes[7] !== 0 || metaBytes > metaBytesMax) return damaged('its header is corrupted')
   const stated = headBytes + metaBytes + dataBytes
   if (stated > size) return damaged(`it is truncated: it has ${size} bytes of ${stated}`)
@@ -62,13 +63,13 @@ export function statedLength(head: Uint8Array): number {
   return headBytes + view.getUint32(12) + Number(view.getBigUint64(16))
 }
 
-/** What stands between head and data. */
+/** Decodes the metadata between the head and the data. */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta | Damage {
   const value = parseObject(bytes)
   return isDamage(value) ? value : snapshotOf(value)
 }
 
-/** The whole snapshot in one piece. */
+/** Encodes a whole snapshot into one buffer. */
 export function encodeSnapshot(snapshot: SnapshotMeta, data: Uint8Array): Uint8Array {
   const beginning = encodeBeginning(snapshot, data.length)
   setChecksum(beginning, crc32(data, crc32(beginning.subarray(checkedFrom))))
@@ -87,7 +88,7 @@ export function decodeSnapshot(bytes: Uint8Array): { snapshot: SnapshotMeta; dat
   return { snapshot, data: new Uint8Array(bytes.subarray(headBytes + head.metaBytes)) }
 }
 
-/** Two snapshots of one place in the log stand for the same state. */
+/** Two snapshots with the same index and term hold the same state. */
 export function snapshotName({ index, term }: SnapshotMeta): string {
   return `${index}-${term}`
 }

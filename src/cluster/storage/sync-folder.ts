@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
 import path from 'node:path'
 
-/** Makes durable which files a folder holds: a synced file in a folder that was not may be gone after a power cut. */
+/** Makes a folder's entries durable. Without this, even a synced file may vanish in a power cut. */
 export async function syncFolder(folder: string): Promise<void> {
   const handle = await open(folder, 'r')
   try {

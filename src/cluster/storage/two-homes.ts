@@ -7,17 +7,17 @@ import type { FormingPromise } from './log-store.ts'
 import type { VoteRecord } from './vote-record.ts'
 
 /**
- * What log and vote file together say. Each batch is in the vote file only after it was durable in the log; so one that is
- * ahead of the log means that the log has lost what was durable. Behind, it is what a crash leaves.
+ * Cross-checks the log and the vote file. A batch reaches the vote file only after it is durable in the log. A vote
+ * file that is ahead therefore proves that the log lost durable data, while one that is behind is normal after a crash.
  */
 
-/** Why they can not both be what was written; null: they can. */
+/** Why the two are inconsistent, or null. */
 export function disagreement(log: LoadedLog, vote: VoteRecord | Damage | null): string | null {
   if (vote !== null && isDamage(vote)) return `the vote file is damaged: ${vote.damage}`
   if (log.isEmpty) return vote === null || vote.generation === 0 ? null : 'the log is missing, but the vote file exists'
   if (vote === null) return 'the vote file is missing'
   const { meta, head } = log
-  // What is wrong is known already.
+  // The loader has already reported this corruption.
   if (meta === null || head === null) return null
   if (vote.generation > meta.generation) return behind(`start ${meta.generation}`, `start ${vote.generation}`)
   if (vote.promise !== null && vote.promise.clusterId !== meta.promise?.clusterId)
@@ -44,7 +44,7 @@ function contradiction(head: Head, vote: VoteRecord): string | null {
     : `log and vote file contradict each other: the log ends at ${lastIndex}, the vote file says ${vote.lastIndex}`
 }
 
-/** Who this node is, as far as either home still says; null: neither does. `nodeId` null: they say two things. */
+/** The node's identity according to either copy, or null if both are lost. `nodeId` is null if they disagree. */
 export function knownIdentity(
   { meta }: Pick<LoadedLog, 'meta'>,
   vote: VoteRecord | null,
@@ -60,25 +60,25 @@ export function knownIdentity(
   }
 }
 
-/** Both are said once in a life. */
+/** These values are set only once, so either copy will do. */
 function latest<Value>(a: Value | null | undefined, b: Value | null | undefined): Value | null {
   return a ?? b ?? null
 }
 
-/** Of a damaged log: the highest term that either home knows, and its vote if one of them knows it. */
+/** For a corrupt log: the highest term that either copy knows, and its vote if known. */
 export function knownHardState(log: LoadedLog, vote: VoteRecord | null): HardState {
   const said = log.head?.hardState
   const term = Math.max(said?.term ?? 0, vote?.term ?? 0, log.entries.at(-1)?.term ?? 0, log.snapshot?.term ?? 0)
   return {
     term,
     vote: (said?.term === term ? said.vote : null) ?? (vote?.term === term ? vote.vote : null),
-    // What the head says of it is not proven to be about the entries that are left.
+    // The head record's commit index may not apply to the entries that survived.
     commit: log.snapshot?.index ?? 0,
     isRecovering: (said?.isRecovering ?? false) || (vote?.isRecovering ?? false),
   }
 }
 
-/** Where the damaged log is known to have ended. */
+/** The known end of a corrupt log. */
 export function knownEnd(
   log: LoadedLog,
   vote: VoteRecord | null,

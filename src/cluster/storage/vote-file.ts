@@ -7,18 +7,19 @@ import { decodeSlots, encodeSlot, slotBytes } from './vote-record.ts'
 import type { VoteRecord } from './vote-record.ts'
 
 /**
- * The writer of the second home of term, vote and identity. One write is under way at a time and the latest record wins.
- * What nobody waits for is written every 20 ms and synced once a second. The slot that was synced last is never written before the other one was
- * synced, so that a crash leaves one of them whole. After a failed write it is dead, and so is who writes here (R11).
+ * Writes the vote file, which is the second copy of the term, vote and identity. One write runs at a time, and the
+ * latest record wins. Records that no caller awaits are written every 20 ms and synced once a second. The last synced
+ * slot is never overwritten before the other one is synced, so a crash leaves one of them intact. A failed write fails
+ * this file and its store permanently (R10).
  */
 export class VoteFile {
   readonly #file: SlotFile
   readonly #clock: Clock
   readonly #failed: (error: unknown) => void
-  /** The slot that is written next, and until a sync. */
+  /** The slot that receives writes until the next sync. */
   #slot: 0 | 1 = 0
   #count = 0
-  /** What stands in each slot, as far as this process has written it. */
+  /** What this process last wrote to each slot. */
   readonly #slots: [Uint8Array | null, Uint8Array | null] = [null, null]
   #newest: VoteRecord | null = null
   #unwritten: VoteRecord | null = null
@@ -39,12 +40,12 @@ export class VoteFile {
     this.#failed = options.failed
   }
 
-  /** What the file says; null when there is none. */
+  /** Returns null if the file does not exist. */
   async open(): Promise<VoteRecord | Damage | null> {
     const bytes = await this.#file.read()
-    // A crash in the middle of the first write of all.
+    // An empty file is a crash during the very first write.
     if (bytes === null || bytes.length === 0) return null
-    // What a killed process wrote last may stand in no more than memory, and the other slot is written over next.
+    // A killed process's last write may be only in the page cache, and the other slot is overwritten next.
     await this.#file.sync()
     const slots = decodeSlots(bytes)
     this.#hasOneSlot = bytes.length <= slotBytes
@@ -54,12 +55,12 @@ export class VoteFile {
     return slots.record
   }
 
-  /** When it was opened the second slot had never been written: of the first, a crash may have met the first write. */
+  /** Whether the second slot was unwritten at open, in which case the first may hold a torn first write. */
   get hasOneSlot(): boolean {
     return this.#hasOneSlot
   }
 
-  /** Written soon, unless a newer one comes before: a write for each batch would cost as much as the batch. */
+  /** Writes the record soon, unless a newer one replaces it. A write per batch would cost as much as the batch. */
   save(record: VoteRecord): void {
     this.#take(record)
     this.#gathering ??= this.#clock.after(writeEveryMs, () => {
@@ -69,7 +70,7 @@ export class VoteFile {
     })
   }
 
-  /** Durable when resolved. */
+  /** Resolves when the record is durable. */
   saveDurably(record: VoteRecord): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#take(record)
@@ -78,18 +79,18 @@ export class VoteFile {
     })
   }
 
-  /** Durable in both slots: it holds even when one of them is damaged. */
+  /** Makes the record durable in both slots, so that it survives the corruption of one. */
   async saveTwice(record: VoteRecord): Promise<void> {
     await this.saveDurably(record)
     await this.saveDurably(this.#newest ?? record)
   }
 
-  /** Compares the file with what was written; one that differs is written anew. The sentence says what was wrong. */
+  /** Compares the file with what was written, and rewrites it if it differs. `why` describes the corruption. */
   async verify(): Promise<{ bytes: number; why: string | null }> {
     await this.#atRest()
     const before = this.#count
     const found = await this.#file.read()
-    // Written in between: no comparison is fair; the next round makes one.
+    // A concurrent write makes the comparison meaningless. The next round repeats it.
     if (this.#count !== before || this.#underWay !== null || this.#newest === null)
       return { bytes: found?.length ?? 0, why: null }
     const wrong = ([0, 1] as const).find((slot) => {
@@ -98,9 +99,9 @@ export class VoteFile {
       return written !== null && (found === null || !sameBytes(found.subarray(at, at + written.length), written))
     })
     if (wrong === undefined) return { bytes: found?.length ?? 0, why: null }
-    // What is open may be another file than the one that stands there.
+    // The open descriptor may refer to a file that has been replaced.
     await this.#file.close()
-    // Not what was the newest before that: it may have been followed by another.
+    // Read `#newest` again, because it may have changed during the close.
     await this.saveTwice(this.#newest)
     return { bytes: found?.length ?? 0, why: `slot ${wrong + 1} of the vote file is corrupted` }
   }
@@ -129,7 +130,7 @@ export class VoteFile {
     if (this.#underWay !== null) return
     this.#underWay = this.#run().finally(() => {
       this.#underWay = null
-      // Asked for by whom the end of this run woke.
+      // A caller that this run woke may have requested another write.
       if (this.#isWriteDue || this.#waiting.length > 0) this.#kick()
     })
   }
@@ -193,7 +194,7 @@ export class VoteFile {
 
 type Waiting = { readonly resolve: () => void; readonly reject: (error: unknown) => void }
 
-/** So far may the file be behind the log when only the process dies. */
+/** How far the file may lag behind the log if the process dies. */
 const writeEveryMs = 20
-/** So far when the power goes. */
+/** How far it may lag after a power cut. */
 const syncEveryMs = 1000

@@ -17,31 +17,31 @@ import {
 import type { Damage, Meta } from './log-record.ts'
 
 /**
- * The bytes of the vote file: two slots of fixed length, each a checksummed record of what this node is and has promised.
- * The one with the higher count holds. A torn slot is what a crash leaves; the other one is whole then.
+ * The vote file format: two fixed-size slots, each a checksummed record of the node's identity and promises. The higher
+ * count wins. A crash may tear one slot, but leaves the other intact.
  */
 
 export type VoteRecord = Omit<Meta, 'quarantine'> & {
-  /** Of the batch that it repeats. */
+  /** The batch that this record mirrors. */
   readonly seq: number
   readonly term: Term
   readonly vote: NodeId | null
   readonly isRecovering: boolean
-  /** Why nothing of this node is to be trusted at its next start. */
+  /** Why this node's data must not be trusted at its next start. */
   readonly condemned: string | null
   readonly lastIndex: Index
   readonly lastHash: Uint8Array
 }
 
-/** `slot` is where the record stands. */
+/** `slot` is the slot that holds the record. */
 export type VoteSlots = { readonly record: VoteRecord; readonly count: number; readonly slot: 0 | 1 }
 
-/** Room for a promise to well over a hundred founders; only what is used of it is written. */
+/** Fits a promise with well over a hundred initial voters. Only the used part is written. */
 export const slotBytes = 16 * 1024
 
-// version u8 | its complement u8 | 2 bytes 0 | crc u32 of all behind it | length u32 of the JSON | JSON
+// version u8 | its complement u8 | 2 zero bytes | crc u32 of the rest | JSON length u32 | JSON
 const jsonFrom = 12
-/** More of a sentence is of no use. */
+/** Longer reasons are truncated. */
 const whyMax = 500
 
 export function encodeSlot(record: VoteRecord, count: number): Uint8Array {
@@ -57,7 +57,7 @@ export function encodeSlot(record: VoteRecord, count: number): Uint8Array {
   return bytes
 }
 
-/** The newest slot of the file that can be read; a damage when there is none. */
+/** The newest readable slot, or the damage if there is none. */
 export function decodeSlots(file: Uint8Array): VoteSlots | Damage {
   const slots = ([0, 1] as const).map((slot) =>
     decodeSlot(file.subarray(slot * slotBytes, (slot + 1) * slotBytes), slot),

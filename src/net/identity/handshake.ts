@@ -14,11 +14,12 @@ import type { ErrorCode } from '../../model/operating-error.ts'
 import type { ClusterSecret } from './secret.ts'
 
 /**
- * One connection's handshake, as a state machine on values: dialer hello -> acceptor hello and proof -> dialer proof ->
- * acceptor welcome, or a refusal at any point. It guarantees that nothing but the version range is believed of a peer that
- * has not proven the secret over both hellos, and that a refusal can end this node only when its sender has proven it
- * too. Two sides without a common version still prove the secret to each other, so that both know who they refuse.
- * Sockets, deadlines and what else is connected are the transport's.
+ * The handshake of one connection, as a state machine without I/O: dialer hello -> acceptor hello and proof -> dialer
+ * proof -> acceptor welcome. Either side may refuse at any point.
+ *
+ * Until a peer has proven the secret over both hellos, only its version range is trusted, and its refusals are never
+ * fatal to this node. Peers without a common version still exchange proofs, so that each knows whom it refuses. The
+ * transport handles sockets, deadlines and competing connections.
  */
 export class Handshake {
   readonly #options: HandshakeOptions
@@ -35,7 +36,7 @@ export class Handshake {
     this.#state = options.role === 'dialer' ? 'start' : 'await-hello'
   }
 
-  /** The dialer speaks first; an acceptor waits. */
+  /** The dialer sends the first message. */
   start(): HandshakeStep {
     assert(this.#state === 'start', 'only a dialer starts, once')
     this.#state = 'await-hello'
@@ -65,12 +66,12 @@ export class Handshake {
     }
   }
 
-  /** After `proven`, when the transport has nothing against the peer: asks `admit` and goes on. */
+  /** Call after `proven` if the transport accepts the peer. Runs the `admit` check and continues the handshake. */
   admit(): HandshakeStep {
     assert(this.#state === 'deciding' && this.#peer !== null, 'only a proven peer can be admitted')
     const error = this.#options.admit(this.#peer)
     if (error !== null && fatalCodes.has(error.code) && this.#options.isOutgrown()) {
-      // Since the hellos this node got what the peer seems to lack; the peer may have got it too, so nobody is alarmed.
+      // This node has joined a cluster since the hellos, and the peer may have too. Retry instead of failing.
       const again = this.#refusal('already-connected', 'the cluster formed during this handshake; reconnect')
       return this.#end({ why: 'outgrown' }, [again])
     }
@@ -84,7 +85,7 @@ export class Handshake {
     return this.#refuse(error, false)
   }
 
-  /** Another connection of this lane won, or is about to: the peer is told, nobody is alarmed. */
+  /** Ends the handshake without an error, because another connection has won this lane or is about to. */
   giveWay(): HandshakeStep {
     const peer = this.#peer
     assert(peer !== null, 'gives way to a proven peer only')
@@ -111,7 +112,7 @@ export class Handshake {
     return this.#checkPeer(peer)
   }
 
-  /** Why no version is common, and the way out. */
+  /** The error for a missing common wire version, or null. */
   #mismatch(): OperatingError | null {
     const own = this.#options.own.versions
     const theirs = this.#received?.versions
@@ -123,7 +124,7 @@ export class Handshake {
     return new OperatingError('incompatible-version', `${ranges}; ${wayOut}`)
   }
 
-  /** In this order, so that a message names the first thing that is wrong. */
+  /** The order of the checks decides which problem is reported first. */
   #checkPeer(peer: PeerHello): HandshakeStep {
     const own = this.#ownHello
     const theirs = this.#received?.hello
@@ -176,7 +177,7 @@ export class Handshake {
       ])
     const proven = trusted ? peer : null
     this.#hasProven ||= trusted
-    // In this node's own words.
+    // Report a version mismatch from this node's point of view.
     const mismatch = this.#mismatch()
     if (mismatch !== null) {
       return this.#end({ why: 'refused', by: 'peer', error: mismatch, ...this.#provenPeer(), fatal: false }, [])
@@ -203,9 +204,9 @@ export class Handshake {
   }
 
   #refusal(code: HandshakeRefusalCode, text: string): HandshakeMessage {
-    // What would not fit the codec's limit is cut here, before it is proven.
+    // Truncate to the codec's limit first, so that the proof covers what is sent.
     const message = printable(text)
-    // Towards one who has not proven the secret nothing is proven either, and no oracle is offered.
+    // An unauthenticated peer gets no proof, so that it cannot use this node as an oracle.
     const proof = this.#hasProven
       ? this.#prove('refusal', [utf8.encode(code), utf8.encode(message)])
       : new Uint8Array(0)
@@ -237,21 +238,21 @@ export type HandshakeOptions = {
   readonly secret: ClusterSecret
   readonly admit: AdmitPeer
   /**
-   * True once this node belongs, or has promised itself, to a cluster that its own hello did not name yet. Then one side
-   * may take the other for a node that lost its data; another handshake tells the truth.
+   * True if this node has joined or promised a cluster since it sent its hello. A stale hello can make a node look
+   * wiped, so the handshake must be repeated.
    */
   readonly isOutgrown: () => boolean
 }
 
-/** What to do next: send the messages, in order; then what `kind` says. */
+/** The next action: send the messages in order, then proceed according to `kind`. */
 export type HandshakeStep =
   | { readonly kind: 'waiting'; readonly send: readonly HandshakeMessage[] }
-  /** The peer has proven the secret: look at what else is connected, then `admit`, `refuse` or `giveWay`. */
+  /** The peer has proven the secret. Check for competing connections, then call `admit`, `refuse` or `giveWay`. */
   | { readonly kind: 'proven'; readonly peer: PeerHello }
   | {
       readonly kind: 'open'
       readonly peer: PeerHello
-      /** The wire version to speak from now on. */
+      /** The negotiated wire version. */
       readonly version: number
       readonly send: readonly HandshakeMessage[]
     }
@@ -259,20 +260,20 @@ export type HandshakeStep =
 
 export type HandshakeEnd =
   | { readonly why: 'self' }
-  /** `peer` is null when the other side said so without proof. */
+  /** `peer` is null if the refusal had no valid proof. */
   | { readonly why: 'already-connected'; readonly peer: PeerHello | null }
-  /** One side judged by a hello that may no longer be true, as the cluster formed meanwhile: try again. */
+  /** The cluster bootstrapped during the handshake, so a hello may be stale. Retry. */
   | { readonly why: 'outgrown' }
   | { readonly why: 'malformed'; readonly detail: string }
   | {
       readonly why: 'refused'
       readonly by: 'us' | 'peer'
       readonly error: OperatingError
-      /** Who the other side is, when it has proven the secret. */
+      /** The peer's id, if it has proven the secret. */
       readonly node: NodeId | null
-      /** The cluster that it belongs to, as it says then. */
+      /** The peer's cluster, if it has proven the secret. */
       readonly clusterId: ClusterId | null
-      /** This node must not go on. */
+      /** This node must stop. */
       readonly fatal: boolean
     }
 
@@ -293,7 +294,7 @@ export function refusePlaintext({ featureLevel = 1 }: Pick<PeerHello, 'featureLe
 
 export const nonceBytes = 32
 
-/** Cut to this many characters; the codec allows no more. */
+/** Refusal messages are truncated to this length, which is within the codec's limit. */
 export const refusalMessageCharsMax = 500
 
 const fatalCodes: ReadonlySet<HandshakeRefusalCode> = new Set<ErrorCode>(['wiped-node', 'duplicate-node'])
@@ -307,14 +308,15 @@ function other(role: HandshakeRole): HandshakeRole {
   return role === 'dialer' ? 'acceptor' : 'dialer'
 }
 
-/** Different for each direction and use, so that no proof can be reflected or used for something else. */
+/** Labels differ by direction and purpose, so that a proof cannot be reflected or reused. */
 function label(role: HandshakeRole, what: 'proof' | 'refusal'): string {
   return `quorate handshake 1, ${role}, ${what}`
 }
 
 /**
- * Which of two processes with one node id must stop; both sides come to the same answer. One that belongs to no cluster
- * yields to one that does; else the one that started on the younger data (a copied directory counts on from its origin).
+ * Decides which of two processes with the same node id must stop. Both sides reach the same result. A process without a
+ * cluster yields to one with a cluster. Otherwise the higher generation yields, because a copied data directory
+ * continues the count of its original.
  */
 function yieldsTo(own: PeerHello, peer: PeerHello): boolean {
   if ((own.clusterId === null) !== (peer.clusterId === null)) return own.clusterId === null
@@ -322,9 +324,9 @@ function yieldsTo(own: PeerHello, peer: PeerHello): boolean {
   return own.boot > peer.boot
 }
 
-/** Foreign text on its way to a log or a terminal. */
+/** Makes untrusted text safe for a log or terminal. */
 export function printable(text: string): string {
   const cut = text.length > refusalMessageCharsMax ? `${text.slice(0, refusalMessageCharsMax - 3)}...` : text
-  // Half a character, too, which would not arrive as it was proven.
+  // Lone surrogates go too: encoding would change them and invalidate the proof.
   return cut.replaceAll(/[\p{Cc}\p{Cf}\p{Cs}]/gu, ' ')
 }

@@ -11,9 +11,9 @@ import type { JoinKey } from './join-key.ts'
 import { supportedFeatureLevel } from '../../model/feature-level.ts'
 
 /**
- * Both sides of one join, as decisions on values. The joiner believes nothing that is not proven by the token's key over its
- * own request, so no answer to another request counts; the node that is asked gives nothing to who has not proven the
- * token. What a token allows, and what the cluster's configuration says, is decided elsewhere.
+ * The joiner's side of a join, without I/O. It trusts only a response that the token's key proves over this very
+ * request, so a replayed response is rejected. The member's side, below, reveals nothing to a joiner that has not
+ * proven the token. Token validity and membership are decided elsewhere.
  */
 export class JoinAttempt {
   readonly request: JoinRequest
@@ -24,12 +24,12 @@ export class JoinAttempt {
     this.request = { featureLevel: supportedFeatureLevel, ...said, key: this.#exchangeKey.publicBytes, nonce }
   }
 
-  /** `sent`: the request's bytes. */
+  /** `sent` is the encoded request. */
   prove(key: JoinKey, sent: Uint8Array): Uint8Array {
     return key.prove(labels.request, [sent])
   }
 
-  /** What an answer to the request is worth. */
+  /** Verifies the response to this request. */
   read(answer: JoinAnswer, { key, sent }: { readonly key: JoinKey; readonly sent: Uint8Array }): JoinOutcome {
     if (answer.kind === 'refuse') {
       const { code, message, proof } = answer
@@ -47,16 +47,16 @@ export class JoinAttempt {
 }
 
 export type JoinOutcome =
-  /** `grant`: the bytes that were sealed. */
+  /** `grant` is the decrypted JoinGrant. */
   | { readonly kind: 'welcome'; readonly grant: Uint8Array }
   | { readonly kind: 'refused'; readonly isProven: boolean; readonly error: OperatingError }
-  /** It claims to let this node in, and does not prove that it may. */
+  /** A welcome without a valid proof. */
   | { readonly kind: 'not-believed' }
 
-/** What a node that is asked finds before it looks at token, configuration or directory. */
+/** The member's checks of a request, before it consults the token state, the configuration or the directory. */
 export function checkJoinRequest(sent: SentJoinRequest, asked: AskedNode): JoinCheck {
   const { clusterId, clusterName, now, versions } = asked
-  // By the cluster that the token names: one that was made here before the cluster was recovered is told from a made-up one.
+  // Derive the key for the cluster that the token names, to tell a token from before a recovery from a forged one.
   const key = asked.keyOf(sent.clusterId, sent.tokenId)
   const hasProven = key.verify(sent.proof, labels.request, [sent.bytes])
   const proven = hasProven ? key : null
@@ -112,10 +112,10 @@ export type AskedNode = {
 
 export type JoinCheck =
   | { readonly kind: 'proven'; readonly key: JoinKey; readonly request: JoinRequest }
-  /** `key`: null when the token was not proven, to whom nothing is proven either. */
+  /** `key` is null if the joiner has not proven the token. The refusal then carries no proof. */
   | { readonly kind: 'refused'; readonly key: JoinKey | null; readonly error: OperatingError }
 
-/** Null: the joiner's key is none. */
+/** Returns null if the joiner's public key is invalid. */
 export function welcomeJoiner(
   grant: Uint8Array,
   to: { readonly key: JoinKey; readonly sent: Joining },
@@ -131,7 +131,7 @@ export function welcomeJoiner(
 
 export function refuseJoiner(error: OperatingError, to: RefusedJoiner): JoinAnswer {
   const { code } = error
-  // What would not fit the codec's limit is cut here, before it is proven.
+  // Truncate to the codec's limit first, so that the proof covers what is sent.
   const message = printable(error.message)
   const proof = to?.key.prove(labels.refusal, [to.sent, ...refusalParts(code, message)]) ?? new Uint8Array(0)
   return { kind: 'refuse', code, message, proof }
@@ -139,10 +139,10 @@ export function refuseJoiner(error: OperatingError, to: RefusedJoiner): JoinAnsw
 
 type Joining = { readonly bytes: Uint8Array; readonly request: JoinRequest }
 type Welcome = JoinAnswer & { readonly kind: 'welcome' }
-/** Null: one who has not proven the token. */
+/** Null if the joiner has not proven the token. */
 type RefusedJoiner = { readonly key: JoinKey; readonly sent: Uint8Array } | null
 
-/** Different for each direction and use, so that no proof can be reflected or used for something else. */
+/** Labels differ by direction and purpose, so that a proof cannot be reflected or reused. */
 const labels = {
   request: 'quorate join 1, request',
   welcome: 'quorate join 1, welcome',

@@ -11,19 +11,19 @@ import type { KeyObject } from 'node:crypto'
 import { isSameProof, proofBy } from './proof.ts'
 
 /**
- * The cryptography of a join: proofs by the token's key, and a box that only the two ends of one exchange can open. Its key
- * comes of X25519 keys that are made for the exchange and of the token: who records the exchange and learns the token later
- * can not open it, nor can who sits in between without the token.
+ * The cryptography of a join: proofs by the token's key, and encryption between the two ends of one exchange. The
+ * encryption key is derived from ephemeral X25519 keys and the token. A recorded exchange stays private if the token
+ * leaks later, and an intermediary without the token cannot decrypt it.
  */
 export class JoinKey {
   readonly #key: Buffer
 
-  /** `key`: the secret part of a join token. */
+  /** `key` is the secret part of a join token. */
   constructor(key: Uint8Array) {
     this.#key = Buffer.from(key)
   }
 
-  /** See identity/proof. */
+  /** See proof.ts. */
   prove(label: string, parts: readonly Uint8Array[]): Uint8Array {
     return proofBy(this.#key, label, parts)
   }
@@ -32,7 +32,7 @@ export class JoinKey {
     return isSameProof(proof, this.prove(label, parts))
   }
 
-  /** Null: the other's key is none to agree with. */
+  /** Returns null if the peer's public key is invalid. */
   seal(plain: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
     const key = this.#agree({ own, theirs, about })
     if (key === null) return null
@@ -42,7 +42,7 @@ export class JoinKey {
     return new Uint8Array(Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]))
   }
 
-  /** Null: it was not sealed for this exchange, or was changed. */
+  /** Returns null if the data was modified or sealed for another exchange. */
   open(sealed: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
     const key = this.#agree({ own, theirs, about })
     if (key === null || sealed.length < nonceBytes + tagBytes) return null
@@ -62,16 +62,16 @@ export class JoinKey {
       const shared = diffieHellman({ privateKey: own.privateKey, publicKey: publicKeyOf(theirs) })
       return Buffer.from(hkdfSync('sha256', shared, this.#key, about, 32))
     } catch {
-      // A point of low order, with which nothing would be agreed.
+      // A low-order point yields no shared secret.
       return null
     }
   }
 }
 
-/** `about`: 32 bytes that no other exchange has. */
+/** `context` is 32 bytes that are unique to the exchange. */
 type ConsensusHandle = { readonly own: ExchangeKey; readonly theirs: Uint8Array; readonly about: Uint8Array }
 
-/** An X25519 key pair for one exchange. */
+/** An ephemeral X25519 key pair. */
 export class ExchangeKey {
   readonly privateKey: KeyObject
   /** 32 bytes. */

@@ -6,9 +6,9 @@ import { JoinKey } from './join-key.ts'
 import type { ClusterSecret } from './secret.ts'
 
 /**
- * A join token as text, `qj1.CLUSTER.ID.KEY`: a secret that is shown once. The key is derived from the cluster's secret, so
- * every node that has that can check who comes with it, and nothing of it needs to be kept. Whether a token that was made
- * still lets anybody in is for the replicated state to say.
+ * Creates a join token, `qj1.CLUSTER.ID.KEY`, which is secret and shown only once. The key is derived from the cluster
+ * secret, so every member can verify it and none has to store it. The replicated state decides whether the token is
+ * still valid.
  */
 export function makeJoinToken(
   secret: ClusterSecret,
@@ -19,12 +19,12 @@ export function makeJoinToken(
   return { id, text: `${format}.${clusterId}.${id}.${key}` }
 }
 
-/** What a holder of the token can prove, and any node with the secret can check. */
+/** Derives a token's key from the cluster secret. */
 export function joinKeyOf(secret: ClusterSecret, token: NamedToken): JoinKey {
   return new JoinKey(keyBytesOf(secret, token))
 }
 
-/** Error `bad-config` says what is wrong with the text, and never repeats it. Space around it counts for nothing. */
+/** Ignores surrounding whitespace. Throws `bad-config` with a message that never includes the token. */
 export function parseJoinToken(text: string): NamedToken & { readonly key: JoinKey } {
   const trimmed = text.trim()
   if (trimmed === '') throw bad('is empty')
@@ -38,7 +38,7 @@ export function parseJoinToken(text: string): NamedToken & { readonly key: JoinK
   }
   const isKnownSoFar = clusterIdPattern.test(clusterId) && isJoinTokenId(id) && more.length === 0
   const bytes = Buffer.from(key, 'base64url')
-  // Other texts of the same bytes are no token: one that was changed is never taken for the one that was made.
+  // Require canonical base64url, so that a modified token never passes as the original.
   if (!isKnownSoFar || bytes.length !== keyBytes || bytes.toString('base64url') !== key) {
     const length = textLength - trimmed.length
     throw bad(length > 0 ? `is truncated: ${length} of its characters are missing` : 'is corrupted: copy it again')
@@ -52,7 +52,7 @@ const format = 'qj1'
 const label = 'quorate join token 1'
 const keyBytes = 32
 const clusterIdPattern = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
-/** Four parts and the dots between. */
+/** Four parts and three dots. */
 const textLength = format.length + 36 + 16 + 43 + 3
 
 function keyBytesOf(secret: ClusterSecret, { clusterId, id }: NamedToken): Uint8Array {

@@ -1,8 +1,8 @@
 import { createHmac, timingSafeEqual } from 'node:crypto'
 
-/** Proofs by a key that both sides have, without giving it away. */
+/** Proofs of possession of a shared key. */
 
-/** HMAC-SHA-256 over the parts, each preceded by its length, so that no two lists of parts look alike. */
+/** HMAC-SHA-256 over the label and parts. Each is prefixed with its length, so that the encoding is unambiguous. */
 export function proofBy(key: Uint8Array, label: string, parts: readonly Uint8Array[]): Uint8Array {
   const hmac = createHmac('sha256', key)
   const length = Buffer.alloc(4)

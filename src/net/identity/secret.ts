@@ -3,8 +3,8 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { isSameProof, proofBy } from './proof.ts'
 
 /**
- * The cluster's shared secret. It is checked once, then used only as an HMAC key: no method gives it back, and printing
- * the object shows nothing of it.
+ * The cluster's shared secret. It is validated once and then used only as an HMAC key. No method returns it, and
+ * printing the object does not reveal it.
  */
 export class ClusterSecret {
   readonly #key: Buffer
@@ -13,7 +13,7 @@ export class ClusterSecret {
     this.#key = key
   }
 
-  /** Error `bad-config` when it is too short to resist guessing; the message never contains it. */
+  /** Throws `bad-config` if the secret is short enough to guess. The message never contains it. */
   static from(text: string): ClusterSecret {
     const key = Buffer.from(text, 'utf8')
     if (key.length < secretBytesMin) {
@@ -30,7 +30,7 @@ export class ClusterSecret {
     return Buffer.from(this.prove('quorate keyring 1, id', [])).toString('hex', 0, 8)
   }
 
-  /** See identity/proof. */
+  /** See proof.ts. */
   prove(label: string, parts: readonly Uint8Array[]): Uint8Array {
     return proofBy(this.#key, label, parts)
   }

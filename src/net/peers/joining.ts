@@ -20,16 +20,15 @@ import { joinerKey, type LinkKey } from '../identity/link-keys.ts'
 import { connectLink, tlsFailureOf } from '../transport/link-tls.ts'
 
 /**
- * Asks the nodes at some addresses, one after the other and round again, to take this node in by its join token. Ends when
- * one does, or refuses for good and proves that it may; what else goes wrong, as when a leader dies in mid-join, is tried
- * again, since a join may be repeated.
+ * Joins a cluster with a join token, trying the addresses in turn until a member accepts it or refuses it permanently.
+ * Joining is idempotent, so every other failure is retried, such as a leader that dies during the join.
  */
 export async function joinCluster(options: JoiningOptions): Promise<JoinGrant> {
   const { addresses, clock, random, signal, log, waiting } = options
   const backoff = new Backoff(backoffLimits, random)
-  /** Why not, by address. */
+  /** The last failure of each address. */
   const said = new Map<string, string>()
-  /** Rounds in a row in which all refused for good. */
+  /** Consecutive rounds in which every address refused permanently. */
   let refusedRounds = 0
   for (;;) {
     const refusals: OperatingError[] = []
@@ -46,7 +45,7 @@ export async function joinCluster(options: JoiningOptions): Promise<JoinGrant> {
       waiting(why)
     }
     const [refusal] = refusals
-    // None has proven it, but who else is there to say so?
+    // These refusals have no proof, but are accepted once every address has repeated them.
     refusedRounds = refusals.length === addresses.length ? refusedRounds + 1 : 0
     if (refusal !== undefined && refusedRounds >= refusedRoundsMax) throw refusal
     await pause(backoff.next(), { signal, clock })
@@ -59,12 +58,12 @@ export type JoiningOptions = {
   readonly addresses: readonly string[]
   readonly token: { readonly id: string; readonly clusterId: ClusterId; readonly key: JoinKey }
   readonly node: NodeId
-  /** As the configuration says; null: it does not. */
+  /** The configured cluster name, if any. */
   readonly clusterName: string | null
   readonly version: string
-  /** Ends it with `stopped`. */
+  /** Aborting rejects with `stopped`. */
   readonly signal: AbortSignal
-  /** Told what it waits for, when that changes. */
+  /** Called when the reason for waiting changes. */
   readonly waiting: (why: string) => void
   readonly clock: Clock
   readonly random: Random
@@ -72,12 +71,12 @@ export type JoiningOptions = {
 }
 
 const backoffLimits: BackoffLimits = { minMs: 200, maxMs: 5000 }
-/** Longer than a node that is asked takes to answer. */
+/** Longer than the member's own timeout for a join. */
 const answerMs = 20_000
-/** So often in a row all addresses refuse without a proof before that is believed. */
+/** Rounds of unproven refusals from all addresses before the join fails. */
 const refusedRoundsMax = 3
 
-/** What only an operator can change. */
+/** Failures that only an operator can fix. */
 const finalCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'token-refused',
   'wrong-cluster',
@@ -131,7 +130,7 @@ async function askOnce(address: string, options: JoiningOptions): Promise<Outcom
   return { kind: 'welcome', grant }
 }
 
-/** By what else than a node that takes joins the address may be. */
+/** Explains a response that did not come from the join endpoint. */
 function notAnswered({ status }: Answered): string {
   switch (status) {
     case 408:

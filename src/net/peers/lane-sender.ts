@@ -5,7 +5,7 @@ import { payloadBytesMax } from '../wire/limits.ts'
 import type { LaneLimits } from '../wire/limits.ts'
 import { Outbox } from './outbox.ts'
 
-/** Frames to peers over the lane `calls`, in order: what the send buffer does not take waits in the peer's outbox, bounded. */
+/** Sends frames to peers in order on the `calls` lane. Frames that exceed the send buffer wait in a bounded outbox. */
 export class LaneSender {
   readonly payloadBytesMax: number
   readonly #options: LaneSenderOptions
@@ -20,27 +20,27 @@ export class LaneSender {
     return this.#options.transport.isOpen(peer, callsLane)
   }
 
-  /** False: it provably has not left, nor ever will. */
+  /** Bypasses the outbox. False means that the frame was not sent and never will be. */
   sendNow(peer: NodeId, { type, payload }: EncodedFrame): boolean {
     return this.#options.transport.send(peer, callsLane, type, payload)
   }
 
-  /** What ends something, or is small and has to arrive as long as the link stands. */
+  /** Ignores the outbox limit. For final or small frames that must arrive as long as the link is up. */
   send(peer: NodeId, { type, payload }: EncodedFrame): void {
     if (this.isOpen(peer)) this.#outbox(peer).push(type, payload, Number.POSITIVE_INFINITY)
   }
 
-  /** False: more than the outbox may hold would wait, or the lane is closed. */
+  /** Returns false if the outbox is full or the lane is closed. */
   sendWithin(peer: NodeId, { type, payload }: EncodedFrame): boolean {
     return this.isOpen(peer) && this.#outbox(peer).push(type, payload, this.#options.outboxBytesMax)
   }
 
-  /** As `sendWithin`, for what comes again later or may be missed: it leaves half of the outbox to the rest. */
+  /** Like `sendWithin`, for frames that are repeated later or may be lost. Uses at most half of the outbox. */
   sendIfRoom(peer: NodeId, { type, payload }: EncodedFrame): boolean {
     return this.isOpen(peer) && this.#outbox(peer).push(type, payload, this.#options.outboxBytesMax / 2)
   }
 
-  /** The lane to the peer is gone. */
+  /** Discards the peer's outbox when its lane closes. */
   closed(peer: NodeId): void {
     this.#outboxes.get(peer)?.clear()
     this.#outboxes.delete(peer)
@@ -62,9 +62,9 @@ export type EncodedFrame = { readonly type: number; readonly payload: Uint8Array
 export type LaneSenderOptions = {
   readonly transport: Pick<Transport, 'send' | 'isOpen'>
   readonly clock: Clock
-  /** Of the lane `calls`: wire/limits. */
+  /** The limits of the `calls` lane: see wire/limits.ts. */
   readonly limits: LaneLimits
-  /** What may wait for one peer besides the socket's own buffer. */
+  /** Maximum bytes queued per peer, in addition to the socket's buffer. */
   readonly outboxBytesMax: number
 }
 

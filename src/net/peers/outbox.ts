@@ -1,9 +1,9 @@
 import type { Clock, Timer } from '../../std/clock.ts'
 
 /**
- * Frames on their way to one peer that must not overtake each other or get lost while the link stands: what the send
- * buffer does not take now waits here, in order. Each frame comes with the limit of waiting bytes that holds for its kind,
- * so that what may be dropped never crowds out what may not; `clear` forgets all when the link is gone.
+ * Queues frames for one peer when its send buffer is full, so that they are neither reordered nor lost while the link
+ * is up. Each frame brings its own queue limit, so droppable frames never crowd out essential ones. Call `clear` when
+ * the link closes.
  */
 export class Outbox {
   readonly #options: OutboxOptions
@@ -15,7 +15,7 @@ export class Outbox {
     this.#options = options
   }
 
-  /** False: more than `bytesMax` would wait. */
+  /** Returns false if the queue would exceed `bytesMax`. */
   push(type: number, payload: Uint8Array, bytesMax: number): boolean {
     if (this.#waiting.length === 0 && this.#options.send(type, payload)) return true
     if (this.#bytes + payload.length > bytesMax) return false
@@ -56,5 +56,5 @@ export type OutboxOptions = {
   readonly clock: Clock
 }
 
-/** Short against any call, long against a turn of the event loop. */
+/** Short compared with a call, long compared with an event loop iteration. */
 const retryMs = 5

@@ -7,9 +7,9 @@ import type { NodeId } from '../../model/ids.ts'
 import type { ErrorCode } from '../../model/operating-error.ts'
 
 /**
- * When to try one lane of one address again: at once after a connection closed, then with back-off. It holds at most one
- * attempt or one timer at a time; while another connection of the same lane to the same node stands, it is parked without
- * either. Making the connection is the owner's.
+ * Schedules the connection attempts for one lane of one address: immediately after a close, then with backoff. It has
+ * at most one attempt or timer at a time, and is parked with neither while another connection serves the same lane to
+ * the same node. The owner makes the connections.
  */
 export class Dialer {
   readonly address: string
@@ -34,7 +34,7 @@ export class Dialer {
     return this.#stopped
   }
 
-  /** The node whose connection just closed, until the attempt that follows has ended. */
+  /** The node whose connection just closed. Cleared when the next attempt ends. */
   get lost(): NodeId | null {
     return this.#lost
   }
@@ -43,34 +43,34 @@ export class Dialer {
     this.#dialAfter(0)
   }
 
-  /** Another connection of the lane to the node is kept: wait until it is gone. */
+  /** Waits until the other connection that serves this lane to the node closes. */
   park(node: NodeId): void {
     this.#clear()
     this.#parkedOn = node
     this.#parkedAtMs = this.#options.clock.monotonic()
   }
 
-  /** The connection of the lane to the node, made by the other side, is gone. */
+  /** The connection that this dialer may be parked on has closed. */
   wake(node: NodeId): void {
     if (this.#parkedOn !== node) return
     if (this.#options.clock.monotonic() - this.#parkedAtMs >= healthyMs) this.#backoff.reset()
     this.#dialAgain(node)
   }
 
-  /** The attempt has ended without opening, or was another connection's to make. */
+  /** The attempt ended without opening, or yielded to another connection. */
   ended(end: HandshakeEnd | null): void {
     this.#lost = null
     const hopeless = end?.why === 'refused' && slowCodes.has(end.error.code)
     this.#dialAfter(hopeless ? this.#options.refusedRetryMs : this.#backoff.next())
   }
 
-  /** The connection to the node that the attempt made `openMs` ago is gone. */
+  /** This dialer's connection closed after being open for `openMs`. */
   closed(node: NodeId, openMs: number): void {
     if (openMs >= healthyMs) this.#backoff.reset()
     this.#dialAgain(node)
   }
 
-  /** At once, since what is found there says whether the peer's process lives; but no faster than this in a row. */
+  /** Redials immediately, because the result shows whether the peer's process is alive. Repeats use backoff. */
   #dialAgain(node: NodeId): void {
     const now = this.#options.clock.monotonic()
     const isAtOnce = now - this.#atOnceMs >= atOnceEveryMs
@@ -104,23 +104,20 @@ export type DialerOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly backoff: BackoffLimits
-  /** The wait after a refusal that no quick retry can change. */
+  /** The delay after a refusal that a quick retry cannot fix. */
   readonly refusedRetryMs: number
-  /** Makes the connection; `ended` or `park` follows when it is over. */
+  /** Starts a connection attempt. The owner then calls `ended`, `closed` or `park`. */
   readonly attempt: (dialer: Dialer) => void
 }
 
-/**
- * A connection, this dialler's or the one it was parked on, that stood for this long proves the way good: the next failure
- * starts from the shortest wait again.
- */
+/** The backoff resets after this dialer's connection, or the one it was parked on, has lasted this long. */
 const healthyMs = 10_000
-/** A connection that breaks again and again is not remade without a wait. */
+/** Minimum interval between immediate redials, so that a flapping connection backs off. */
 const atOnceEveryMs = 1000
 
 /**
- * What only an operator can change. `wiped-node` is not of them: who is rightly refused so ends, and who is refused because
- * it was just about to form its cluster is welcome at the next try.
+ * Failures that only an operator can fix. `wiped-node` is not listed: a node that really was wiped stops, and one that
+ * was just about to bootstrap succeeds on its next attempt.
  */
 const slowCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'wrong-cluster',

@@ -10,9 +10,9 @@ import { decodeHandshakeMessage, encodeHandshakeMessage } from '../wire/handshak
 import type { LaneLimits } from '../wire/limits.ts'
 
 /**
- * One WebSocket of one lane, from its first byte to its last: carries the handshake, then frames, checks their order, and
- * notices a peer that has fallen silent. `closed` is said exactly once, `gone` when nothing of the socket is left. Which
- * of several connections stays is the transport's decision.
+ * The WebSocket of one lane. It runs the handshake, carries frames, checks their sequence and detects a silent peer. It
+ * emits `closed` exactly once, and `gone` when the socket is fully released. The transport decides between competing
+ * connections.
  */
 export class LaneConnection {
   readonly lane: string
@@ -29,7 +29,7 @@ export class LaneConnection {
   #seqOut = 0
   #timer: Timer | null
   #bytesRead = 0
-  /** Time without a sign of life, which may also come from the liveness lane. */
+  /** Time since the last traffic on this lane or its liveness lane. */
   #silentMs = 0
   #sinceReadMs = 0
   /** No frame or pong has arrived since the last frame was sent. */
@@ -62,7 +62,7 @@ export class LaneConnection {
     })
   }
 
-  /** Not either while it closes, though its end is told only later. */
+  /** False as soon as the socket starts closing, which is before `closed` is emitted. */
   get isOpen(): boolean {
     return this.#state === 'open' && this.#socket.readyState === WebSocket.OPEN
   }
@@ -98,14 +98,14 @@ export class LaneConnection {
     this.#take(this.#options.handshake.giveWay())
   }
 
-  /** False: the frame did not leave. */
+  /** Returns false if the frame was not sent. */
   send(type: number, payload: Uint8Array): boolean {
     if (this.#state !== 'open' || this.#socket.bufferedAmount > this.#options.limits.sendBufferBytesMax) return false
     this.#isUnanswered = true
     return this.#write(type, payload)
   }
 
-  /** Asks for a sign of life by ping; `done` is called exactly once. */
+  /** Checks liveness with a ping. `done` is called exactly once. */
   probe(timeoutMs: number, done: (alive: boolean) => void): void {
     if (this.#state === 'closed') return done(false)
     const token = `probe ${(this.#probes += 1)}`
@@ -129,7 +129,7 @@ export class LaneConnection {
     const newBytes = bytesRead - this.#bytesRead
     this.#bytesRead = bytesRead
     if (newBytes > 0) this.#silentMs = this.#sinceReadMs = 0
-    // The pings of a peer that is uploading wait behind its data, so it needs a sign of life without asking.
+    // An uploading peer's pings queue behind its data, so send it traffic unprompted.
     if (newBytes >= uploadBytesMin) return this.#socket.ping()
     const livenessMs = this.#options.livenessMs(peer.node)
     const hasFewBeats = livenessMs < manyBeats * heartbeatMs
@@ -142,13 +142,13 @@ export class LaneConnection {
     else if (5 * this.#silentMs >= livenessMs || hasFewBeats) this.#socket.ping()
   }
 
-  /** Ends it at once, without a closing handshake. */
+  /** Closes immediately, without a closing handshake. */
   terminate(): void {
     this.#leave()
     this.#socket.terminate()
   }
 
-  /** Says why, gives the peer a moment to answer, then ends it. */
+  /** Sends a close frame, and terminates after a grace period. */
   #close(code: number, reason: string): void {
     this.#leave()
     this.#socket.close(code, reason)
@@ -160,7 +160,7 @@ export class LaneConnection {
     this.#state = 'closed'
     this.#timer?.cancel()
     this.#timer = null
-    // First said, so that whoever probed finds the lane free.
+    // Emit first, so that probe callbacks find the lane free.
     this.#options.events.closed(this)
     for (const token of this.#probing.keys()) this.#settleProbe(token, false)
   }
@@ -170,7 +170,7 @@ export class LaneConnection {
     this.terminate()
   }
 
-  /** `ws` closes by itself after these; what the peer did wrong by the protocol has a code of its own. */
+  /** `ws` closes the socket itself after an error. `WS_ERR_` codes are protocol violations by the peer. */
   #socketFailed(error: Error): void {
     this.#failure ??= error
     if ('code' in error && String(error.code).startsWith('WS_ERR_')) this.#options.events.rejected(this, error.message)
@@ -246,33 +246,33 @@ export type LaneConnectionOptions = {
   /** The TLS or TCP socket; null for a plaintext dial, which gets it with its upgrade. */
   readonly raw: Socket | null
   readonly role: HandshakeRole
-  /** HOST:PORT that was dialled, or that the connection comes from. */
+  /** The `HOST:PORT` that was dialed, or the remote address of an accepted connection. */
   readonly address: string
   readonly lane: string
   readonly limits: LaneLimits
   readonly handshake: Handshake
   readonly clock: Clock
   readonly handshakeTimeoutMs: number
-  /** So often `beat` is called. */
+  /** The interval at which `beat` is called. */
   readonly heartbeatMs: number
-  /** A connection on which nothing came for this long is ended; asked at each beat. */
+  /** The silence after which the connection is closed. Evaluated on every beat. */
   readonly livenessMs: (peer: NodeId) => number
   readonly counters: FrameCounters
   readonly events: LaneConnectionEvents
 }
 
 export type LaneConnectionEvents = {
-  /** Answer with `admit`, `refuse` or `giveWay`, now or later. */
+  /** Respond with `admit`, `refuse` or `giveWay`, now or later. */
   proven(connection: LaneConnection, peer: PeerHello): void
   opened(connection: LaneConnection, peer: PeerHello, version: number): void
   frame(connection: LaneConnection, type: number, payload: Uint8Array): void
-  /** The peer sent what is no frame; the connection closes. */
+  /** The peer sent an invalid frame, and the connection is closing. */
   rejected(connection: LaneConnection, why: string): void
   closed(connection: LaneConnection): void
   gone(connection: LaneConnection): void
 }
 
-/** Monotone since the transport was made. */
+/** Counters since the transport was created. */
 export type FrameCounters = { framesIn: number; framesOut: number; framesRejected: number }
 
 const closeGraceMs = 1000

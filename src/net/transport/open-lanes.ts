@@ -5,18 +5,18 @@ import { OperatingError } from '../../model/operating-error.ts'
 import type { LaneConnection } from './lane-connection.ts'
 
 /**
- * Which connection a lane to a peer has, and which of several stays. At most one is open for each lane and peer.
+ * Maintains at most one open connection per lane and peer, and chooses between competing connections.
  *
- * A dialler decides before it sends its proof: if the lane is open or another of its own attempts has gone that far, it
- * gives way; else it claims the lane. So a proof that arrives says that its sender has no open connection, and the acceptor
- * takes it, with one exception: when both have claimed, the one dialled by the smaller id stays, and the node with the
- * smaller id is the one that refuses the other. Both follow the same rule on the same facts, so nothing that one side
- * keeps is closed by the other.
+ * A dialer decides before it sends its proof. It gives way if the lane is open or claimed by another of its attempts,
+ * and otherwise claims the lane. A proof therefore implies that its sender has no open connection, and the acceptor
+ * admits it. The exception is when both nodes have claimed the lane: the connection dialed by the smaller id wins, and
+ * that node refuses the other. Both nodes apply the same rule to the same facts, so neither closes the connection that
+ * the other keeps.
  */
 export class OpenLanes {
   readonly #options: OpenLanesOptions
   readonly #open = new Map<NodeId, Map<string, Contender>>()
-  /** Own attempts whose proof has been sent, by node and lane. */
+  /** Outgoing attempts that have sent their proof, by node and lane. */
   readonly #claims = new Map<string, Contender>()
 
   constructor(options: OpenLanesOptions) {
@@ -31,7 +31,7 @@ export class OpenLanes {
     return this.find(node, lane) !== undefined || this.#claims.has(claimKey(node, lane))
   }
 
-  /** The peer has proven the secret: admits it, refuses it or gives way, now or after older connections were probed. */
+  /** Admits, refuses or gives way to an authenticated peer. Probes connections of its earlier process first. */
   decide(connection: Contender, peer: PeerHello): void {
     if (connection.isClosed) return
     const older = [...(this.#open.get(peer.node)?.values() ?? [])].filter((open) => open.peer?.boot !== peer.boot)
@@ -43,13 +43,13 @@ export class OpenLanes {
 
   opened(connection: Contender, peer: PeerHello): void {
     this.#releaseClaim(connection, peer.node)
-    // The peer has claimed the lane, so to it the older connection is gone already.
+    // The peer claimed the lane, so it has already dropped the older connection.
     this.find(peer.node, connection.lane)?.terminate()
     const lanes = this.#open.get(peer.node) ?? new Map<string, Contender>()
     this.#open.set(peer.node, lanes.set(connection.lane, connection))
   }
 
-  /** The connection is closed: its lane is free again. */
+  /** Frees the lane of a closed connection. */
   release(connection: Contender): void {
     const node = connection.peer?.node
     if (node === undefined) return
@@ -67,14 +67,15 @@ export class OpenLanes {
     if (compareIds(this.#options.node, peer.node) > 0) return false
     if (this.#claims.has(claimKey(peer.node, connection.lane))) return true
     if (open?.role !== 'dialer') return false
-    // The peer claimed before it took ours, or ours is dead and nobody told us: the next try finds out.
+    // Either the peer claimed the lane before it accepted our connection, or ours is dead. Probe it for the next
+    // attempt.
     open.probe(this.#options.probeTimeoutMs, (alive) => {
       if (!alive) open.terminate()
     })
     return true
   }
 
-  /** Another process with the same id is, or was, connected: if it still answers, the new one must not be. */
+  /** Another process with the same node id is connected. If it still responds, the new one is a duplicate. */
   #probeOlder(connection: Contender, peer: PeerHello, older: readonly Contender[]): void {
     let waiting = older.length
     let alive = false
@@ -97,7 +98,7 @@ export class OpenLanes {
   }
 }
 
-/** All that is asked of a connection here. */
+/** The part of a connection that OpenLanes uses. */
 export type Contender = Pick<
   LaneConnection,
   'lane' | 'role' | 'peer' | 'isOpen' | 'isClosed' | 'send' | 'probe' | 'terminate' | 'admit' | 'refuse' | 'giveWay'

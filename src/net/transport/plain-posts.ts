@@ -3,8 +3,8 @@ import type { Clock, Timer } from '../../std/clock.ts'
 import { formatAddress } from '../../model/addresses.ts'
 
 /**
- * The one path of a listener that is asked by a plain POST instead of a WebSocket: few answered at a time, each of a bounded
- * size and within a time, and over its connection when it is answered. What is asked and answered is not known here.
+ * Serves a listener's single plain HTTP POST endpoint. It bounds concurrency, body size and response time, and closes
+ * the connection after each response. It does not interpret the bodies.
  */
 export class PlainPosts {
   readonly #options: PlainPostsOptions
@@ -19,8 +19,8 @@ export class PlainPosts {
   }
 
   /**
-   * `begun`: all of it is here, and there is room for it. Until then its connection is one of a stranger like any other, so
-   * that those who never say what they want take nobody's place.
+   * Calls `begun` once the whole request has arrived and has a slot. Until then the connection counts as
+   * unauthenticated, so clients that never finish a request cannot occupy slots.
    */
   take(request: IncomingMessage, response: ServerResponse, begun: () => void): void {
     void this.#perform(request, response, begun)
@@ -40,7 +40,7 @@ export class PlainPosts {
     let timer: Timer = clock.after(answerMs, () => {
       respond(response, 408, 'the request timed out; try again\n')
       abort.abort()
-      // Who does not read the answer either has no more time for it.
+      // Do not wait for a client that does not read the response.
       timer = clock.after(lastWordsMs, () => socket.destroy())
     })
     socket.once('close', () => {
@@ -61,19 +61,19 @@ export class PlainPosts {
 
 export type PlainPostsOptions = {
   readonly path: string
-  /** Does not reject. */
+  /** Must not reject. */
   readonly answer: AnswerPost
-  /** From the end of a request's body to its answer; until then its connection's time counts. */
+  /** Timeout from the end of the request body to the response. Before that, the handshake timeout applies. */
   readonly answerMs: number
   readonly clock: Clock
 }
 
 export type AnswerPost = (post: {
   readonly body: Uint8Array
-  /** HOST:PORT of who asks, for the log. */
+  /** The client's `HOST:PORT`, for the log. */
   readonly from: string
   readonly isPlaintext: boolean
-  /** Nobody waits for the answer any more. */
+  /** Aborts when the client disconnects or the request times out. */
   readonly signal: AbortSignal
 }) => Promise<{ readonly status: number; readonly text: string }>
 
@@ -81,7 +81,7 @@ const bodyBytesMax = 16 * 1024
 const underWayMax = 8
 const lastWordsMs = 1000
 
-/** What is beyond the limit is not read, nor kept. */
+/** Stops reading at the size limit. */
 function readBody(request: IncomingMessage): Promise<Uint8Array | 'too-large' | 'broken'> {
   return new Promise((resolve) => {
     const parts: Buffer[] = []
@@ -97,7 +97,7 @@ function readBody(request: IncomingMessage): Promise<Uint8Array | 'too-large' | 
   })
 }
 
-/** Nothing follows on the connection. */
+/** Responds and closes the connection. */
 function respond(response: ServerResponse, status: number, text: string): void {
   if (response.headersSent || response.destroyed) return
   response.writeHead(status, {

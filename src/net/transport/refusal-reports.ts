@@ -2,11 +2,11 @@ import type { HandshakeRole } from '../identity/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
-/** Says each refusal and failure once until it changes, whatever the number of tries and lanes. Remembers a bounded number. */
+/** Reports each refusal or failure once until it changes, across all attempts and lanes. Its memory is bounded. */
 export class RefusalReports {
   readonly #last = new Map<string, string>()
 
-  /** What to tell, or null when it has been told. `from` names who it is about, independent of the try. */
+  /** The report to emit, or null for a repeat. `from` identifies the peer across attempts. */
   report(refusal: Refusal): { address: string; peer: NodeId | null; error: OperatingError; fatal: boolean } | null {
     const { from, address, role, peer, fatal } = refusal
     if (!this.isNews(from, `${refusal.error.code} ${fatal}`)) return null
@@ -26,7 +26,7 @@ export class RefusalReports {
     return true
   }
 
-  /** All went well, or nobody asks any more: the next refusal is news. */
+  /** Call after a success or when dialing stops, so that the next refusal is reported again. */
   forget(from: string): void {
     this.#last.delete(from)
   }

@@ -17,9 +17,9 @@ import { createLinkServer } from './link-tls.ts'
 import { detectTls } from '../../std/detect-tls.ts'
 
 /**
- * The listening side: takes WebSocket upgrades on `/{kind}/{lane}`, the one plain POST that there may be, and answers
- * everything else at once. Whoever has not proven the secret yet is limited in number, time and bytes, so that strangers
- * can not fill the memory. TLS and plaintext share the port, so that nodes of the first release can still be answered.
+ * Accepts WebSocket upgrades on `/{kind}/{lane}` and an optional plain POST, and rejects everything else.
+ * Unauthenticated connections are limited in number, time and bytes, so that they cannot exhaust memory. TLS and
+ * plaintext share the port, so that nodes of the first release can still connect.
  */
 export class WebSocketListener {
   readonly #options: WebSocketListenerOptions
@@ -91,7 +91,7 @@ export class WebSocketListener {
     return { host: listen.host, port: typeof bound === 'object' && bound !== null ? bound.port : listen.port }
   }
 
-  /** The peer behind the socket has proven the secret, or what it asks is under way: its limits are its lane's from now on. */
+  /** Lifts the limits for unauthenticated connections, once the peer has proven the secret or its POST has a slot. */
   proven(socket: Socket): void {
     this.#release(this.#secured.get(socket)?.tcp ?? socket)
   }
@@ -168,22 +168,22 @@ export type WebSocketListenerOptions = {
   readonly lanes: Readonly<Record<string, LaneLimits>>
   readonly keyOf: (identity: string, address: string) => ReturnType<typeof findKey>
   readonly clock: Clock
-  /** From the TCP connection to the proof. */
+  /** Time allowed from the TCP connection to the proof. */
   readonly handshakeTimeoutMs: number
   /**
-   * Connections that have not proven the secret. A further one takes the place of the oldest: a node proves it within a moment,
-   * and must find a place also where strangers keep all of them.
+   * Maximum unauthenticated connections. A new one evicts the oldest: a real node authenticates quickly, and must get a
+   * slot even while other clients hold all of them.
    */
   readonly unprovenMax: number
-  /** Told each time. */
+  /** Called on each eviction. */
   readonly turnedAway: () => void
-  /** What such a connection may send. */
+  /** Maximum bytes that an unauthenticated connection may send. */
   readonly unprovenBytesMax: number
-  /** What is answered to a plain POST; nothing when left out. */
+  /** The plain POST endpoint, if any. */
   readonly posts?: Pick<PlainPostsOptions, 'path' | 'answer' | 'answerMs'>
 }
 
-/** Browsers say where a page is from, nodes never do: what a page may have been made to send is not even read. */
+/** Browsers send Origin and nodes never do. A request that a web page may have triggered is rejected unread. */
 function isOfPage({ headers }: IncomingMessage): boolean {
   return headers.origin !== undefined
 }

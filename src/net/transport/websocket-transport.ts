@@ -31,9 +31,8 @@ import { connectLink, tlsFailureOf } from './link-tls.ts'
 import { LinkAuthentication, type Link } from './link-authentication.ts'
 
 /**
- * Transport over WebSockets: one connection a lane and peer, listened for and dialled. Which connection stays when two are
- * made is decided by open-lanes, in one place on each side and before the second counts, so that never two ends close
- * different ones.
+ * A Transport over WebSockets, with one accepted or dialed connection per lane and peer. OpenLanes chooses between
+ * competing connections before the second one opens, so the two ends never close different ones.
  */
 export class WebSocketTransport implements Transport {
   readonly #options: WebSocketTransportOptions
@@ -45,7 +44,7 @@ export class WebSocketTransport implements Transport {
   /** The node that each dialer's last attempt reached, or null if it failed. */
   readonly #reached = new WeakMap<Dialer, NodeId | null>()
   readonly #connections = new Map<LaneConnection, ConnectionContext>()
-  /** Of whom `gone` was said since a lane to them was open. */
+  /** Peers reported as `gone` since they last had an open lane. */
   readonly #gone = new Set<NodeId>()
   readonly #counters: FrameCounters = { framesIn: 0, framesOut: 0, framesRejected: 0 }
   #events: TransportEvents | null = null
@@ -183,7 +182,7 @@ export class WebSocketTransport implements Transport {
     return bound
   }
 
-  /** One for all connections, so that a quiet node is woken once and not for each of them. */
+  /** One timer serves all connections, so that an idle node wakes once per heartbeat. */
   #armBeat(): void {
     this.#beat = this.#options.clock.after(this.#options.heartbeatMs, () => {
       this.#armBeat()
@@ -212,7 +211,7 @@ export class WebSocketTransport implements Transport {
       ...(raw === null ? { lookup: sharedLookup } : { createConnection: () => raw }),
       perMessageDeflate: false,
       maxPayload: limits.frameBytesMax,
-      // Masking is for caches between browser and server that read along; a mask of zeros is none, and costs nothing.
+      // Masking protects caches between a browser and a server. A zero mask disables it and costs nothing.
       generateMask: (mask) => mask.fill(0),
     })
     const { address, lane } = dialer
@@ -298,7 +297,7 @@ export class WebSocketTransport implements Transport {
     if (!dialer || dialer.isStopped) return
     if (this.#handleTlsFailure(connection, context, dialer)) return
     if (end?.why === 'self') {
-      // The address stays listed, so that dialling it again does nothing.
+      // Keep the address listed, so that dialing it again has no effect.
       for (const each of this.#dialled.get(dialer.address)?.values() ?? []) each.stop()
       return
     }
@@ -335,7 +334,7 @@ export class WebSocketTransport implements Transport {
     this.#events?.gone?.(peer)
   }
 
-  /** A lane to the node is free again: whoever waited for that may dial. */
+  /** Wakes the dialers that were parked on this lane. */
   #wake(node: NodeId, lane: string): void {
     if (this.#lanes.isTaken(node, lane)) return
     for (const dialers of this.#dialled.values()) {
@@ -346,13 +345,13 @@ export class WebSocketTransport implements Transport {
   #refused({ address, role }: Pick<LaneConnection, 'address' | 'role'>, end: Refused): void {
     const peer = end.node
     if (end.by === 'peer' && peer !== null && end.error.code === 'denied') this.#events?.denied?.(peer, end.clusterId)
-    // A dialler's port differs at each try, its address does not.
+    // An incoming connection's port changes with every attempt, so identify it by node id or host.
     const from = role === 'dialer' ? address : (peer ?? address.slice(0, address.lastIndexOf(':')))
     const report = this.#refusals.report({ from, address, role, peer, error: end.error, fatal: end.fatal })
     if (report !== null) this.#events?.refused(report)
   }
 
-  /** Said once until it changes, not at every try. */
+  /** Logs a failure once until it changes. */
   #failed(connection: LaneConnection, failure: Error): void {
     const { address, lane } = connection
     if (this.#refusals.isNews(`${address} ${lane}`, `${failure.name} ${failure.message}`)) {
@@ -365,32 +364,32 @@ export type WebSocketTransportOptions = Secrets<ClusterSecret> & {
   readonly listen: Address
   readonly kind: ListenerKind
   readonly lanes: Readonly<Record<string, LaneLimits>>
-  /** What this node says of itself now; its node and boot never change. */
+  /** This node's current hello. `node` and `boot` never change. */
   readonly hello: () => PeerHello
   /** Whether the cluster may still have nodes without TLS. Default: no. */
   readonly dialsPlaintext?: () => boolean
   readonly admit: AdmitPeer
-  /** What the listener answers to a plain POST; nothing when left out. */
+  /** The plain POST endpoint, if any. */
   readonly posts?: NonNullable<WebSocketListenerOptions['posts']>
-  /** A frame never got to `TransportEvents.frame`, because it breaks the protocol; it is logged already. */
+  /** Called when a frame is dropped for violating the protocol. It has already been logged. */
   readonly frameRejected?: () => void
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
   readonly backoff: BackoffLimits
-  /** Wait after a refusal that no quick retry can change: another cluster, a wrong secret, no common version. */
+  /** The delay after a refusal that a quick retry cannot fix: wrong cluster, wrong secret, no common version. */
   readonly refusedRetryMs: number
-  /** From the connection to the welcome; longer than `livenessMs`, which a second process may cost. */
+  /** Time allowed from connecting to the welcome. Must exceed `livenessMs`, which probing an older process may take. */
   readonly handshakeTimeoutMs: number
-  /** Each open connection is looked at this often, and pinged if it is silent or soon would be. */
+  /** The interval at which open connections are checked, and pinged if needed. */
   readonly heartbeatMs: number
-  /** A connection on which nothing came for this long is ended. */
+  /** The silence after which a connection is closed. */
   readonly livenessMs: number
-  /** The same for each peer, by what else is known of it; left out: for all alike. */
+  /** Overrides `livenessMs` per peer. */
   readonly livenessMsOf?: (peer: NodeId) => number
 }
 
-/** What both listeners use unless a test wants it faster. */
+/** The settings of both listeners. Tests use shorter ones. */
 export const transportDefaults = {
   backoff: { minMs: 50, maxMs: 3000 },
   refusedRetryMs: 30_000,
@@ -415,21 +414,21 @@ function keyRefusal(by: Refused['by']): Refused {
   return { why: 'refused', by, error: wrongSecret(), node: null, clusterId: null, fatal: false }
 }
 
-/** The machine answered that nobody listens there (any more): what a firewall or a dead machine never says. */
+/** The host actively refused the connection, as opposed to the silence of a firewall or a dead machine. */
 function isRefusal(failure: Error | null): boolean {
   const code = failure !== null && 'code' in failure ? failure.code : undefined
   return code === 'ECONNREFUSED' || code === 'ECONNRESET'
 }
 
-/** Who is meant in reports by nobody in particular. */
+/** The RefusalReports key for all unauthenticated connections. */
 const strangers = 'strangers'
 
 /**
- * Accepted connections that have not proven the secret, and what each of them may send. A hundred nodes that start at once
- * come with three lanes each.
+ * Maximum unauthenticated connections, and maximum bytes from each. A hundred nodes that start at once open three lanes
+ * each.
  */
 const unprovenMax = 320
 const unprovenBytesMax = 64 * 1024
 
-/** How long an older process with the same id may take to show that it lives. */
+/** How long an older process with the same node id has to answer a probe. */
 const probeTimeoutMsMax = 2000

@@ -29,12 +29,12 @@ export function errorOf(fields: readonly unknown[]): OperatingError | null {
     options.details = unpacked
   }
   if (typeof said === 'string') options.said = asJsonText(said)
-  // The code of a newer node that this one does not know; the message still says what it is.
+  // An unknown code from a newer node becomes `internal`. The message still describes the error.
   const knownCode = errorCodes.find((known) => known === code) ?? 'internal'
   return new OperatingError(knownCode, message, options)
 }
 
-/** Details are for display: what is too long or no JSON stays behind. */
+/** Details are only for display, so they are dropped if too long or not serializable. */
 function packDetails(details: Readonly<Record<string, unknown>> | undefined): string | null {
   if (details === undefined) return null
   try {

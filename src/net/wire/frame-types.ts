@@ -1,6 +1,6 @@
 /**
- * Every frame type there is, in one table: 1-15 handshake, 16-39 Raft, 40-47 snapshots, 48-63 forming, 64-79
- * calls, 80-83 clients' words, 84-87 messages handed over, 88-95 mail, 96-111 gossip, 112-119 RPC. A number is never given a second meaning; new kinds take new numbers.
+ * All frame types: 1-15 handshake, 16-39 Raft, 40-47 snapshots, 48-63 bootstrap, 64-79 calls, 80-83 client control
+ * messages, 84-87 handoffs, 88-95 notifications, 96-111 gossip, 112-119 RPC. Numbers are never reused.
  */
 export const frameTypes = {
   'dialer-hello': 1,
@@ -19,7 +19,7 @@ export const frameTypes = {
   'heartbeat-request': 23,
   'heartbeat-response': 24,
   propose: 25,
-  // 26 was a leader's word that it has taken a forwarded proposal.
+  // 26 is retired: it acknowledged a forwarded proposal.
   'propose-refused': 27,
   'read-request': 28,
   'read-response': 29,
@@ -41,7 +41,7 @@ export const frameTypes = {
   'form-refused': 50,
   formed: 51,
 
-  // 65 was what came before the outcome, in wire version 1.
+  // 65 is retired: it carried a call's intermediate events in wire version 1.
   'call-start': 64,
   'call-end': 66,
   'call-cancel': 67,
@@ -85,22 +85,22 @@ export function isRpcFrame(type: number): boolean {
   return type >= 112 && type < 120
 }
 
-/** True for what clients say that is no request. */
+/** True for client messages other than requests. */
 export function isWordFrame(type: number): boolean {
   return type >= 80 && type < 84
 }
 
-/** True for clients' messages that another node is to take. */
+/** True for client messages that are handed off to another node. */
 export function isHandFrame(type: number): boolean {
   return type >= 84 && type < 88
 }
 
-/** True for servers' messages to clients outside of any call. */
+/** True for server notifications that belong to no call. */
 export function isMailFrame(type: number): boolean {
   return type >= 88 && type < 96
 }
 
-/** True for the frames of consensus/forming, which share their lane with Raft's. */
+/** True for bootstrap frames, which share a lane with Raft. */
 export function isFormingFrame(type: number): boolean {
   return type >= 48 && type < 64
 }

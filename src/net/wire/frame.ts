@@ -1,19 +1,19 @@
 import { crc32 } from '../../std/hash.ts'
 
 /**
- * The outer shape of everything that nodes send each other, one frame a WebSocket message: magic, frame version, type,
- * flags, sequence number, checksum, payload. The checksum covers the header too, so that a damaged type is not taken for
- * another. It is against damage and software errors; adversaries are the handshake's matter.
+ * The envelope of all traffic between nodes, one frame per WebSocket message: magic, frame version, type, flags,
+ * sequence number, checksum, payload. The checksum includes the header, so that a corrupt type is not mistaken for
+ * another. It detects corruption and bugs; authentication is the handshake's job.
  */
 export type Frame = {
   readonly type: number
-  /** Counts up by one from 0 in each direction of a connection, modulo 2^32. */
+  /** Starts at 0 and increments in each direction of a connection, modulo 2^32. */
   readonly seq: number
   /** A view of the received bytes. */
   readonly payload: Uint8Array
 }
 
-/** What stands in the way of reading foreign bytes; for the log, never shown to clients. */
+/** Why received bytes could not be decoded. It is logged, and never shown to clients. */
 export type Malformed = { readonly malformed: string }
 
 export const frameHeaderBytes = 12

@@ -14,18 +14,17 @@ import { frameTypes } from './frame-types.ts'
 import { copyBytes, isIndex, isText, pack, unpack } from './pack.ts'
 
 /**
- * The handshake's messages as bytes. A hello travels as a byte string of its own, because the proofs cover it as sent; its
- * first six fields never move, nor does the way the secret is proven, so that any two versions can tell each other that
- * they do not understand each other.
+ * Encodes handshake messages. A hello is nested as a byte string, because the proofs cover it as sent. Its first six
+ * fields and the proof scheme never change, so that any two versions can report a mismatch to each other.
  */
 
 /**
- * What this build speaks. Version 2: calls have an origin and their events a number. Version 1 is spoken no more, as its
- * nodes know no sessions in the replicated state.
+ * The wire versions of this build. Version 2 added call origins and event numbers. Version 1 is unsupported, because
+ * its nodes lack replicated sessions.
  */
 export const wireVersions: WireVersions = { min: 2, max: 2 }
 
-/** Checked without zod, which the consensus thread would load for this alone. */
+/** Validated without zod, which the consensus thread would otherwise load just for this. */
 const helloFields = [
   (nonce: unknown): nonce is Uint8Array => nonce instanceof Uint8Array && nonce.length === 32,
   (kind: unknown) => kind === 'raft' || kind === 'peer',
@@ -156,7 +155,7 @@ function isProof(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array && value.length <= 64
 }
 
-/** The code of a newer node that this one does not know yet is `internal` here; the message still says what it is. */
+/** An unknown code from a newer node becomes `internal`. The message still describes the error. */
 function refusalCode(text: string): HandshakeRefusalCode {
   if (text === 'already-connected') return text
   return errorCodes.find((code) => code === text) ?? 'internal'

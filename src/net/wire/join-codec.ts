@@ -11,9 +11,9 @@ import type { Malformed } from './frame.ts'
 import { wireVersions } from './handshake-codec.ts'
 
 /**
- * The join exchange as JSON texts. A request travels as a text of its own within its body, because the proof covers it as it
- * was sent; versions, token and cluster in it never move, so that any two versions can tell each other that they do not
- * understand each other. Fields that only a newer node knows are ignored. Bytes are base64url.
+ * Encodes the join exchange as JSON, with bytes in base64url. The request is nested in the body as a string, because
+ * the proof covers it as sent. Its versions, token and cluster fields never change, so that any two versions can report
+ * a mismatch to each other. Unknown fields are ignored.
  */
 
 const clusterId = z
@@ -49,7 +49,7 @@ const answer = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('welcome'), key: bytes(32, 32), sealed: bytes(1, 40_000), proof: bytes(32, 32) }),
   z.object({
     kind: z.literal('refuse'),
-    // The code of a newer node that this one does not know yet is `internal` here, and no longer proven.
+    // An unknown code from a newer node becomes `internal`, which invalidates the proof.
     code: z
       .string()
       .max(64)
@@ -61,7 +61,7 @@ const answer = z.discriminatedUnion('kind', [
 const grant = z.object({
   clusterId,
   clusterName: z.string().refine(isNodeId),
-  // In bytes, as where it is configured: a secret of few characters may have enough of them.
+  // Measured in bytes, as in the configuration, because a character may take several.
   secret: z.string().refine((secret) => Buffer.byteLength(secret) >= secretBytesMin),
   peers: z
     .array(
@@ -73,7 +73,7 @@ const grant = z.object({
     .max(64),
 })
 
-/** The text that is proven. */
+/** The bytes that the proof covers. */
 export function encodeJoinRequest(request: JoinRequest): Uint8Array {
   const { versions, tokenId, clusterName, node, clock, version } = request
   const [key, nonce] = [text(request.key), text(request.nonce)]
@@ -123,7 +123,7 @@ function text(of: Uint8Array): string {
   return Buffer.from(of).toString('base64url')
 }
 
-/** Undefined when it is none, too large, or no UTF-8. */
+/** Undefined unless the bytes are a JSON object in valid UTF-8, within the size limit. */
 function json(received: Uint8Array): unknown {
   if (received.length > joinBytesMax) return undefined
   try {
@@ -136,7 +136,7 @@ function json(received: Uint8Array): unknown {
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-/** Names the field alone: the value may be a secret. */
+/** Names only the field, because the value may be a secret. */
 function malformed(what: string, { issues }: z.ZodError): Malformed {
   const field = issues[0]?.path.join('.') ?? ''
   return {

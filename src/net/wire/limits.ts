@@ -1,10 +1,10 @@
 import { frameHeaderBytes } from './frame.ts'
 
-/** The lanes of both listeners and what each may carry. Sizes are of whole frames, in bytes. */
+/** The limits of one lane. Sizes are in bytes of whole frames. */
 export type LaneLimits = {
-  /** A larger frame closes the connection at the receiver; `send` refuses it. */
+  /** `send` refuses a larger frame, and a receiver closes the connection on one. */
   readonly frameBytesMax: number
-  /** While more than this waits in the socket's send buffer, `send` says false. */
+  /** `send` returns false while the socket's send buffer holds more than this. */
   readonly sendBufferBytesMax: number
   /** While this lane is unused, the named lane's traffic shows that the peer is alive. */
   readonly livenessLane?: string
@@ -12,14 +12,14 @@ export type LaneLimits = {
 
 const MiB = 1024 * 1024
 
-/** Bytes of a snapshot in one frame, and of a whole one. */
+/** Maximum size of a snapshot chunk, and of a whole snapshot. */
 export const snapshotChunkBytesMax = 1 * MiB
 export const snapshotBytesMax = 1024 * MiB
 
 /**
- * `ctl` carries what must not wait: votes, heartbeats, acknowledgements, reads, forming. `log` carries append requests and
- * proposals: a frame holds up to 1 MiB of entries and one more entry of up to 2 MiB. `bulk` carries snapshots, a chunk a
- * frame; little of it may lie in a send buffer, since all lanes share one way to the peer.
+ * - `ctl` carries latency-sensitive messages: votes, heartbeats, acknowledgements, reads and bootstrap.
+ * - `log` carries append requests and proposals. A frame holds up to 1 MiB of entries plus one entry of up to 2 MiB.
+ * - `bulk` carries snapshots, one chunk per frame. Its send buffer is small, because all lanes share one network path.
  */
 export const raftLanes = {
   ctl: { frameBytesMax: 4 * MiB, sendBufferBytesMax: 4 * MiB },
@@ -28,8 +28,8 @@ export const raftLanes = {
 } as const satisfies Record<string, LaneLimits>
 
 /**
- * `calls` carries forwarded calls and what comes back. `gossip` carries gossip, and little of it may wait: what is late is
- * worth less than what comes next.
+ * `calls` carries forwarded calls and their responses. `gossip` has a small send buffer, because a delayed message is
+ * worth less than the next one.
  */
 export const peerLanes = {
   calls: { frameBytesMax: 16 * MiB, sendBufferBytesMax: 32 * MiB },
@@ -37,12 +37,11 @@ export const peerLanes = {
 } as const satisfies Record<string, LaneLimits>
 
 /**
- * So many characters of one call's events may be on their way to a peer that has not said that they were taken. Whoever takes
- * them says so each time that it is half of it, so the number may not change without the wire's version.
+ * Flow control window: the characters of one call's events that may be unacknowledged. The receiver acknowledges every
+ * half window, so changing this needs a new wire version.
  */
 export const callWindowChars = MiB
 
-/** What is left for the payload of a frame. */
 export function payloadBytesMax(limits: LaneLimits): number {
   return limits.frameBytesMax - frameHeaderBytes
 }

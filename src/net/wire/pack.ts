@@ -3,22 +3,22 @@ import { unpackArray } from '../../std/message-pack.ts'
 import type { Malformed } from './frame.ts'
 
 /**
- * Payloads as MessagePack arrays of positional fields with additive tails: a reader takes the fields it knows and ignores
- * the rest. Foreign bytes are read by our own reader (std/message-pack).
+ * Payloads are MessagePack arrays of positional fields. New fields are appended, and a reader ignores those that it
+ * does not know. Received bytes are decoded by std/message-pack.ts.
  */
 export type PackedValue = null | boolean | number | string | Uint8Array | readonly PackedValue[]
 
 const packr = new Packr({ useRecords: false })
 
 const depthMax = 4
-/** Values in one payload, all levels together: what an array of nothing costs in memory is many times its bytes. */
+/** Maximum values per payload, at all levels. A decoded array of empty values takes many times its encoded size. */
 const valuesMax = 262_144
 
 export function pack(fields: readonly PackedValue[]): Uint8Array {
   return packr.pack(fields)
 }
 
-/** Byte fields are views of `payload`: copy what is kept (`copyBytes`). */
+/** Byte fields are views of `payload`. Use `copyBytes` to retain one. */
 export function unpack(payload: Uint8Array): readonly unknown[] | Malformed {
   const unpacked = unpackArray(payload, { depthMax, valuesMax })
   return 'flaw' in unpacked ? { malformed: `payload ${unpacked.flaw}` } : unpacked.values
@@ -29,7 +29,10 @@ export function copyBytes(view: Uint8Array): Uint8Array {
   return new Uint8Array(view)
 }
 
-/** Text for a field that holds so many characters: half a character would be replaced by three on its way. */
+/**
+ * Truncates text for a bounded field. A split surrogate pair is replaced here, because it could decode as three
+ * characters.
+ */
 export function cutText(text: string, charsMax: number): string {
   return Buffer.from(text.slice(0, charsMax)).toString()
 }
