@@ -17,7 +17,7 @@ import { parseSecrets } from '../net/identity/secret.ts'
 import type { Log } from '../std/log/log.ts'
 import { CallsLane, callsLaneDefaults } from '../mcp/forwarding/calls-lane.ts'
 import type { GossipDriver } from '../cluster/gossip-driver/gossip-driver.ts'
-import { livenessMs, Patience, peerHeartbeatMs } from '../net/peers/link-timeouts.ts'
+import { livenessMs, LinkTimeouts, peerHeartbeatMs } from '../net/peers/link-timeouts.ts'
 import type { Rpc } from '../net/peers/rpc.ts'
 import { PeerLinks } from '../mcp/forwarding/peer-links.ts'
 import type { ServeCalls } from '../mcp/forwarding/inbound-calls.ts'
@@ -88,12 +88,12 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     clock,
     log,
   })
-  const patience = new Patience({ self: node, clock })
+  const linkTimeouts = new LinkTimeouts({ self: node, clock })
   const transport = new WebSocketTransport({
     ...transportDefaults,
     heartbeatMs: peerHeartbeatMs,
     livenessMs,
-    livenessMsOf: (peer) => patience.livenessMs(peer),
+    livenessMsOf: (peer) => linkTimeouts.livenessMs(peer),
     listen: listenAddress(listen.peer),
     kind: 'peer',
     lanes: peerLanes,
@@ -127,7 +127,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const control = new LocalControl({ calls: [here.resumableCalls, asked, waiting], upstreams: here.upstreams })
   const { serve, notificationQueues } = here
   const limits = peerLanes.calls
-  const linkWaitMs = (other: NodeId): number => patience.linkWaitMs(other)
+  const linkWaitMs = (other: NodeId): number => linkTimeouts.linkWaitMs(other)
   const lane = new CallsLane({
     ...callsLaneDefaults,
     // Readiness depends on the consensus links, which can open before these.
@@ -193,7 +193,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const followStatus = (): void => {
     const { raft, reached } = consensus.status()
     mismatch.status(raft)
-    patience.follow(raft?.configuration ?? null, reached)
+    linkTimeouts.update(raft?.configuration ?? null, reached)
     const votersNow = `${raft?.configuration.voters.join()} ${raft?.configuration.votersOutgoing.join()}`
     if (votersNow !== voters) others.follow()
     voters = votersNow

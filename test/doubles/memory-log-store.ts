@@ -4,7 +4,7 @@ import type { Entry, HardState, Index } from '../../src/cluster/raft/entry.ts'
 import type { ClusterId, NodeId } from '../../src/model/ids.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 import type {
-  FormingPromise,
+  BootstrapPromise,
   LogBatch,
   LogStore,
   Quarantine,
@@ -20,7 +20,7 @@ import { settleNodeId } from '../../src/cluster/storage/node-id.ts'
 export class MemoryDisk {
   nodeId: NodeId | null = null
   generation = 0
-  promise: FormingPromise | null = null
+  promise: BootstrapPromise | null = null
   joined: ClusterId | null = null
   hardState: HardState = { term: 0, vote: null, commit: 0, isRecovering: false }
   snapshot: SnapshotMeta | null = null
@@ -114,7 +114,7 @@ export class MemoryLogStore implements LogStore {
     })
   }
 
-  writePromise(promise: FormingPromise): Promise<void> {
+  writePromise(promise: BootstrapPromise): Promise<void> {
     return this.#exclusively(() => {
       const { joined } = this.#disk
       assert(joined === null, () => `joined ${joined}, now to form ${promise.clusterId}`)

@@ -133,7 +133,7 @@ export class SimAutopilot {
     this.#cores.set(life, core)
     if (raft.role !== 'leader') {
       this.#signsMs.delete(life)
-      return core.rest()
+      return core.reset()
     }
     const nowMs = life.process.clock.monotonic()
     const gossip = this.#gossip(node)

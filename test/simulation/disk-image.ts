@@ -1,6 +1,6 @@
 import type { SnapshotMeta } from '../../src/cluster/raft/effects.ts'
 import type { Entry, HardState, Index, Term } from '../../src/cluster/raft/entry.ts'
-import type { FormingPromise, LogBatch, QuarantinedLog, StoredNode } from '../../src/cluster/storage/log-store.ts'
+import type { BootstrapPromise, LogBatch, QuarantinedLog, StoredNode } from '../../src/cluster/storage/log-store.ts'
 import type { ClusterId } from '../../src/model/ids.ts'
 import { mixBytes } from './streams.ts'
 
@@ -9,7 +9,7 @@ import { mixBytes } from './streams.ts'
  * by whole batches, when they are durable.
  */
 export class DiskImage {
-  promise: FormingPromise | null = null
+  promise: BootstrapPromise | null = null
   joined: ClusterId | null = null
   hardState: HardState = nothing
   snapshot: SnapshotMeta | null = null

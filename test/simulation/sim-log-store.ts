@@ -3,7 +3,7 @@ import type { Entry } from '../../src/cluster/raft/entry.ts'
 import { headKey, metaKey } from '../../src/cluster/storage/log-record.ts'
 import { RecordLogStore } from '../../src/cluster/storage/record-log-store.ts'
 import type {
-  FormingPromise,
+  BootstrapPromise,
   LogBatch,
   LogStore,
   Quarantine,
@@ -95,7 +95,7 @@ export class SimLogStore implements LogStore {
     this.#disk.promised = batch.hardState
   }
 
-  writePromise(promise: FormingPromise): Promise<void> {
+  writePromise(promise: BootstrapPromise): Promise<void> {
     this.#meaning = (image) => {
       if (image.promise !== null && image.promise.clusterId !== promise.clusterId)
         this.#broken(`promises ${promise.clusterId} after ${image.promise.clusterId}`)
@@ -172,7 +172,7 @@ export class SimLogStore implements LogStore {
 }
 
 /** What forming leaves on the disk of a founder. */
-export async function foundOn(disk: SimDisk, promise: FormingPromise, batch: LogBatch): Promise<void> {
+export async function foundOn(disk: SimDisk, promise: BootstrapPromise, batch: LogBatch): Promise<void> {
   const clock = { now: () => 0, monotonic: () => 0, after: () => ({ cancel: () => undefined }) }
   const store = makeStore(ioAtOnce, { disk, clock, landed: () => () => undefined })
   await store.open({ nodeId: disk.node })

@@ -2,7 +2,7 @@ import { changeConfiguration, isJoint } from '../raft/configuration.ts'
 import type { Configuration } from '../raft/configuration.ts'
 import { tallyVotes } from '../raft/quorum.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { HealthRecord } from './health.ts'
+import { HealthHistory } from './health.ts'
 import type { Health } from './health.ts'
 import { deadLearnerMs, votersLeftMin } from './limits.ts'
 import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Verdict } from './observation.ts'
@@ -17,24 +17,24 @@ import type { AutopilotOptions, Decision, Hold, HoldKind, Observation, Verdict }
  */
 export class Autopilot {
   readonly #options: AutopilotOptions
-  readonly #health = new HealthRecord()
+  readonly #health = new HealthHistory()
 
   constructor(options: AutopilotOptions) {
     this.#options = options
   }
 
   observe(observation: Observation): Verdict {
-    return new Deliberation(this.#options, observation, this.#health.look(observation)).verdict()
+    return new Evaluation(this.#options, observation, this.#health.observe(observation)).verdict()
   }
 
   /** Discards the health history, because this node is not the leader. */
-  rest(): void {
+  reset(): void {
     this.#health.forget()
   }
 }
 
 /** The evaluation of one observation. */
-class Deliberation {
+class Evaluation {
   readonly #options: AutopilotOptions
   readonly #observation: Observation
   readonly #healths: ReadonlyMap<NodeId, Health>
@@ -54,25 +54,25 @@ class Deliberation {
   }
 
   verdict(): Verdict {
-    const decision = this.#isFree() ? this.#decide() : null
+    const decision = this.#canDecide() ? this.#decide() : null
     const { voters } = this.#configuration
-    const sound = voters.filter((voter) => this.#of(voter).trouble === null).length
-    const failureTolerance = Math.max(0, sound - majorityOf(voters.length))
+    const healthy = voters.filter((voter) => this.#healthOf(voter).problem === null).length
+    const failureTolerance = Math.max(0, healthy - majorityOf(voters.length))
     // Autopilot never demotes, so the target is never below the current count.
     const voterTarget = Math.max(this.#target, oddUpTo(voters.length))
     return { voterTarget, failureTolerance, decision, holds: this.#holds }
   }
 
   /** Whether this node may make a change now. */
-  #isFree(): boolean {
+  #canDecide(): boolean {
     const { raft } = this.#observation
     if (isJoint(this.#configuration) || !raft.isConfigurationCommitted) {
       this.#hold('changing', null, 'a membership change is in progress')
       return false
     }
-    const { trouble } = this.#of(raft.id)
-    if (trouble === null) return true
-    this.#hold('not-fit', raft.id, `${raft.id} ${trouble}: deferring to the next leader`)
+    const { problem } = this.#healthOf(raft.id)
+    if (problem === null) return true
+    this.#hold('not-fit', raft.id, `${raft.id} ${problem}: deferring to the next leader`)
     return false
   }
 
@@ -92,7 +92,7 @@ class Deliberation {
     const { voters } = this.#configuration
     const span = seconds(this.#options.deadVoterMs)
     for (const node of voters) {
-      if (!this.#of(node).isDead) continue
+      if (!this.#healthOf(node).isDead) continue
       if (this.#isAwaited(node)) {
         const way = `if it does not return: quorate node remove ${node}`
         this.#hold('awaited', node, `${node} is down but drained, so it is expected back; ${way}`)
@@ -129,11 +129,11 @@ class Deliberation {
   }
 
   #isReady(learner: NodeId): boolean {
-    const { isDead, trouble } = this.#of(learner)
+    const { isDead, problem } = this.#healthOf(learner)
     const { stabilizationMs } = this.#options
     if (isDead || this.#leaves(learner)) return false
-    if (this.#isSteady(learner)) return true
-    if (trouble !== null) this.#hold('not-sound', learner, `${learner} stays a learner for now: it ${trouble}`)
+    if (this.#isStable(learner)) return true
+    if (problem !== null) this.#hold('not-sound', learner, `${learner} stays a learner for now: it ${problem}`)
     else {
       const span = seconds(stabilizationMs)
       this.#hold('not-steady', learner, `${learner} stays a learner until it has been healthy for ${span}`)
@@ -142,7 +142,7 @@ class Deliberation {
   }
 
   #removalOfLearner(): Decision | null {
-    const isForgotten = (node: NodeId): boolean => this.#isGone(node) && this.#of(node).deadMs >= deadLearnerMs
+    const isForgotten = (node: NodeId): boolean => this.#isGone(node) && this.#healthOf(node).deadMs >= deadLearnerMs
     const node = this.#configuration.learners.find(isForgotten)
     if (node === undefined) return null
     return this.#safe({ kind: 'remove', node, why: `the learner has been dead for ${seconds(deadLearnerMs)}` })
@@ -152,7 +152,7 @@ class Deliberation {
   #safe(decision: Decision): Decision | null {
     const changed = changeConfiguration(this.#configuration, decision)
     const votes = new Map<NodeId, boolean>()
-    for (const [node] of this.#healths) if (this.#isSteady(node)) votes.set(node, true)
+    for (const [node] of this.#healths) if (this.#isStable(node)) votes.set(node, true)
     if (changed !== undefined && tallyVotes(changed, votes) === 'won') return decision
     const { kind, node } = decision
     const undone = `${node} is not ${kind === 'promote' ? 'promoted' : 'removed'}`
@@ -160,17 +160,17 @@ class Deliberation {
     return null
   }
 
-  #isSteady(node: NodeId): boolean {
-    const { trouble, soundMs } = this.#of(node)
-    return trouble === null && soundMs >= this.#options.stabilizationMs
+  #isStable(node: NodeId): boolean {
+    const { problem, healthyMs } = this.#healthOf(node)
+    return problem === null && healthyMs >= this.#options.stabilizationMs
   }
 
   #isLongDead(node: NodeId): boolean {
-    return this.#isGone(node) && this.#of(node).deadMs >= this.#options.deadVoterMs
+    return this.#isGone(node) && this.#healthOf(node).deadMs >= this.#options.deadVoterMs
   }
 
   #isGone(node: NodeId): boolean {
-    return this.#of(node).isDead && !this.#isAwaited(node)
+    return this.#healthOf(node).isDead && !this.#isAwaited(node)
   }
 
   #isAwaited(node: NodeId): boolean {
@@ -181,7 +181,7 @@ class Deliberation {
     return this.#observation.draining.get(node) === 'leave'
   }
 
-  #of(node: NodeId): Health {
+  #healthOf(node: NodeId): Health {
     return this.#healths.get(node) ?? unseen
   }
 
@@ -190,7 +190,7 @@ class Deliberation {
   }
 }
 
-const unseen: Health = { trouble: 'is not a member', isDead: false, soundMs: 0, deadMs: 0 }
+const unseen: Health = { problem: 'is not a member', isDead: false, healthyMs: 0, deadMs: 0 }
 
 function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1

@@ -1,14 +1,14 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { Term } from '../raft/entry.ts'
 import type { Configuration } from '../raft/configuration.ts'
-import { blindMs, lagEntriesMax } from './limits.ts'
+import { observationGapMsMax, lagEntriesMax } from './limits.ts'
 import type { Observation } from './observation.ts'
 
 /** A member's health, and how long it has lasted without interruption. An unhealthy member is not necessarily dead. */
 export type Health = {
   /** Why it is unhealthy, as the rest of a sentence that starts with its id. Null if healthy. */
-  readonly trouble: string | null
-  readonly soundMs: number
+  readonly problem: string | null
+  readonly healthyMs: number
   /** Gossip does not consider it live, and the Raft leader does not hear from it. */
   readonly isDead: boolean
   readonly deadMs: number
@@ -18,38 +18,38 @@ export type Health = {
  * Tracks how long each member has been healthy or dead. The history resets on a new term or after a pause, because this
  * node did not observe what happened in between.
  */
-export class HealthRecord {
-  readonly #soundSinceMs = new Map<NodeId, number>()
+export class HealthHistory {
+  readonly #healthySinceMs = new Map<NodeId, number>()
   readonly #deadSinceMs = new Map<NodeId, number>()
   #term: Term = 0
-  #lookedAtMs = -Infinity
+  #observedAtMs = -Infinity
 
   /** Returns the health of every member, including this node. */
-  look(observation: Observation): ReadonlyMap<NodeId, Health> {
+  observe(observation: Observation): ReadonlyMap<NodeId, Health> {
     const { nowMs, raft } = observation
-    if (raft.term !== this.#term || nowMs - this.#lookedAtMs > blindMs) this.forget()
+    if (raft.term !== this.#term || nowMs - this.#observedAtMs > observationGapMsMax) this.forget()
     this.#term = raft.term
-    this.#lookedAtMs = nowMs
+    this.#observedAtMs = nowMs
     const members = membersOf(raft.configuration)
-    for (const since of [this.#soundSinceMs, this.#deadSinceMs]) {
+    for (const since of [this.#healthySinceMs, this.#deadSinceMs]) {
       for (const node of since.keys()) if (!members.includes(node)) since.delete(node)
     }
     return new Map(members.map((node) => [node, this.#health(node, observation)]))
   }
 
   forget(): void {
-    this.#soundSinceMs.clear()
+    this.#healthySinceMs.clear()
     this.#deadSinceMs.clear()
   }
 
   #health(node: NodeId, observation: Observation): Health {
     const { nowMs } = observation
-    const trouble = troubleOf(node, observation)
+    const problem = problemOf(node, observation)
     const isDead = isDeadToBoth(node, observation)
     return {
-      trouble,
+      problem,
       isDead,
-      soundMs: lasting(this.#soundSinceMs, { node, holds: trouble === null, nowMs }),
+      healthyMs: lasting(this.#healthySinceMs, { node, holds: problem === null, nowMs }),
       deadMs: lasting(this.#deadSinceMs, { node, holds: isDead, nowMs }),
     }
   }
@@ -71,7 +71,7 @@ function lasting(sinceMs: Map<NodeId, number>, { node, holds, nowMs }: Lasting):
   return nowMs - since
 }
 
-function troubleOf(node: NodeId, { raft, gossip, draining }: Observation): string | null {
+function problemOf(node: NodeId, { raft, gossip, draining }: Observation): string | null {
   if (draining.has(node)) return 'is draining'
   if (node === raft.id) return raft.isRecovering ? recovering : null
   const status = gossip.get(node)

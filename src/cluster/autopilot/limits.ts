@@ -5,4 +5,4 @@ export const votersLeftMin = 3
 /** A dead learner is removed after this time. It is long because a learner costs little and may return. */
 export const deadLearnerMs = 24 * 3_600_000
 /** A longer gap between observations resets the health history. */
-export const blindMs = 10_000
+export const observationGapMsMax = 10_000

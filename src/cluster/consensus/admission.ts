@@ -16,14 +16,14 @@ export function admitPeer(options: {
   /** The cluster that this node is joining, while it has no log. */
   readonly joined: ClusterId | null
   /** This node has no `cluster.bootstrapExpect`, so no peer may count it as an initial voter. */
-  readonly neverForms: boolean
+  readonly neverBootstraps: boolean
   readonly leader: NodeId | null
   /** Whether the configuration is committed. Until then, no peer is told that it was removed. */
   readonly isCommitted: boolean
   readonly clusterName: string
 }): OperatingError | null {
   const { hello, configuration, leader, isCommitted, clusterName } = options
-  if (configuration === null) return admitToNobody(options)
+  if (configuration === null) return admitWithoutLog(options)
   if (!isMember(configuration, hello.node)) {
     if (hello.clusterId === null) {
       return new OperatingError(
@@ -46,14 +46,14 @@ export function admitPeer(options: {
 }
 
 /** Admission by a node that has no log yet. */
-function admitToNobody({
+function admitWithoutLog({
   hello,
   joined,
-  neverForms,
+  neverBootstraps,
 }: {
   hello: PeerHello
   joined: ClusterId | null
-  neverForms: boolean
+  neverBootstraps: boolean
 }): OperatingError | null {
   if (joined !== null && hello.clusterId !== null && hello.clusterId !== joined) {
     return new OperatingError(
@@ -61,7 +61,7 @@ function admitToNobody({
       `this node has joined cluster ${joined}, but node ${hello.node} belongs to ${hello.clusterId}`,
     )
   }
-  if (!neverForms || hello.clusterId !== null) return null
+  if (!neverBootstraps || hello.clusterId !== null) return null
   return new OperatingError(
     'denied',
     `node ${hello.node} belongs to no cluster yet, and this node can only join an existing cluster`,

@@ -1,13 +1,13 @@
 import { unreachable } from '../../std/assert.ts'
 import { compareIds, isNodeId } from '../../model/ids.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import type { FormingMessage } from './bootstrap-messages.ts'
+import type { BootstrapMessage } from './bootstrap-messages.ts'
 import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { cutText, isText, pack, unpack } from '../../net/wire/pack.ts'
 
 /** Encodes bootstrap messages. Decoding guarantees that voters are sorted and unique, and that texts are bounded. */
-export function encodeFormingMessage(message: FormingMessage): { type: number; payload: Uint8Array } {
+export function encodeBootstrapMessage(message: BootstrapMessage): { type: number; payload: Uint8Array } {
   const type = frameTypes[message.kind]
   switch (message.kind) {
     case 'form-propose':
@@ -22,7 +22,7 @@ export function encodeFormingMessage(message: FormingMessage): { type: number; p
   }
 }
 
-export function decodeFormingMessage(type: number, payload: Uint8Array): FormingMessage | Malformed {
+export function decodeBootstrapMessage(type: number, payload: Uint8Array): BootstrapMessage | Malformed {
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [first, second] = fields

@@ -2,11 +2,11 @@ import type { Configuration } from '../raft/configuration.ts'
 import type { HardState } from '../raft/entry.ts'
 import type { StoredNode } from '../storage/log-store.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
-import type { FormingMessage } from './bootstrap-messages.ts'
+import type { BootstrapMessage } from './bootstrap-messages.ts'
 import type { ConsensusEvents } from './consensus.ts'
-import { formedBy, formedIn } from './first-entry.ts'
-import { Forming } from './bootstrap.ts'
-import type { FormingEvent } from './bootstrap.ts'
+import { configurationOfEntry, initialConfiguration } from './first-entry.ts'
+import { Bootstrap } from './bootstrap.ts'
+import type { BootstrapEvent } from './bootstrap.ts'
 import type { LogWriter } from './log-writer.ts'
 import type { Recovered } from './recovery.ts'
 
@@ -15,18 +15,18 @@ import type { Recovered } from './recovery.ts'
  * node that lost its log proposes no cluster, because it may have bootstrapped one already. It still honors its stored
  * promise or join.
  */
-export class Founding {
-  readonly #options: FoundingOptions
-  readonly #forming: Forming
+export class BootstrapDriver {
+  readonly #options: BootstrapDriverOptions
+  readonly #core: Bootstrap
   #formed: Configuration | null
   #waitingFor: string | null = null
 
   /** Throws `storage-failed` if the log belongs to a different cluster than the data directory. */
-  constructor(options: FoundingOptions) {
+  constructor(options: BootstrapDriverOptions) {
     const { stored, recovered, bootstrapExpect, newClusterId } = options
     this.#options = options
-    this.#formed = formedIn({ ...stored, ...recovered })
-    this.#forming = new Forming({
+    this.#formed = initialConfiguration({ ...stored, ...recovered })
+    this.#core = new Bootstrap({
       self: stored.nodeId,
       bootstrapExpect,
       isLogLost: this.#formed === null && stored.joined === null && recovered.hardState.isRecovering,
@@ -43,11 +43,11 @@ export class Founding {
   }
 
   get promised(): ClusterId | null {
-    return this.#forming.promised
+    return this.#core.promised
   }
 
   get joined(): ClusterId | null {
-    return this.#forming.joined
+    return this.#core.joined
   }
 
   /** What this node is waiting for while it has no log, as a sentence. */
@@ -61,15 +61,15 @@ export class Founding {
     this.#perform()
   }
 
-  step(event: FormingEvent): void {
-    this.#forming.step(event)
+  step(event: BootstrapEvent): void {
+    this.#core.step(event)
     this.#perform()
   }
 
   /** Recomputes `waitingFor`, and reports it if it changed. */
-  showWaiting(): void {
+  updateWaitingFor(): void {
     const { hasLog, log, changed } = this.#options
-    const waitingFor = this.joined !== null && hasLog() ? null : this.#forming.waitingFor()
+    const waitingFor = this.joined !== null && hasLog() ? null : this.#core.waitingFor()
     if (waitingFor === this.#waitingFor) return
     this.#waitingFor = waitingFor
     if (waitingFor !== null) log('info', 'forming-waits', { waitingFor })
@@ -77,7 +77,7 @@ export class Founding {
   }
 
   #perform(): void {
-    const { persistPromise, form, persistJoined, send, notices } = this.#forming.take()
+    const { persistPromise, form, persistJoined, send, notices } = this.#core.take()
     const { writer, startRaft, recovered, log } = this.#options
     for (const { event, fields } of notices) log('warn', event, fields)
     for (const { to, message } of send) this.#options.send(to, message)
@@ -89,12 +89,12 @@ export class Founding {
     }
     if (form !== null) {
       const { entry } = form
-      const hardState = formingHardState(form.hardState, recovered.hardState)
+      const hardState = bootstrapHardState(form.hardState, recovered.hardState)
       const batch = { hardState, install: null, compact: null, truncateFrom: null, entries: [entry], sync: true }
       writer.perform(
         (store) => store.write(batch),
         () => {
-          const formed = formedBy(entry)
+          const formed = configurationOfEntry(entry)
           this.#formed = formed
           log('info', 'cluster-formed', { clusterId: formed.clusterId, voters: formed.voters })
           startRaft({ snapshot: null, entries: [entry], hardState })
@@ -112,22 +112,22 @@ export class Founding {
         },
       )
     }
-    this.showWaiting()
+    this.updateWaitingFor()
   }
 }
 
 /** Entry 1 is identical on all nodes, but writing it must not reset the term and vote of a node that lost its log. */
-function formingHardState(first: HardState, { term, vote, isRecovering }: HardState): HardState {
+function bootstrapHardState(first: HardState, { term, vote, isRecovering }: HardState): HardState {
   return isRecovering ? { ...first, term: Math.max(first.term, term), vote, isRecovering } : first
 }
 
-export type FoundingOptions = {
+export type BootstrapDriverOptions = {
   readonly stored: StoredNode
   readonly recovered: Recovered
   readonly bootstrapExpect: number | null
   readonly newClusterId: ClusterId
   readonly writer: LogWriter
-  readonly send: (to: NodeId, message: FormingMessage) => void
+  readonly send: (to: NodeId, message: BootstrapMessage) => void
   readonly startRaft: (recovered: Recovered) => void
   readonly hasLog: () => boolean
   readonly changed: () => void

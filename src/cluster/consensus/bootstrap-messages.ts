@@ -4,7 +4,7 @@ import type { ClusterId, NodeId } from '../../model/ids.ts'
  * The bootstrap protocol (see bootstrap.ts). The lowest id proposes, and each voter responds once its promise is
  * durable. `formed` announces that all have promised, so entry 1 may be written.
  */
-export type FormingMessage =
+export type BootstrapMessage =
   | { readonly kind: 'form-propose'; readonly clusterId: ClusterId; readonly voters: readonly NodeId[] }
   | { readonly kind: 'form-promised'; readonly clusterId: ClusterId }
   /** `why` is a sentence for the operator. */

@@ -1,10 +1,10 @@
 import { assert, unreachable } from '../../std/assert.ts'
 import { encodeConfiguration, makeConfiguration } from '../raft/configuration.ts'
 import type { Entry, HardState } from '../raft/entry.ts'
-import type { FormingPromise } from '../storage/log-store.ts'
+import type { BootstrapPromise } from '../storage/log-store.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../model/ids.ts'
-import type { FormingMessage } from './bootstrap-messages.ts'
+import type { BootstrapMessage } from './bootstrap-messages.ts'
 
 /**
  * The bootstrap core, which creates a cluster. It does no I/O: events go in, and effects come out.
@@ -17,20 +17,20 @@ import type { FormingMessage } from './bootstrap-messages.ts'
  * existing cluster has refused it, it bootstraps no other. Otherwise wiped voters could create an empty cluster next to
  * the remains of their old one.
  */
-export class Forming {
-  readonly #options: FormingOptions
-  readonly #peers = new Map<NodeId, FormingPeer>()
+export class Bootstrap {
+  readonly #options: BootstrapOptions
+  readonly #peers = new Map<NodeId, BootstrapPeer>()
   /** Peers that confirmed a durable promise on their current connection. The proposer counts them. */
   readonly #answered = new Set<NodeId>()
   /** An existing cluster with this name, and its member that refused this node. */
-  #other: { readonly peer: NodeId; readonly clusterId: ClusterId } | null = null
+  #existingCluster: { readonly peer: NodeId; readonly clusterId: ClusterId } | null = null
   /** Durable from the state `promised` on. Never changes once set. */
-  #promise: FormingPromise | null
+  #promise: BootstrapPromise | null
   #joined: ClusterId | null
   #state: 'alone' | 'promising' | 'promised' | 'forming' | 'formed' | 'joining' | 'joined'
-  #effects: { -readonly [Key in keyof FormingEffects]: FormingEffects[Key] } = noEffects()
+  #effects: { -readonly [Key in keyof BootstrapEffects]: BootstrapEffects[Key] } = noEffects()
 
-  constructor(options: FormingOptions) {
+  constructor(options: BootstrapOptions) {
     const { promise, joined, formed } = options
     this.#options = options
     this.#promise = promise
@@ -55,7 +55,7 @@ export class Forming {
     return this.#joined
   }
 
-  step(event: FormingEvent): void {
+  step(event: BootstrapEvent): void {
     switch (event.kind) {
       case 'peer-opened':
         return this.#peerOpened(event)
@@ -64,30 +64,30 @@ export class Forming {
         this.#answered.delete(event.peer)
         return undefined
       case 'denied':
-        this.#other = event
+        this.#existingCluster = event
         return undefined
       case 'message':
         return this.#receive(event.from, event.message)
       case 'promise-durable':
         assert(this.#state === 'promising', 'a promise that was not asked for became durable')
         this.#state = 'promised'
-        return this.#speak()
+        return this.#announce()
       case 'formed-durable':
         assert(this.#state === 'forming', 'entry 1 became durable unasked')
         this.#state = 'formed'
-        return this.#speak()
+        return this.#announce()
       case 'joined-durable':
         assert(this.#state === 'joining', 'a cluster was joined unasked')
         this.#state = 'joined'
         return undefined
       case 'tick':
-        return this.#state === 'formed' ? undefined : this.#speak()
+        return this.#state === 'formed' ? undefined : this.#announce()
       default:
         return unreachable(event)
     }
   }
 
-  take(): FormingEffects {
+  take(): BootstrapEffects {
     const effects = this.#effects
     this.#effects = noEffects()
     return effects
@@ -112,36 +112,36 @@ export class Forming {
       const others = promise.voters.filter((id) => id !== self && !this.#answered.has(id))
       if (this.#state === 'forming' || others.length === 0) return `${agreed}; persisting it`
       const whom = this.#isProposer(promise) ? `the promise of ${others.join(', ')}` : `${promise.voters[0]} to form it`
-      const away = others.filter((id) => !this.#peers.has(id))
-      const absent = away.length === 0 ? '' : ` (not connected: ${away.join(', ')})`
+      const disconnected = others.filter((id) => !this.#peers.has(id))
+      const absent = disconnected.length === 0 ? '' : ` (not connected: ${disconnected.join(', ')})`
       return `${agreed}; waiting for ${whom}${absent}`
     }
     if (bootstrapExpect === null) {
       return `waiting to join a cluster (cluster.bootstrapExpect is not set): start this node with a join token ("quorate token create"), or run "quorate raft add-learner ${self}" on a member`
     }
-    if (this.#other !== null) {
-      const { peer, clusterId } = this.#other
+    if (this.#existingCluster !== null) {
+      const { peer, clusterId } = this.#existingCluster
       return `cluster ${clusterId} (member: ${peer}) already has this name, so ${self} will not bootstrap another; run "quorate raft add-learner ${self} --promote" on a member, or abandon that cluster by stopping its nodes and restarting ${self}`
     }
-    const here = this.#founders()
-    const count = `${here.length} of ${bootstrapExpect} nodes are connected: ${here.join(', ')}`
-    if (here.length < bootstrapExpect) return `${count}; waiting for ${bootstrapExpect - here.length} more`
-    return `${count}; waiting for ${here[0]} to propose the cluster`
+    const connected = this.#unboundNodes()
+    const count = `${connected.length} of ${bootstrapExpect} nodes are connected: ${connected.join(', ')}`
+    if (connected.length < bootstrapExpect) return `${count}; waiting for ${bootstrapExpect - connected.length} more`
+    return `${count}; waiting for ${connected[0]} to propose the cluster`
   }
 
-  #peerOpened(event: FormingEvent & { kind: 'peer-opened' }): void {
+  #peerOpened(event: BootstrapEvent & { kind: 'peer-opened' }): void {
     const { peer, clusterId, promised } = event
-    if (!this.#peers.has(peer) && this.#peers.size >= formingPeersMax) {
-      this.#notice('forming-peer-ignored', { peer, limit: formingPeersMax })
+    if (!this.#peers.has(peer) && this.#peers.size >= bootstrapPeersMax) {
+      this.#notice('forming-peer-ignored', { peer, limit: bootstrapPeersMax })
       return
     }
     this.#peers.set(peer, { clusterId, promised, why: null })
     // That member has been wiped since, so its cluster was abandoned.
-    if (this.#other?.peer === peer && clusterId === null && promised === null) this.#other = null
+    if (this.#existingCluster?.peer === peer && clusterId === null && promised === null) this.#existingCluster = null
     if (this.#state === 'promised' && clusterId === this.#clusterId()) this.#form()
     else if (this.#state === 'alone' && clusterId !== null) this.#join(clusterId)
     else if (this.#state === 'alone') this.#advance()
-    else this.#speakTo(peer)
+    else this.#announceTo(peer)
   }
 
   /** An existing cluster has admitted this node, which implies that its configuration lists it. */
@@ -154,26 +154,26 @@ export class Forming {
   /** Makes the promise once all initial voters are connected, if this node has the lowest id. */
   #advance(): void {
     const { self, bootstrapExpect, isLogLost, newClusterId } = this.#options
-    if (this.#state !== 'alone' || bootstrapExpect === null || isLogLost || this.#other !== null) return
-    const founders = this.#founders()
-    if (founders.length < bootstrapExpect || founders[0] !== self) return
-    this.#makePromise({ clusterId: newClusterId, voters: founders.slice(0, bootstrapExpect) })
+    if (this.#state !== 'alone' || bootstrapExpect === null || isLogLost || this.#existingCluster !== null) return
+    const candidates = this.#unboundNodes()
+    if (candidates.length < bootstrapExpect || candidates[0] !== self) return
+    this.#makePromise({ clusterId: newClusterId, voters: candidates.slice(0, bootstrapExpect) })
   }
 
   /** This node and the connected peers that are bound to no cluster, sorted by id. */
-  #founders(): NodeId[] {
+  #unboundNodes(): NodeId[] {
     const free = [...this.#peers].filter(([, { clusterId, promised }]) => clusterId === null && promised === null)
     return [this.#options.self, ...free.map(([id]) => id)].sort(compareIds)
   }
 
-  #makePromise(promise: FormingPromise): void {
+  #makePromise(promise: BootstrapPromise): void {
     this.#promise = promise
     this.#state = 'promising'
     this.#effects.persistPromise = promise
     for (const peer of this.#peers.values()) peer.why = null
   }
 
-  #receive(from: NodeId, message: FormingMessage): void {
+  #receive(from: NodeId, message: BootstrapMessage): void {
     const peer = this.#peers.get(from)
     if (peer === undefined) return undefined
     switch (message.kind) {
@@ -182,7 +182,7 @@ export class Forming {
       case 'form-promised':
         if (this.#promise?.clusterId !== message.clusterId) return undefined
         this.#answered.add(from)
-        return this.#state === 'formed' ? this.#speakTo(from) : this.#formWhenAllAnswered()
+        return this.#state === 'formed' ? this.#announceTo(from) : this.#formWhenAllAnswered()
       case 'form-refused':
         if (peer.why === message.why) return undefined
         peer.why = message.why
@@ -195,7 +195,7 @@ export class Forming {
     }
   }
 
-  #answerProposal(from: NodeId, proposal: FormingPromise): void {
+  #answerProposal(from: NodeId, proposal: BootstrapPromise): void {
     const why = this.#objection(from, proposal)
     if (why !== null) {
       this.#send(from, { kind: 'form-refused', why })
@@ -203,12 +203,12 @@ export class Forming {
     } else if (this.#state === 'alone') {
       this.#makePromise({ clusterId: proposal.clusterId, voters: proposal.voters })
     } else {
-      this.#speakTo(from)
+      this.#announceTo(from)
     }
   }
 
   /** Why this node cannot promise the proposal. Null if it can, or already has. */
-  #objection(from: NodeId, { clusterId, voters }: FormingPromise): string | null {
+  #objection(from: NodeId, { clusterId, voters }: BootstrapPromise): string | null {
     const { self, bootstrapExpect, isLogLost, formed } = this.#options
     const promise = this.#promise
     const joined = this.#joined
@@ -219,7 +219,8 @@ export class Forming {
     }
     if (isLogLost) return `the log of ${self} is lost, and it may have formed another cluster`
     if (bootstrapExpect === null) return `${self} has no cluster.bootstrapExpect and never forms a cluster`
-    if (this.#other !== null) return `${self} was refused by ${this.#other.peer}, a member of an existing cluster`
+    if (this.#existingCluster !== null)
+      return `${self} was refused by ${this.#existingCluster.peer}, a member of an existing cluster`
     if (voters.length !== bootstrapExpect)
       return `${from} proposes a cluster of ${voters.length}, but ${self} has cluster.bootstrapExpect ${bootstrapExpect}; use the same value on every node`
     const isOrdered = voters.every((id, at) => at === 0 || compareIds(voters[at - 1] ?? '', id) < 0)
@@ -240,16 +241,16 @@ export class Forming {
   #form(): void {
     assert(this.#promise !== null, 'only what was promised is formed')
     this.#state = 'forming'
-    this.#effects.form = firstOf(this.#promise)
+    this.#effects.form = initialLog(this.#promise)
   }
 
   /** Sends the current state to every peer. Messages are repeated because they may be lost. */
-  #speak(): void {
+  #announce(): void {
     this.#formWhenAllAnswered()
-    for (const peer of this.#peers.keys()) this.#speakTo(peer)
+    for (const peer of this.#peers.keys()) this.#announceTo(peer)
   }
 
-  #speakTo(to: NodeId): void {
+  #announceTo(to: NodeId): void {
     const { self } = this.#options
     const promise = this.#promise
     const peer = this.#peers.get(to)
@@ -273,7 +274,7 @@ export class Forming {
     assert(to !== self, 'a node is no peer of itself')
   }
 
-  #isProposer(promise: FormingPromise): boolean {
+  #isProposer(promise: BootstrapPromise): boolean {
     return promise.voters[0] === this.#options.self
   }
 
@@ -283,23 +284,23 @@ export class Forming {
     return clusterId
   }
 
-  #send(to: NodeId, message: FormingMessage): void {
+  #send(to: NodeId, message: BootstrapMessage): void {
     this.#effects.send = [...this.#effects.send, { to, message }]
   }
 
-  #notice(event: string, fields: FormingNotice['fields']): void {
+  #notice(event: string, fields: BootstrapNotice['fields']): void {
     this.#effects.notices = [...this.#effects.notices, { event, fields }]
   }
 }
 
-export type FormingOptions = {
+export type BootstrapOptions = {
   readonly self: NodeId
   /** The number of initial voters. Null: this node never bootstraps. */
   readonly bootstrapExpect: number | null
   /** Corruption destroyed the whole log. This node proposes no cluster, because it may have bootstrapped one. */
   readonly isLogLost: boolean
   /** `promise` and `joined` come from the data directory. */
-  readonly promise: FormingPromise | null
+  readonly promise: BootstrapPromise | null
   readonly joined: ClusterId | null
   /** The cluster of the existing log, if any. */
   readonly formed: ClusterId | null
@@ -307,7 +308,7 @@ export type FormingOptions = {
   readonly newClusterId: ClusterId
 }
 
-export type FormingEvent =
+export type BootstrapEvent =
   | {
       readonly kind: 'peer-opened'
       readonly peer: NodeId
@@ -318,7 +319,7 @@ export type FormingEvent =
   | { readonly kind: 'peer-closed'; readonly peer: NodeId }
   /** The peer, a member of that existing cluster, refused this node. */
   | { readonly kind: 'denied'; readonly peer: NodeId; readonly clusterId: ClusterId }
-  | { readonly kind: 'message'; readonly from: NodeId; readonly message: FormingMessage }
+  | { readonly kind: 'message'; readonly from: NodeId; readonly message: BootstrapMessage }
   /** These confirm the writes of `persistPromise`, `form` and `persistJoined`. */
   | { readonly kind: 'promise-durable' }
   | { readonly kind: 'formed-durable' }
@@ -327,41 +328,41 @@ export type FormingEvent =
   | { readonly kind: 'tick' }
 
 /** At most one of the three writes is requested at a time. The next follows only after its confirmation. */
-export type FormingEffects = {
-  readonly persistPromise: FormingPromise | null
-  readonly form: FormedLog | null
+export type BootstrapEffects = {
+  readonly persistPromise: BootstrapPromise | null
+  readonly form: InitialLog | null
   readonly persistJoined: ClusterId | null
-  readonly send: readonly { readonly to: NodeId; readonly message: FormingMessage }[]
-  readonly notices: readonly FormingNotice[]
+  readonly send: readonly { readonly to: NodeId; readonly message: BootstrapMessage }[]
+  readonly notices: readonly BootstrapNotice[]
 }
 
 /** A warning for the log. */
-export type FormingNotice = { readonly event: string; readonly fields: Readonly<Record<string, unknown>> }
+export type BootstrapNotice = { readonly event: string; readonly fields: Readonly<Record<string, unknown>> }
 
 /** What every initial voter writes, identical to the byte. */
-export type FormedLog = { readonly hardState: HardState; readonly entry: Entry }
+export type InitialLog = { readonly hardState: HardState; readonly entry: Entry }
 
 /** Exceeds the number of initial voters in any cluster. Further peers are ignored with a notice. */
-const formingPeersMax = 64
+const bootstrapPeersMax = 64
 
-type FormingPeer = {
+type BootstrapPeer = {
   readonly clusterId: ClusterId | null
   readonly promised: ClusterId | null
   /** Its reason for refusing, if it has refused. */
   why: string | null
 }
 
-function stateAtStart({ promise, joined, formed }: FormingOptions): 'alone' | 'promised' | 'formed' | 'joined' {
+function stateAtStart({ promise, joined, formed }: BootstrapOptions): 'alone' | 'promised' | 'formed' | 'joined' {
   if (formed !== null) return 'formed'
   if (promise !== null) return 'promised'
   return joined === null ? 'alone' : 'joined'
 }
 
-function noEffects(): FormingEffects {
+function noEffects(): BootstrapEffects {
   return { persistPromise: null, form: null, persistJoined: null, send: [], notices: [] }
 }
 
-function firstOf({ clusterId, voters }: FormingPromise): FormedLog {
+function initialLog({ clusterId, voters }: BootstrapPromise): InitialLog {
   const data = encodeConfiguration(makeConfiguration(clusterId, voters))
   return {
     hardState: { term: 1, vote: null, commit: 1, isRecovering: false },

@@ -17,7 +17,7 @@ export class DiskSpace {
   #spareBytes = 0
   #writtenBytes = 0
   #timer: Timer | undefined
-  #isAsking = false
+  #isMeasuring = false
   #isUnknown = false
   #ended = false
 
@@ -40,14 +40,14 @@ export class DiskSpace {
   }
 
   start(): void {
-    this.#ask()
+    this.#measure()
   }
 
   /** Records approximately how many bytes were written. */
   wrote(bytes: number): void {
     const { reserveBytes } = this.#options
     this.#writtenBytes += bytes
-    if (reserveBytes > 0 && this.#writtenBytes * 4 > reserveBytes) this.#ask()
+    if (reserveBytes > 0 && this.#writtenBytes * 4 > reserveBytes) this.#measure()
   }
 
   /** Whether a file of this size leaves at least half of the reserve free. */
@@ -61,24 +61,24 @@ export class DiskSpace {
     this.#timer?.cancel()
   }
 
-  #ask(): void {
-    if (this.#isAsking || this.#ended) return
-    this.#isAsking = true
+  #measure(): void {
+    if (this.#isMeasuring || this.#ended) return
+    this.#isMeasuring = true
     this.#writtenBytes = 0
     this.#timer?.cancel()
     const { clock, freeBytes } = this.#options
     void freeBytes()
       .then(
-        (free) => this.#told(free),
-        (error: unknown) => this.#notTold(error),
+        (free) => this.#onMeasured(free),
+        (error: unknown) => this.#onMeasureFailed(error),
       )
       .finally(() => {
-        this.#isAsking = false
-        if (!this.#ended) this.#timer = clock.after(freeSpaceIntervalMs, () => this.#ask())
+        this.#isMeasuring = false
+        if (!this.#ended) this.#timer = clock.after(freeSpaceIntervalMs, () => this.#measure())
       })
   }
 
-  #told(free: number): void {
+  #onMeasured(free: number): void {
     if (this.#ended) return
     const { reserveBytes, changed, log } = this.#options
     this.#free = free
@@ -96,7 +96,7 @@ export class DiskSpace {
     changed()
   }
 
-  #notTold(error: unknown): void {
+  #onMeasureFailed(error: unknown): void {
     if (this.#ended || this.#isUnknown) return
     this.#isUnknown = true
     this.#options.log('warn', 'disk-space-unknown', { error })

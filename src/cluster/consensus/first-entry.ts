@@ -10,12 +10,12 @@ import { OperatingError } from '../../model/operating-error.ts'
  */
 
 /** Null while there is no log. */
-export function formedIn(
+export function initialConfiguration(
   stored: Pick<StoredNode, 'entries' | 'snapshot' | 'promise' | 'joined'>,
 ): Configuration | null {
   const { entries, snapshot, promise, joined } = stored
   const [first] = entries
-  const configuration = snapshot?.configuration ?? (first === undefined ? null : formedBy(first))
+  const configuration = snapshot?.configuration ?? (first === undefined ? null : configurationOfEntry(first))
   const bound = promise?.clusterId ?? joined
   if (configuration !== null && bound !== null && bound !== configuration.clusterId) {
     throw new OperatingError(
@@ -26,7 +26,7 @@ export function formedIn(
   return configuration
 }
 
-export function formedBy(first: Entry): Configuration {
+export function configurationOfEntry(first: Entry): Configuration {
   const configuration = first.kind === 'configuration' ? decodeConfiguration(first.data) : undefined
   if (configuration !== undefined) return configuration
   throw new OperatingError(

@@ -37,7 +37,7 @@ export const learnedPeersMax = 256
 
 /** Status intervals: the minimum between changes, the interval while the log advances, and the idle refresh. */
 export const statusIntervalMs = 50
-export const statusMovedMs = 250
+export const statusProgressMs = 250
 export const statusRefreshMs = 1000
 
 /** Sync durations retained, and their window, which matches the lifetime of a gossiped report. */
@@ -57,18 +57,18 @@ export const untouchedShare = 0.5
 /** Duration of one scrub round over the log and snapshot: 1% per minute. */
 export const scrubRoundMs = 100 * 60_000
 /** The minimum delay between scrub slices, and the delay when writes are waiting. */
-export const scrubRestMs = 1000
+export const scrubDelayMs = 1000
 /** The delay between slices in the first round, whose size is not yet known. */
-export const scrubFirstRestMs = 10_000
+export const scrubFirstDelayMs = 10_000
 /** Maximum rewrites of the same entries before a clean round. The corrupt copy may take a while to disappear. */
-export const mendsMax = 10
+export const repairsMax = 10
 /** Maximum entries per repair write. */
-export const mendedEntriesMax = 256
+export const repairEntriesMax = 256
 
 /** Ticks per Raft heartbeat. */
 export const heartbeatTicks = 2
 /** Ticks between resends of bootstrap messages. */
-export const formingTicks = 10
+export const bootstrapResendTicks = 10
 
 /** Maximum proposals posted to the consensus thread that have not reached the loop. */
 export const portProposalsMax = 8192

@@ -13,13 +13,13 @@ import { SyncTimes } from './sync-times.ts'
 export class LogWriter {
   readonly #options: LogWriterOptions
   readonly #syncTimes: SyncTimes
-  #gathered: Persist[] = []
+  #queued: Persist[] = []
   /** Stays short, because each caller waits for one write before it queues another. */
   readonly #others: OtherWrite[] = []
-  #underWay: Promise<void> | undefined
+  #inFlight: Promise<void> | undefined
   /** Monotonic times at which the running write, and the oldest queued batch, were requested. */
-  #underWaySinceMs: number | null = null
-  #gatheredSinceMs: number | null = null
+  #inFlightSinceMs: number | null = null
+  #queuedSinceMs: number | null = null
   #ended = false
 
   constructor(options: LogWriterOptions) {
@@ -34,7 +34,7 @@ export class LogWriter {
 
   /** The age of the oldest unfinished write, or 0. */
   get oldestMs(): number {
-    return this.#underWaySinceMs === null ? 0 : this.#options.clock.monotonic() - this.#underWaySinceMs
+    return this.#inFlightSinceMs === null ? 0 : this.#options.clock.monotonic() - this.#inFlightSinceMs
   }
 
   /** The p99 duration of recent synced writes, or 0. */
@@ -43,25 +43,25 @@ export class LogWriter {
   }
 
   write(persist: Persist): void {
-    this.#gathered.push(persist)
-    if (persist.mustSync) this.#gatheredSinceMs ??= this.#options.clock.monotonic()
-    if (persist.mustSync && this.#underWay === undefined) this.#begin(() => this.#writeGathered())
+    this.#queued.push(persist)
+    if (persist.mustSync) this.#queuedSinceMs ??= this.#options.clock.monotonic()
+    if (persist.mustSync && this.#inFlight === undefined) this.#begin(() => this.#writeQueued())
   }
 
   /** Writes queued commit hints, which otherwise wait for the next synced batch. */
   writeHints(): void {
-    if (this.#gathered.length > 0 && this.#underWay === undefined) this.#begin(() => this.#writeGathered())
+    if (this.#queued.length > 0 && this.#inFlight === undefined) this.#begin(() => this.#writeQueued())
   }
 
   /** Queues a write other than a batch. It runs before the queued batches. */
   perform(write: OtherWrite['write'], done: OtherWrite['done']): void {
     this.#others.push({ write, done })
-    if (this.#underWay === undefined) this.#goOn()
+    if (this.#inFlight === undefined) this.#startNext()
   }
 
   /** Whether no queued batch affects the entries up to this index, so that the disk matches Raft's log there. */
   isSettled(upTo: Index): boolean {
-    return this.#gathered.every(({ install, compact, truncateFrom, entries }) => {
+    return this.#queued.every(({ install, compact, truncateFrom, entries }) => {
       const from = truncateFrom ?? entries[0]?.index ?? Infinity
       return install === null && compact === null && from > upTo
     })
@@ -70,21 +70,21 @@ export class LogWriter {
   /** Starts no further write, and resolves when the running one has finished. */
   async end(): Promise<void> {
     this.#ended = true
-    await this.#underWay
+    await this.#inFlight
   }
 
   #begin(work: () => Promise<void>, done: () => void = () => undefined): void {
-    if (!this.#ended) this.#underWay = this.#run(work, done)
+    if (!this.#ended) this.#inFlight = this.#run(work, done)
   }
 
   async #run(work: () => Promise<void>, done: () => void): Promise<void> {
     try {
       await work()
-      this.#underWay = undefined
-      this.#underWaySinceMs = null
+      this.#inFlight = undefined
+      this.#inFlightSinceMs = null
       if (!this.#ended) done()
       // Start any write that was queued meanwhile.
-      if (this.#underWay === undefined) this.#goOn()
+      if (this.#inFlight === undefined) this.#startNext()
     } catch (error) {
       if (this.#ended) return
       this.#ended = true
@@ -92,18 +92,18 @@ export class LogWriter {
     }
   }
 
-  #goOn(): void {
+  #startNext(): void {
     const other = this.#others.shift()
     if (other !== undefined) this.#begin(() => this.#timed(true, other.write), other.done)
-    else if (this.#mustWrite) this.#begin(() => this.#writeGathered())
+    else if (this.#mustWrite) this.#begin(() => this.#writeQueued())
   }
 
-  async #writeGathered(): Promise<void> {
+  async #writeQueued(): Promise<void> {
     for (let isDue = true; isDue && !this.#ended; isDue = this.#mustWrite && this.#others.length === 0) {
-      const persists = this.#gathered
-      this.#gathered = []
-      this.#underWaySinceMs = this.#gatheredSinceMs
-      this.#gatheredSinceMs = null
+      const persists = this.#queued
+      this.#queued = []
+      this.#inFlightSinceMs = this.#queuedSinceMs
+      this.#queuedSinceMs = null
       const batch = mergePersists(persists)
       await this.#timed(batch.sync, (store) => store.write(batch))
       this.#options.counters.appendedEntries += batch.entries.length
@@ -112,13 +112,13 @@ export class LogWriter {
   }
 
   get #mustWrite(): boolean {
-    return this.#gathered.some((persist) => persist.mustSync)
+    return this.#queued.some((persist) => persist.mustSync)
   }
 
   async #timed(isSynced: boolean, write: (store: LogStore) => Promise<void>): Promise<void> {
     const { store, clock, counters } = this.#options
     const startMs = clock.monotonic()
-    this.#underWaySinceMs ??= startMs
+    this.#inFlightSinceMs ??= startMs
     await write(store)
     counters.persistBatches += 1
     if (!isSynced) return

@@ -11,7 +11,7 @@ import type { SnapshotMessage } from './snapshot-codec.ts'
 import { admitPeer } from './admission.ts'
 import type { Consensus, ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import { DiskSpace } from './disk-space.ts'
-import { Founding } from './bootstrap-driver.ts'
+import { BootstrapDriver } from './bootstrap-driver.ts'
 import { Handover } from './handover.ts'
 import * as limits from './limits.ts'
 import { LogWriter } from './log-writer.ts'
@@ -41,7 +41,7 @@ export class ConsensusLoop implements Consensus {
   readonly #writer: LogWriter
   readonly #ticker: Ticker
   readonly #report: StatusReport
-  readonly #founding: Founding
+  readonly #bootstrap: BootstrapDriver
   readonly #handover: Handover
   readonly #removals: Removals
   readonly #denials = new Denials(() => this.#fail(removedError(this.#stored.nodeId)))
@@ -95,13 +95,13 @@ export class ConsensusLoop implements Consensus {
       log,
     })
     this.#quarantine = new QuarantineReport({ store, isRecovering: recovered.hardState.isRecovering, log })
-    this.#founding = new Founding({
+    this.#bootstrap = new BootstrapDriver({
       stored,
       recovered,
       bootstrapExpect: options.bootstrapExpect,
       newClusterId: ports.newClusterId,
       writer: this.#writer,
-      send: (to, message) => void (this.#ending === undefined && this.#links.sendForming(to, message)),
+      send: (to, message) => void (this.#ending === undefined && this.#links.sendBootstrap(to, message)),
       startRaft: (from) => this.#startRaft(from),
       hasLog: () => this.#configuration() !== null,
       changed: () => this.#report.changed(),
@@ -119,10 +119,10 @@ export class ConsensusLoop implements Consensus {
       log,
       opened: (peer, lane) => this.#guard(() => this.#laneOpened(peer, lane)),
       closed: (peer, lane) => this.#guard(() => this.#laneClosed(peer, lane)),
-      message: (message) => this.#guard(() => this.#raft?.tell({ kind: 'message', message })),
-      gone: (peer) => this.#guard(() => this.#raft?.tell({ kind: 'peer-gone', peer })),
+      message: (message) => this.#guard(() => this.#raft?.step({ kind: 'message', message })),
+      gone: (peer) => this.#guard(() => this.#raft?.step({ kind: 'peer-gone', peer })),
       snapshotMessage: (from, message) => this.#guard(() => this.#receiveSnapshot(from, message)),
-      formingMessage: (from, message) => this.#guard(() => this.#founding.step({ kind: 'message', from, message })),
+      bootstrapMessage: (from, message) => this.#guard(() => this.#bootstrap.step({ kind: 'message', from, message })),
       watermarks: (from, message) => this.#guard(() => this.#raft?.rollbacks.received(from, message)),
       denied: (peer, clusterId) => this.#guard(() => this.#denied(peer, clusterId)),
       fatal: (error) => this.#fail(error),
@@ -146,7 +146,7 @@ export class ConsensusLoop implements Consensus {
     }
     this.#guard(() => {
       this.#quarantine.start()
-      this.#founding.start()
+      this.#bootstrap.start()
       this.#ticker.start()
       this.#disk.start()
       this.#report.start()
@@ -156,22 +156,22 @@ export class ConsensusLoop implements Consensus {
 
   propose(id: ProposalId, content: ProposalContent): void {
     this.#counters.proposals += 1
-    if (this.#ending === undefined && this.#raft !== undefined) return this.#raft.tell({ kind: 'propose', id, content })
+    if (this.#ending === undefined && this.#raft !== undefined) return this.#raft.step({ kind: 'propose', id, content })
     this.#counters.refusals += 1
     return this.#events.refused(id, 'no-leader')
   }
 
   read(id: number): void {
-    if (this.#ending === undefined && this.#raft !== undefined) this.#raft.tell({ kind: 'read', id })
+    if (this.#ending === undefined && this.#raft !== undefined) this.#raft.step({ kind: 'read', id })
     else this.#events.readRefused(id)
   }
 
   transfer(to: NodeId | null): void {
-    this.#raft?.tell({ kind: 'transfer', to })
+    this.#raft?.step({ kind: 'transfer', to })
   }
 
   applied(index: Index): void {
-    this.#raft?.tell({ kind: 'applied', index })
+    this.#raft?.step({ kind: 'applied', index })
   }
 
   saveSnapshot(snapshot: { readonly index: Index; readonly bytes: Uint8Array }): void {
@@ -205,12 +205,12 @@ export class ConsensusLoop implements Consensus {
     const { node, clusterId, promised } = peer
     this.#denials.admitted(node)
     if (lane === 'ctl') this.#raft?.rollbacks.peerConnected(node)
-    if (lane === 'ctl') this.#founding.step({ kind: 'peer-opened', peer: node, clusterId, promised })
-    if (lane === 'ctl') this.#raft?.tell({ kind: 'peer-connected' })
+    if (lane === 'ctl') this.#bootstrap.step({ kind: 'peer-opened', peer: node, clusterId, promised })
+    if (lane === 'ctl') this.#raft?.step({ kind: 'peer-connected' })
     if (lane === 'bulk') this.#raft?.snapshots.laneOpened(node)
     // Lanes to two clusters may have opened before this node joined one of them.
-    const own = this.#configuration()?.clusterId ?? this.#founding.joined
-    if (own !== null) for (const stranger of this.#links.strangersTo(own)) this.#transport.disconnect(stranger)
+    const own = this.#configuration()?.clusterId ?? this.#bootstrap.joined
+    if (own !== null) for (const foreign of this.#links.inOtherClusters(own)) this.#transport.disconnect(foreign)
     this.#dropOutdated()
   }
 
@@ -220,14 +220,14 @@ export class ConsensusLoop implements Consensus {
 
   #laneClosed(peer: NodeId, lane: string): void {
     this.#report.changed()
-    if (lane === 'ctl') this.#founding.step({ kind: 'peer-closed', peer })
+    if (lane === 'ctl') this.#bootstrap.step({ kind: 'peer-closed', peer })
     // Snapshot transfers handle the loss of their lane themselves.
-    if (lane !== 'bulk') this.#raft?.tell({ kind: 'unreachable', peer })
+    if (lane !== 'bulk') this.#raft?.step({ kind: 'unreachable', peer })
   }
 
   #denied(peer: NodeId, clusterId: ClusterId | null): void {
     this.#denials.denied(peer)
-    if (clusterId !== null) this.#founding.step({ kind: 'denied', peer, clusterId })
+    if (clusterId !== null) this.#bootstrap.step({ kind: 'denied', peer, clusterId })
   }
 
   #receiveSnapshot(from: NodeId, message: SnapshotMessage): void {
@@ -240,10 +240,10 @@ export class ConsensusLoop implements Consensus {
   #tick(): void {
     this.#ticks += 1
     this.#writer.writeHints()
-    this.#raft?.tell({ kind: 'tick', now: Math.max(0, Math.floor(this.#ports.clock.now())) })
+    this.#raft?.step({ kind: 'tick', now: Math.max(0, Math.floor(this.#ports.clock.now())) })
     this.#raft?.snapshots.tick()
     this.#stalls.tick()
-    if (this.#ticks % limits.formingTicks === 0) this.#founding.step({ kind: 'tick' })
+    if (this.#ticks % limits.bootstrapResendTicks === 0) this.#bootstrap.step({ kind: 'tick' })
   }
 
   #diskChanged(): void {
@@ -280,7 +280,7 @@ export class ConsensusLoop implements Consensus {
     this.#raft?.rollbacks.raftChanged(status)
     this.#removals.raftChanged(status)
     this.#denials.raftChanged(status)
-    this.#founding.showWaiting()
+    this.#bootstrap.updateWaitingFor()
     if (before?.leader !== leader) this.#report.leaderChanged()
     else this.#report.changed()
   }
@@ -300,7 +300,7 @@ export class ConsensusLoop implements Consensus {
       events: this.#events,
       changed: (status) => this.#raftChanged(status),
       rolledBack: (why) => this.#quarantine.rolledBack(why),
-      moved: () => this.#report.moved(),
+      advanced: () => this.#report.advanced(),
       guard: (run) => this.#guard(run),
       isEnding: () => this.#ending !== undefined,
       failed: (error) => this.#fail(error),
@@ -312,7 +312,7 @@ export class ConsensusLoop implements Consensus {
 
   /** Null while this node has no log. */
   #configuration(): Configuration | null {
-    const newest = this.#raftStatus?.configuration ?? this.#founding.formed
+    const newest = this.#raftStatus?.configuration ?? this.#bootstrap.formed
     return newest === null || newest.voters.length === 0 ? null : newest
   }
 
@@ -325,7 +325,7 @@ export class ConsensusLoop implements Consensus {
       clusterName,
       clusterId: this.#configuration()?.clusterId ?? null,
       // A node whose log is lost or not yet received is still bound, which distinguishes it from a wiped node.
-      promised: this.#founding.promised ?? this.#founding.joined,
+      promised: this.#bootstrap.promised ?? this.#bootstrap.joined,
       // The main thread owns and advertises the other listeners.
       addresses: { http: '', peer: '', raft: this.#raftAddress },
       version,
@@ -338,8 +338,8 @@ export class ConsensusLoop implements Consensus {
     return admitPeer({
       hello,
       configuration: this.#configuration(),
-      joined: this.#founding.joined,
-      neverForms: bootstrapExpect === null,
+      joined: this.#bootstrap.joined,
+      neverBootstraps: bootstrapExpect === null,
       leader: this.#raftStatus?.leader ?? null,
       isCommitted: this.#raftStatus?.isConfigurationCommitted ?? true,
       clusterName,
@@ -350,10 +350,10 @@ export class ConsensusLoop implements Consensus {
     this.#raft?.rollbacks.announce(this.#links.reached())
     const configuration = this.#configuration()
     this.#events.status({
-      clusterId: configuration?.clusterId ?? this.#founding.joined,
-      promised: this.#founding.promised,
+      clusterId: configuration?.clusterId ?? this.#bootstrap.joined,
+      promised: this.#bootstrap.promised,
       raft: this.#raft?.status ?? null,
-      waitingFor: this.#founding.waitingFor,
+      waitingFor: this.#bootstrap.waitingFor,
       connected: this.#links.connected(),
       reached: this.#links.reached(),
       quarantine: this.#quarantine.status,

@@ -14,7 +14,7 @@ export async function recoverStores(
   { store, snapshots }: Pick<ConsensusPorts, 'store' | 'snapshots'>,
   log: ConsensusEvents['log'],
 ): Promise<{ stored: StoredNode; recovered: Recovered }> {
-  const { recovery, damaged } = await lookAtStores(stored, snapshots)
+  const { recovery, damaged } = await inspectStores(stored, snapshots)
   for (const why of damaged) log('error', 'snapshot-set-aside', { why })
   if (recovery.kind === 'start') {
     const { recovered, lost } = recovery
@@ -28,7 +28,7 @@ export async function recoverStores(
 }
 
 /** Opens the snapshot store, and decides how to recover the opened log. */
-export async function lookAtStores(
+export async function inspectStores(
   stored: StoredNode,
   snapshots: SnapshotStore,
 ): Promise<{

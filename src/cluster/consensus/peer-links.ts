@@ -1,13 +1,13 @@
 import type { Clock } from '../../std/clock.ts'
-import { Paced } from '../../std/paced.ts'
+import { LogThrottle } from '../../std/log-throttle.ts'
 import type { Message, MessageKind } from '../raft/messages.ts'
 import type { PeerHello, Transport, TransportEvents } from '../../net/transport/transport.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { describeError } from '../../model/operating-error.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
-import { decodeFormingMessage, encodeFormingMessage } from './bootstrap-codec.ts'
-import type { FormingMessage } from './bootstrap-messages.ts'
-import { frameTypes, isFormingFrame, isSnapshotFrame } from '../../net/wire/frame-types.ts'
+import { decodeBootstrapMessage, encodeBootstrapMessage } from './bootstrap-codec.ts'
+import type { BootstrapMessage } from './bootstrap-messages.ts'
+import { frameTypes, isBootstrapFrame, isSnapshotFrame } from '../../net/wire/frame-types.ts'
 import { raftLanes } from '../../net/wire/limits.ts'
 import { decodeMessage, encodeMessage } from './raft-codec.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from './snapshot-codec.ts'
@@ -31,12 +31,12 @@ export class PeerLinks implements TransportEvents {
   >()
   readonly #addresses = new Map<NodeId, string>()
   #lastAppend: { readonly message: AppendRequest; readonly encoded: EncodedMessage } | null = null
-  readonly #rejections: Paced
+  readonly #rejections: LogThrottle
 
   constructor(transport: Transport, options: PeerLinksOptions) {
     this.#transport = transport
     this.#options = options
-    this.#rejections = new Paced(options.clock)
+    this.#rejections = new LogThrottle(options.clock)
   }
 
   /** Peers with all lanes open, sorted. */
@@ -56,7 +56,7 @@ export class PeerLinks implements TransportEvents {
   }
 
   /** Peers that belong to another cluster. */
-  strangersTo(own: ClusterId): NodeId[] {
+  inOtherClusters(own: ClusterId): NodeId[] {
     return [...this.#peers].flatMap(([peer, { clusterId }]) => (clusterId !== null && clusterId !== own ? [peer] : []))
   }
 
@@ -65,8 +65,8 @@ export class PeerLinks implements TransportEvents {
     return this.#send(message.to, laneOf[message.kind], this.#encode(message))
   }
 
-  sendForming(to: NodeId, message: FormingMessage): void {
-    this.#send(to, 'ctl', encodeFormingMessage(message))
+  sendBootstrap(to: NodeId, message: BootstrapMessage): void {
+    this.#send(to, 'ctl', encodeBootstrapMessage(message))
   }
 
   /** Skips a peer that supports only feature level 1, which would reject the frame. */
@@ -85,7 +85,7 @@ export class PeerLinks implements TransportEvents {
   learn(peer: NodeId, address: string): void {
     const before = this.#addresses.get(peer)
     if (before === address || peer === this.#options.self) return
-    if (before === undefined && this.#addresses.size >= learnedPeersMax && !this.#forgetOne()) {
+    if (before === undefined && this.#addresses.size >= learnedPeersMax && !this.#evictOne()) {
       this.#options.log('warn', 'peer-not-dialled', { peer, address, limit: learnedPeersMax })
       return
     }
@@ -117,10 +117,10 @@ export class PeerLinks implements TransportEvents {
 
   frame(peer: NodeId, _lane: string, type: number, payload: Uint8Array): void {
     this.#options.counters.framesIn += 1
-    if (isFormingFrame(type)) {
-      const message = decodeFormingMessage(type, payload)
+    if (isBootstrapFrame(type)) {
+      const message = decodeBootstrapMessage(type, payload)
       if ('malformed' in message) this.#reject(peer, message.malformed)
-      else this.#options.formingMessage(peer, message)
+      else this.#options.bootstrapMessage(peer, message)
       return
     }
     if (isSnapshotFrame(type)) {
@@ -157,10 +157,10 @@ export class PeerLinks implements TransportEvents {
     if (count !== null) this.#options.log('warn', 'frame-rejected', { peer, why, count })
   }
 
-  #forgetOne(): boolean {
-    const away = [...this.#addresses].find(([peer]) => !this.#peers.has(peer))
-    if (away === undefined) return false
-    const [peer, address] = away
+  #evictOne(): boolean {
+    const disconnected = [...this.#addresses].find(([peer]) => !this.#peers.has(peer))
+    if (disconnected === undefined) return false
+    const [peer, address] = disconnected
     this.#addresses.delete(peer)
     this.#undial(address)
     return true
@@ -180,9 +180,9 @@ export class PeerLinks implements TransportEvents {
   }
 
   #send(to: NodeId, lane: string, frame: { type: number; payload: Uint8Array }): boolean {
-    const left = this.#transport.send(to, lane, frame.type, frame.payload)
-    if (left) this.#options.counters.framesOut += 1
-    return left
+    const isSent = this.#transport.send(to, lane, frame.type, frame.payload)
+    if (isSent) this.#options.counters.framesOut += 1
+    return isSent
   }
 }
 
@@ -194,7 +194,7 @@ export type PeerLinksOptions = {
   readonly opened: (peer: PeerHello, lane: string) => void
   readonly closed: (peer: NodeId, lane: string) => void
   readonly message: (message: Message) => void
-  readonly formingMessage: (from: NodeId, message: FormingMessage) => void
+  readonly bootstrapMessage: (from: NodeId, message: BootstrapMessage) => void
   readonly watermarks: (from: NodeId, message: WatermarkMessage) => void
   /** A chunk's bytes are a view of its frame, which nothing else references. */
   readonly snapshotMessage: (from: NodeId, message: SnapshotMessage) => void

@@ -15,7 +15,7 @@ export class QuarantineReport {
   /** A loss that Raft detected and that no file shows. */
   #found: Quarantine | null = null
   /** Why the quarantine cannot end by itself, and what to do. Null if the other voters can end it. */
-  #wayOut: string | null = null
+  #remedy: string | null = null
   /** The cause of the loss that Raft is about to report. */
   #cause: string | null = null
   #peers: ReadonlySet<NodeId> = new Set()
@@ -30,7 +30,7 @@ export class QuarantineReport {
   get status(): QuarantineStatus | null {
     const quarantine = this.#found ?? this.#store.lastQuarantine
     if (quarantine === null) return null
-    const why = this.#wayOut === null ? quarantine.why : `${quarantine.why}; ${this.#wayOut}`
+    const why = this.#remedy === null ? quarantine.why : `${quarantine.why}; ${this.#remedy}`
     return { ...quarantine, why, isOver: !this.#isRecovering }
   }
 
@@ -51,8 +51,8 @@ export class QuarantineReport {
   raftChanged(status: RaftStatus): void {
     if (status.isRecovering && !this.#isRecovering) this.#lost(status)
     else if (!status.isRecovering && this.#isRecovering) this.#recovered(status)
-    this.#lookForWayOut(status)
-    this.#lookAtPeers(status)
+    this.#checkRemedy(status)
+    this.#checkPeers(status)
   }
 
   #lost({ term, leader, lastIndex }: RaftStatus): void {
@@ -74,20 +74,20 @@ export class QuarantineReport {
   }
 
   /** Recovery needs a majority without this node, which one or two voters cannot provide (raft/recovery.ts). */
-  #lookForWayOut({ id, configuration }: RaftStatus): void {
+  #checkRemedy({ id, configuration }: RaftStatus): void {
     const others = new Map(otherVoters(configuration, id).map((voter) => [voter, true]))
     const isEndless =
       this.#isRecovering && configuration.voters.length > 0 && tallyVotes(configuration, others) !== 'won'
-    const before = this.#wayOut
-    this.#wayOut = isEndless
+    const before = this.#remedy
+    this.#remedy = isEndless
       ? `without ${id} the voters (${configuration.voters.join(', ')}) have no majority, so the quarantine cannot end: stop them, inspect each with "quorate raft recover", and recover one`
       : null
-    if (before === null && this.status !== null && this.#wayOut !== null)
-      this.#log('error', 'quarantine-lasts', { wayOut: this.#wayOut })
+    if (before === null && this.status !== null && this.#remedy !== null)
+      this.#log('error', 'quarantine-lasts', { wayOut: this.#remedy })
   }
 
   /** Ignores learners, because a joining learner recovers without having lost anything. */
-  #lookAtPeers({ role, term, configuration, progress }: RaftStatus): void {
+  #checkPeers({ role, term, configuration, progress }: RaftStatus): void {
     const voters = [...configuration.voters, ...configuration.votersOutgoing]
     const recovering = progress.flatMap(({ node, isRecovering }) => (isRecovering ? [node] : []))
     const peers = new Set(role === 'leader' ? recovering.filter((peer) => voters.includes(peer)) : [])

@@ -48,7 +48,7 @@ export class RaftDriver {
       logBytesMax: settings.logBytesMax,
       events,
       send: (to, message) => void (!isEnding() && links.sendSnapshot(to, message)),
-      step: (event) => this.tell(event),
+      step: (event) => this.step(event),
       suspected: () => this.#scrub.suspectSnapshot(),
       failed,
     })
@@ -58,7 +58,7 @@ export class RaftDriver {
       send: (to, message) => links.sendWatermarks(to, message),
       detected: (why) => {
         options.rolledBack(why)
-        this.tell({ kind: 'rolled-back' })
+        this.step({ kind: 'rolled-back' })
       },
     })
     this.#scrub = new Scrub({
@@ -84,7 +84,7 @@ export class RaftDriver {
     this.#perform()
   }
 
-  tell(event: RaftEvent): void {
+  step(event: RaftEvent): void {
     const { ports, isEnding, failed } = this.#options
     if (isEnding()) return
     try {
@@ -101,7 +101,7 @@ export class RaftDriver {
   /** Called when these batches are durable. */
   durable(persists: readonly Persist[]): void {
     for (const { seq, then } of persists) {
-      this.tell({ kind: 'persisted', seq })
+      this.step({ kind: 'persisted', seq })
       for (const message of then) this.#send(message)
     }
     this.snapshots.durable(persists)
@@ -109,7 +109,7 @@ export class RaftDriver {
 
   diskChanged(): void {
     const { isFull, spareBytes } = this.#options.disk
-    this.tell({ kind: 'disk-full', isFull, spareBytes })
+    this.step({ kind: 'disk-full', isFull, spareBytes })
   }
 
   /** Resolves when all I/O has finished, except for the log writer's. */
@@ -129,7 +129,7 @@ export class RaftDriver {
   }
 
   #perform(): void {
-    const { events, counters, changed, moved } = this.#options
+    const { events, counters, changed, advanced } = this.#options
     const { persist, send, sendSnapshot, restore, apply, reads, readsRefused, refused, status } = this.#raft.take()
     // Send first, because these messages have the longer path to a disk.
     for (const message of send) this.#send(message)
@@ -144,7 +144,7 @@ export class RaftDriver {
     for (const { id, why } of refused) events.refused(id, why)
     counters.refusals += refused.length
     if (status !== null) changed(status)
-    if (persist !== null || apply.length > 0) moved()
+    if (persist !== null || apply.length > 0) advanced()
   }
 
   #write(persist: Persist): void {
@@ -158,7 +158,7 @@ export class RaftDriver {
   #send(message: Message): void {
     const { links, isEnding } = this.#options
     if (isEnding()) return
-    if (!links.send(message)) this.tell({ kind: 'unsent', message })
+    if (!links.send(message)) this.step({ kind: 'unsent', message })
   }
 }
 
@@ -177,7 +177,7 @@ export type RaftDriverOptions = {
   readonly changed: (status: RaftStatus) => void
   readonly rolledBack: (why: string) => void
   /** The log advanced. */
-  readonly moved: () => void
+  readonly advanced: () => void
   /** Runs the callback, and fails the node if it throws. */
   readonly guard: (run: () => void) => void
   /** True once nothing may be sent, written or emitted. */

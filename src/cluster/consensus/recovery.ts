@@ -40,7 +40,7 @@ export function decideRecovery(stored: StoredNode, found: FoundSnapshots): Recov
   const { newest } = found
   const isNewer = newest !== null && newest.index > (named?.index ?? 0) && isIn(entries, newest)
   if (isNewer) return start({ snapshot: newest, entries, hardState })
-  if (named === null) return start({ snapshot: null, entries, hardState: ofJoiner(stored) })
+  if (named === null) return start({ snapshot: null, entries, hardState: joinerHardState(stored) })
   if (found.hasNamed) return start({ snapshot: named, entries, hardState })
   const details = found.damaged.length === 0 ? 'it is missing' : found.damaged.join('; ')
   const why = `the snapshot of entries 1 to ${named.index}, which the log depends on, is lost: ${details}`
@@ -77,7 +77,7 @@ function following(entries: readonly Entry[], snapshot: SnapshotMeta | null): re
 }
 
 /** A node that joins with an empty log may have used its id before, and have forgotten what it acknowledged. */
-function ofJoiner({ joined, entries, hardState }: StoredNode): HardState {
+function joinerHardState({ joined, entries, hardState }: StoredNode): HardState {
   return joined !== null && entries.length === 0 ? { ...hardState, isRecovering: true } : hardState
 }
 

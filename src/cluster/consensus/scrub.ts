@@ -6,7 +6,7 @@ import type { LogStore, ScrubDamage, ScrubReport } from '../storage/log-store.ts
 import type { SnapshotStore } from '../storage/snapshot-store.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ConsensusEvents } from './consensus.ts'
-import { mendedEntriesMax, mendsMax, scrubFirstRestMs, scrubRestMs, scrubRoundMs } from './limits.ts'
+import { repairEntriesMax, repairsMax, scrubFirstDelayMs, scrubDelayMs, scrubRoundMs } from './limits.ts'
 import type { LogWriter } from './log-writer.ts'
 import type { Snapshots } from './snapshots.ts'
 import type { MutableCounters } from './status-report.ts'
@@ -27,9 +27,9 @@ export class Scrub {
   /** Size of the last complete round, or 0. */
   #lastRoundBytes = 0
   /** Round ends left before pacing resumes. After corruption, one whole round runs at full speed. */
-  #hurriedEnds = 0
-  #mended: Range[] = []
-  #isResting = false
+  #fastRoundsLeft = 0
+  #repaired: Range[] = []
+  #isWaiting = false
   /** Verify the snapshot before the next slice. */
   #isSnapshotNext = false
   /** Already verified on suspicion. The regular rounds detect any later corruption. */
@@ -42,7 +42,7 @@ export class Scrub {
 
   /** Delays the first slice, because startup has just read everything. */
   start(): void {
-    this.#rest(scrubRoundMs / 100)
+    this.#schedule(scrubRoundMs / 100)
   }
 
   /** Verifies the snapshot now rather than at the end of the round, because sending it failed. */
@@ -51,9 +51,9 @@ export class Scrub {
     if (current === null || current === this.#suspected || this.#ended) return
     this.#suspected = current
     this.#isSnapshotNext = true
-    if (!this.#isResting) return
+    if (!this.#isWaiting) return
     this.#timer?.cancel()
-    this.#rest(0)
+    this.#schedule(0)
   }
 
   /** Resolves when the read in progress has finished. */
@@ -64,24 +64,24 @@ export class Scrub {
     await this.#reading
   }
 
-  #rest(ms: number): void {
+  #schedule(ms: number): void {
     if (this.#ended) return
-    this.#isResting = true
+    this.#isWaiting = true
     this.#timer = this.#options.clock.after(ms, () => void this.#wake())
   }
 
   async #wake(): Promise<void> {
     const { writer, store, counters, failed } = this.#options
-    this.#isResting = false
-    if (writer.hasWaiting) return this.#rest(scrubRestMs)
+    this.#isWaiting = false
+    if (writer.hasWaiting) return this.#schedule(scrubDelayMs)
     try {
       if (this.#isSnapshotNext) await this.#verifySnapshot()
       const report = await this.#read(store.scrub())
       counters.scrubbedBytes += report.bytes
       this.#roundBytes += report.bytes
-      if (report.damage !== null) await this.#mend(report.damage)
+      if (report.damage !== null) await this.#repair(report.damage)
       if (report.isRoundDone) await this.#endRound()
-      return this.#rest(this.#restAfter(report))
+      return this.#schedule(this.#delayAfter(report))
     } catch (error) {
       if (!this.#ended) failed(error)
     }
@@ -95,12 +95,12 @@ export class Scrub {
     return this.#ended ? await new Promise<never>(() => undefined) : answer
   }
 
-  #restAfter({ bytes, damage }: ScrubReport): number {
-    if (this.#hurriedEnds > 0) return damage === null ? 0 : scrubRestMs
-    if (this.#isSnapshotNext) return scrubRestMs
-    if (this.#lastRoundBytes === 0) return scrubFirstRestMs
+  #delayAfter({ bytes, damage }: ScrubReport): number {
+    if (this.#fastRoundsLeft > 0) return damage === null ? 0 : scrubDelayMs
+    if (this.#isSnapshotNext) return scrubDelayMs
+    if (this.#lastRoundBytes === 0) return scrubFirstDelayMs
     const share = bytes / Math.max(1, bytes, this.#roundBytes, this.#lastRoundBytes)
-    return Math.max(scrubRestMs, share * scrubRoundMs)
+    return Math.max(scrubDelayMs, share * scrubRoundMs)
   }
 
   async #endRound(): Promise<void> {
@@ -109,20 +109,20 @@ export class Scrub {
     counters.scrubRounds += 1
     this.#lastRoundBytes = this.#roundBytes
     this.#roundBytes = 0
-    if (this.#hurriedEnds === 0) return
-    this.#hurriedEnds -= 1
-    if (this.#hurriedEnds === 0) this.#mended = []
+    if (this.#fastRoundsLeft === 0) return
+    this.#fastRoundsLeft -= 1
+    if (this.#fastRoundsLeft === 0) this.#repaired = []
   }
 
-  async #mend({ why, mend }: ScrubDamage): Promise<void> {
+  async #repair({ why, mend }: ScrubDamage): Promise<void> {
     this.#found(why)
-    if (mend === 'restart') throw beyondMending(why)
+    if (mend === 'restart') throw unrepairable(why)
     if (mend !== 'done') {
-      const mends = this.#mended.filter((range) => overlap(range, mend)).length
-      if (mends >= mendsMax) throw beyondMending(`${why} (rewritten ${mends} times)`)
-      this.#hurriedEnds = 2
+      const repairs = this.#repaired.filter((range) => overlap(range, mend)).length
+      if (repairs >= repairsMax) throw unrepairable(`${why} (rewritten ${repairs} times)`)
+      this.#fastRoundsLeft = 2
       const outcome = await this.#rewrite(mend)
-      if (outcome !== 'changed') this.#mended.push(mend)
+      if (outcome !== 'changed') this.#repaired.push(mend)
       if (outcome !== 'written') return
     }
     this.#options.counters.damageMended += 1
@@ -130,8 +130,8 @@ export class Scrub {
   }
 
   async #rewrite({ first, last }: Range): Promise<Rewritten> {
-    for (let from = first; from === first || from <= last; from += mendedEntriesMax) {
-      const outcome = await this.#rewritePiece(from, Math.min(last, from + mendedEntriesMax - 1))
+    for (let from = first; from === first || from <= last; from += repairEntriesMax) {
+      const outcome = await this.#rewritePiece(from, Math.min(last, from + repairEntriesMax - 1))
       if (outcome !== 'written') return outcome
     }
     return 'written'
@@ -167,13 +167,13 @@ export class Scrub {
   /** Waits between two pieces of a snapshot. Rejects once the scrub has ended. */
   async #pause(): Promise<void> {
     const { writer, clock } = this.#options
-    let hasRested = this.#hurriedEnds > 0
-    while (!this.#ended && (!hasRested || writer.hasWaiting)) {
+    let hasWaited = this.#fastRoundsLeft > 0
+    while (!this.#ended && (!hasWaited || writer.hasWaiting)) {
       await new Promise<void>((resume) => {
         this.#wakeUp = resume
-        this.#timer = clock.after(scrubRestMs, resume)
+        this.#timer = clock.after(scrubDelayMs, resume)
       })
-      hasRested = true
+      hasWaited = true
     }
     if (this.#ended) throw new Error('scrubbing has stopped')
   }
@@ -207,7 +207,7 @@ function overlap(a: Range, b: Range): boolean {
   return areEmpty || (a.first <= b.last && b.first <= a.last)
 }
 
-function beyondMending(why: string): OperatingError {
+function unrepairable(why: string): OperatingError {
   return new OperatingError(
     'storage-failed',
     `the log scrub found corruption: ${why}; restart the node to repair it from its peers; if this happens again, replace the disk`,

@@ -8,8 +8,8 @@ import type { NodeId } from '../../model/ids.ts'
 import { snapshotBytesMax } from '../../net/wire/limits.ts'
 import type { SnapshotMessage } from './snapshot-codec.ts'
 import type { ConsensusEvents, ConsensusOptions } from './consensus.ts'
-import { SnapshotReceiving } from './snapshot-receiving.ts'
-import { SnapshotSending } from './snapshot-sending.ts'
+import { SnapshotReceiver } from './snapshot-receiver.ts'
+import { SnapshotSender } from './snapshot-sender.ts'
 import { StateFeed } from './state-feed.ts'
 import type { MutableCounters } from './status-report.ts'
 
@@ -21,8 +21,8 @@ import type { MutableCounters } from './status-report.ts'
 export class Snapshots {
   readonly #options: SnapshotsOptions
   readonly #feed: StateFeed
-  readonly #sending: SnapshotSending
-  readonly #receiving: SnapshotReceiving
+  readonly #sender: SnapshotSender
+  readonly #receiver: SnapshotReceiver
   /** Entries and bytes committed since the last snapshot was requested or restored. */
   #entries = 0
   #bytes = 0
@@ -32,7 +32,7 @@ export class Snapshots {
   /** The snapshot that the log on disk is based on. */
   #current: SnapshotMeta | null
   /** A corrupt snapshot to be replaced, possibly at the same index. `isRequested`: the replacement was requested. */
-  #damaged: { readonly snapshot: SnapshotMeta; isAsked: boolean } | null = null
+  #damaged: { readonly snapshot: SnapshotMeta; isRequested: boolean } | null = null
   /** Size of the last snapshot if the disk had no room for it. */
   #bytesWithoutRoom: number | null = null
   /** Snapshots older than this are to be deleted. Up to `#prunedUpTo`, only those being sent remain. */
@@ -47,8 +47,8 @@ export class Snapshots {
     const failed = (error: unknown): void => this.#fail(error)
     this.#options = options
     this.#current = options.current
-    this.#feed = new StateFeed({ store, events, restored: () => this.#ask(), failed })
-    this.#sending = new SnapshotSending({
+    this.#feed = new StateFeed({ store, events, restored: () => this.#requestIfDue(), failed })
+    this.#sender = new SnapshotSender({
       store,
       clock,
       electionTicks,
@@ -61,7 +61,7 @@ export class Snapshots {
       counters,
       log,
     })
-    this.#receiving = new SnapshotReceiving({
+    this.#receiver = new SnapshotReceiver({
       store,
       send,
       term: () => raft.status().term,
@@ -81,8 +81,8 @@ export class Snapshots {
 
   /** Requests an immediate replacement for a corrupt snapshot. */
   replace(damaged: SnapshotMeta): void {
-    this.#damaged = { snapshot: damaged, isAsked: false }
-    this.#ask()
+    this.#damaged = { snapshot: damaged, isRequested: false }
+    this.#requestIfDue()
   }
 
   /** Resets the state machine to this snapshot. */
@@ -96,11 +96,11 @@ export class Snapshots {
     this.#feed.apply(entries)
     this.#entries += entries.length
     for (const entry of entries) this.#bytes += entryBytes(entry)
-    this.#ask()
+    this.#requestIfDue()
   }
 
   send(peer: NodeId, { term, snapshot }: { term: number; snapshot: SnapshotMeta }): void {
-    this.#sending.send(peer, term, snapshot)
+    this.#sender.send(peer, term, snapshot)
   }
 
   save({ index, bytes }: { index: Index; bytes: Uint8Array }): void {
@@ -109,7 +109,7 @@ export class Snapshots {
     const { raft, events, hasRoomFor } = this.#options
     const damaged = this.#damaged?.snapshot ?? null
     const snapshot = raft.snapshotMeta(index) ?? (damaged?.index === index ? damaged : null)
-    if (snapshot === null) return this.#ask()
+    if (snapshot === null) return this.#requestIfDue()
     if (!hasRoomFor(bytes.length)) {
       this.#bytesWithoutRoom = bytes.length
       return events.log('error', 'snapshot-without-room', { index, bytes: bytes.length })
@@ -130,38 +130,38 @@ export class Snapshots {
   }
 
   received(from: NodeId, message: SnapshotMessage): void {
-    if (message.kind === 'snapshot-offer') this.#receiving.offered(from, message)
-    else if (message.kind === 'snapshot-chunk') this.#receiving.chunk(from, message)
-    else this.#sending.received(from, message)
+    if (message.kind === 'snapshot-offer') this.#receiver.offered(from, message)
+    else if (message.kind === 'snapshot-chunk') this.#receiver.chunk(from, message)
+    else this.#sender.received(from, message)
   }
 
   laneOpened(peer: NodeId): void {
-    this.#sending.laneOpened(peer)
+    this.#sender.laneOpened(peer)
   }
 
   tick(): void {
-    this.#sending.tick()
+    this.#sender.tick()
     this.#prune()
-    if (this.#bytesWithoutRoom !== null) this.#ask()
+    if (this.#bytesWithoutRoom !== null) this.#requestIfDue()
   }
 
   /** Resolves when all I/O has finished. */
   async end(): Promise<void> {
     this.#ended = true
-    this.#sending.end()
-    await Promise.all([this.#feed.end(), this.#receiving.end(), this.#saving, this.#pruning])
+    this.#sender.end()
+    await Promise.all([this.#feed.end(), this.#receiver.end(), this.#saving, this.#pruning])
   }
 
-  #ask(): void {
+  #requestIfDue(): void {
     const { snapshotEntries, logBytesMax, events, hasRoomFor } = this.#options
     const damaged = this.#damaged
-    const isLost = damaged !== null && !damaged.isAsked && damaged.snapshot === this.#current
+    const isLost = damaged !== null && !damaged.isRequested && damaged.snapshot === this.#current
     const isOwed = this.#bytesWithoutRoom !== null && hasRoomFor(this.#bytesWithoutRoom)
     const isDue = isLost || isOwed || this.#entries >= snapshotEntries || this.#bytes >= logBytesMax / 2
     // A state machine that awaits a restore has nothing to snapshot, and the request would reset the counts in vain.
     if (!isDue || this.#state !== 'waiting' || this.#feed.isRestoring || this.#ended) return
     this.#state = 'asked'
-    if (this.#damaged !== null) this.#damaged.isAsked = true
+    if (this.#damaged !== null) this.#damaged.isRequested = true
     this.#entries = 0
     this.#bytes = 0
     this.#bytesWithoutRoom = null
@@ -181,7 +181,7 @@ export class Snapshots {
       this.#damaged = null
       step({ kind: 'snapshotted', snapshot })
       this.#state = 'waiting'
-      this.#ask()
+      this.#requestIfDue()
     } catch (error) {
       this.#fail(error)
     }
@@ -191,7 +191,7 @@ export class Snapshots {
   #prune(): void {
     const newest = this.#toPrune
     if (newest === null || this.#pruning !== undefined || this.#ended) return
-    const kept = this.#sending.snapshots.filter(({ index }) => index < newest.index)
+    const kept = this.#sender.snapshots.filter(({ index }) => index < newest.index)
     if (kept.length > 0 && this.#prunedUpTo === newest.index) return
     this.#prunedUpTo = newest.index
     if (kept.length === 0) this.#toPrune = null

@@ -9,7 +9,7 @@ import type { ConsensusEvents } from './consensus.ts'
  */
 export class StateFeed {
   readonly #options: StateFeedOptions
-  #begins: SnapshotMeta | null = null
+  #pendingSnapshot: SnapshotMeta | null = null
   #reading: Promise<void> | undefined
   #held: Entry[] = []
   #ended = false
@@ -20,18 +20,18 @@ export class StateFeed {
 
   /** True until the pending snapshot has been delivered. */
   get isRestoring(): boolean {
-    return this.#begins !== null
+    return this.#pendingSnapshot !== null
   }
 
   restore(snapshot: SnapshotMeta): void {
-    this.#begins = snapshot
+    this.#pendingSnapshot = snapshot
     this.#held = []
     this.#reading ??= this.#read(snapshot)
   }
 
   apply(entries: readonly Entry[]): void {
     if (entries.length === 0 || this.#ended) return
-    if (this.#begins === null) this.#options.events.committed(entries)
+    if (this.#pendingSnapshot === null) this.#options.events.committed(entries)
     else for (const entry of entries) this.#held.push(entry)
   }
 
@@ -44,16 +44,16 @@ export class StateFeed {
   async #read(first: SnapshotMeta): Promise<void> {
     const { store, events, restored, failed } = this.#options
     try {
-      for (let snapshot = first; ; snapshot = this.#begins ?? snapshot) {
+      for (let snapshot = first; ; snapshot = this.#pendingSnapshot ?? snapshot) {
         const bytes = await store.read(snapshot).catch((error: unknown) => {
-          if (this.#begins === snapshot) throw error
+          if (this.#pendingSnapshot === snapshot) throw error
           return null
         })
         if (this.#ended) return
         // A newer snapshot may have arrived meanwhile, and this one may already be deleted.
-        if (bytes === null || this.#begins !== snapshot) continue
+        if (bytes === null || this.#pendingSnapshot !== snapshot) continue
         const entries = this.#held
-        this.#begins = null
+        this.#pendingSnapshot = null
         this.#held = []
         this.#reading = undefined
         events.restore({ ...snapshot, bytes })

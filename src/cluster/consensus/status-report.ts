@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../std/clock.ts'
 import type { ConsensusCounters } from './consensus.ts'
-import { statusIntervalMs, statusMovedMs, statusRefreshMs } from './limits.ts'
+import { statusIntervalMs, statusProgressMs, statusRefreshMs } from './limits.ts'
 
 type Gauges = 'loopDelayMs' | 'oldestWriteMs' | 'syncP99Ms' | 'diskFreeBytes'
 
@@ -43,9 +43,9 @@ export class StatusReport {
   readonly #clock: Clock
   readonly #push: () => void
   #timer: Timer | undefined
-  #resting = false
+  #isThrottled = false
   #changed = false
-  #hasMoved = false
+  #hasAdvanced = false
 
   constructor(options: { clock: Clock; push: () => void }) {
     this.#clock = options.clock
@@ -57,14 +57,14 @@ export class StatusReport {
   }
 
   changed(): void {
-    if (this.#resting) this.#changed = true
+    if (this.#isThrottled) this.#changed = true
     else if (this.#timer !== undefined) this.#pushNow()
   }
 
-  moved(): void {
-    if (this.#hasMoved) return
-    this.#hasMoved = true
-    if (this.#timer !== undefined && !this.#resting) this.#armNext()
+  advanced(): void {
+    if (this.#hasAdvanced) return
+    this.#hasAdvanced = true
+    if (this.#timer !== undefined && !this.#isThrottled) this.#armNext()
   }
 
   leaderChanged(): void {
@@ -74,27 +74,27 @@ export class StatusReport {
   stop(): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    this.#resting = false
+    this.#isThrottled = false
   }
 
   #pushNow(): void {
     this.#timer?.cancel()
     this.#changed = false
-    this.#hasMoved = false
-    this.#resting = true
-    this.#timer = this.#clock.after(statusIntervalMs, () => this.#rested())
+    this.#hasAdvanced = false
+    this.#isThrottled = true
+    this.#timer = this.#clock.after(statusIntervalMs, () => this.#onThrottleEnd())
     this.#push()
   }
 
-  #rested(): void {
-    this.#resting = false
+  #onThrottleEnd(): void {
+    this.#isThrottled = false
     if (this.#changed) this.#pushNow()
     else this.#armNext()
   }
 
   #armNext(): void {
     this.#timer?.cancel()
-    const afterMs = this.#hasMoved ? statusMovedMs : statusRefreshMs
+    const afterMs = this.#hasAdvanced ? statusProgressMs : statusRefreshMs
     this.#timer = this.#clock.after(afterMs - statusIntervalMs, () => this.#pushNow())
   }
 }

@@ -39,13 +39,13 @@ class ConsensusThread implements Consensus {
   #outbox: Command[] = []
   #readsOutbox: number[] = []
   #applied: Index = 0
-  #toldApplied: Index = 0
+  #reportedApplied: Index = 0
   #applyTimer: NodeJS.Timeout | undefined
   #flushIsDue = false
   /** Unanswered read requests. */
   readonly #reads = new Set<number>()
   /** Proposals not yet known to have reached the loop. Bounded here, because a MessagePort has no limit. */
-  #underWay = { proposals: 0, bytes: 0 }
+  #inTransit = { proposals: 0, bytes: 0 }
   #state: 'starting' | 'running' | 'failed' | 'stopping' | 'exited' = 'starting'
 
   constructor(worker: Worker, events: ConsensusEvents) {
@@ -67,10 +67,10 @@ class ConsensusThread implements Consensus {
 
   propose(id: ProposalId, content: ProposalContent): void {
     if (this.#state !== 'running') return this.#events.refused(id, 'no-leader')
-    const { proposals, bytes } = this.#underWay
+    const { proposals, bytes } = this.#inTransit
     const length = content.kind === 'command' ? content.data.length : 0
     if (proposals >= portProposalsMax || bytes + length > portBytesMax) return this.#events.refused(id, 'overloaded')
-    this.#underWay = { proposals: proposals + 1, bytes: bytes + length }
+    this.#inTransit = { proposals: proposals + 1, bytes: bytes + length }
     if (content.kind === 'change') return this.#post({ kind: 'propose-change', id, change: content.change })
     this.#outbox.push({ id, data: content.data })
     return this.#flushSoon()
@@ -90,15 +90,15 @@ class ConsensusThread implements Consensus {
   applied(index: Index): void {
     if (this.#state !== 'running') return
     this.#applied = index
-    if (index - this.#toldApplied >= appliedLagMax) this.#tellApplied()
-    else this.#applyTimer ??= setTimeout(() => this.#tellApplied(), appliedLagMs)
+    if (index - this.#reportedApplied >= appliedLagMax) this.#reportApplied()
+    else this.#applyTimer ??= setTimeout(() => this.#reportApplied(), appliedLagMs)
   }
 
   /** Transfers the bytes to the thread. The caller must not use them afterwards. */
   saveSnapshot({ index, bytes }: { readonly index: Index; readonly bytes: Uint8Array }): void {
     if (this.#state !== 'running') return
     const own = ownBytes(bytes)
-    this.#tellApplied()
+    this.#reportApplied()
     this.#post({ kind: 'save-snapshot', index, bytes: own }, [own.buffer])
   }
 
@@ -140,32 +140,32 @@ class ConsensusThread implements Consensus {
         return this.#fail(fromPlainError(message.error))
       case 'committed':
         this.#taken(message.taken)
-        return this.#isHeard ? this.#events.committed(unpackEntries(message.block)) : undefined
+        return this.#isForwarding ? this.#events.committed(unpackEntries(message.block)) : undefined
       case 'restore':
-        return this.#isHeard ? this.#events.restore({ ...message.snapshot, bytes: message.bytes }) : undefined
+        return this.#isForwarding ? this.#events.restore({ ...message.snapshot, bytes: message.bytes }) : undefined
       case 'refused':
-        return this.#isHeard ? this.#events.refused(message.id, message.why) : undefined
+        return this.#isForwarding ? this.#events.refused(message.id, message.why) : undefined
       case 'readable':
         this.#reads.delete(message.id)
-        return this.#isHeard ? this.#events.readable(message.id, message.index) : undefined
+        return this.#isForwarding ? this.#events.readable(message.id, message.index) : undefined
       case 'read-refused':
         this.#reads.delete(message.id)
-        return this.#isHeard ? this.#events.readRefused(message.id) : undefined
+        return this.#isForwarding ? this.#events.readRefused(message.id) : undefined
       case 'snapshot-wanted':
-        return this.#isHeard ? this.#events.snapshotWanted() : undefined
+        return this.#isForwarding ? this.#events.snapshotWanted() : undefined
       case 'status':
-        return this.#isHeard ? this.#events.status(message.status) : undefined
+        return this.#isForwarding ? this.#events.status(message.status) : undefined
       default:
         return unreachable(message)
     }
   }
 
   #taken({ count, bytes }: Taken): void {
-    this.#underWay = { proposals: this.#underWay.proposals - count, bytes: this.#underWay.bytes - bytes }
+    this.#inTransit = { proposals: this.#inTransit.proposals - count, bytes: this.#inTransit.bytes - bytes }
   }
 
   /** After a stop or failure, only log lines are forwarded. */
-  get #isHeard(): boolean {
+  get #isForwarding(): boolean {
     return this.#state === 'starting' || this.#state === 'running'
   }
 
@@ -187,11 +187,11 @@ class ConsensusThread implements Consensus {
   }
 
   /** Batched to avoid waking the thread, which needs the index only to measure the state machine's lag. */
-  #tellApplied(): void {
+  #reportApplied(): void {
     clearTimeout(this.#applyTimer)
     this.#applyTimer = undefined
-    if (this.#applied === this.#toldApplied || this.#state !== 'running') return
-    this.#toldApplied = this.#applied
+    if (this.#applied === this.#reportedApplied || this.#state !== 'running') return
+    this.#reportedApplied = this.#applied
     this.#post({ kind: 'applied', index: this.#applied })
   }
 

@@ -95,9 +95,9 @@ function took(count: number, bytes: number): void {
 }
 
 function takeTaken(): Taken {
-  const told = taken
+  const result = taken
   taken = { count: 0, bytes: 0 }
-  return told
+  return result
 }
 
 /** Releases the last handles, so that the thread exits. */
@@ -169,8 +169,8 @@ function portToMainThread(): MessagePort {
 }
 
 /** Buffers in `transfer` are moved to the main thread, not copied. */
-function post(message: FromThread, handedOver: readonly ArrayBuffer[] = []): void {
-  port.postMessage(message, handedOver)
+function post(message: FromThread, transfer: readonly ArrayBuffer[] = []): void {
+  port.postMessage(message, transfer)
 }
 
 function postLine(level: 'debug' | 'info' | 'warn' | 'error', event: string, fields: LogFields): void {

@@ -14,7 +14,7 @@ import type { Log } from '../../std/log/log.ts'
 import type { Clock, Timer } from '../../std/clock.ts'
 import { deferred } from '../../std/deferred.ts'
 import type { Deferred } from '../../std/deferred.ts'
-import { Paced } from '../../std/paced.ts'
+import { LogThrottle } from '../../std/log-throttle.ts'
 import type { PeerHello } from '../../model/handshake.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { decodeGossipMessage } from './gossip-codec.ts'
@@ -33,7 +33,7 @@ export class GossipDriver {
   readonly #listeners: ((event: MemberEvent) => void)[] = []
   readonly #changeListeners: ((change: KeyChange) => void)[] = []
   readonly #endListeners: ((phase: 'removed' | 'superseded') => void)[] = []
-  readonly #refusals: Paced
+  readonly #refusals: LogThrottle
   readonly #counters = { messagesIn: 0, bytesIn: 0, messagesRefused: 0 }
   #timer: Timer | null = null
   #dueMs = 0
@@ -43,7 +43,7 @@ export class GossipDriver {
   constructor(options: GossipDriverOptions) {
     const { node, generation, address, seed, probeIntervalMs, probeTimeoutMs, transport, clock } = options
     this.#options = options
-    this.#refusals = new Paced(clock)
+    this.#refusals = new LogThrottle(clock)
     const timing = gossipTiming({ tickMs, probeIntervalMs, probeTimeoutMs })
     this.#core = new Gossip({ ...timing, id: node, generation, address, seed })
     const addressOf = (peer: NodeId): string | undefined => this.#core.addressOf(peer)
@@ -151,7 +151,7 @@ export class GossipDriver {
     this.#left ??= deferred()
     const timer = this.#options.clock.after(timeoutMs, () => this.#left?.resolve())
     this.#step({ kind: 'leave' })
-    this.#follow(this.#core.status())
+    this.#onStatus(this.#core.status())
     await this.#left.promise
     timer.cancel()
   }
@@ -208,11 +208,11 @@ export class GossipDriver {
     }
     for (const change of changed) for (const listener of this.#changeListeners) listener(change)
     for (const { class: of, key, why } of refused) log.warn('gossip-value-refused', { class: of, key, why })
-    if (status !== null) this.#follow(status)
+    if (status !== null) this.#onStatus(status)
     return unsent
   }
 
-  #follow({ phase }: GossipStatus): void {
+  #onStatus({ phase }: GossipStatus): void {
     if (phase === 'running' || phase === 'leaving') return
     this.#left?.resolve()
     if (this.#left !== null || phase === 'left') return

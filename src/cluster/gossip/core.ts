@@ -55,7 +55,7 @@ export class Core {
   readonly urgent = new Set<NodeId>()
   wasUrgent = false
   nextProbeTick: number
-  nextNewsTick = 0
+  nextBroadcastTick = 0
   nextDigestTick: number
   /** After a state change, digests are sent more often until this tick. */
   hotUntilTick = 0
@@ -133,7 +133,7 @@ export class Core {
   }
 
   /** Tells a node what is known about it, so that an earlier process learns that it was superseded. */
-  sendStanding(member: Member): void {
+  sendKnownClaim(member: Member): void {
     this.#send(member.node, { kind: 'news' }, this.claimOf(member))
   }
 
@@ -157,7 +157,7 @@ export class Core {
   #accusationOf(node: NodeId): Claim | null {
     const member = this.members.get(node)
     if (member !== undefined) return member.status === 'alive' ? null : this.claimOf(member)
-    const grave = this.members.grave(node)
-    return grave === undefined ? null : { node, ...grave, address: '', by: this.id, age: 0 }
+    const tombstone = this.members.tombstone(node)
+    return tombstone === undefined ? null : { node, ...tombstone, address: '', by: this.id, age: 0 }
   }
 }

@@ -136,10 +136,10 @@ export type GossipTiming = {
   /** Each claim is transmitted `retransmitMult` * ceil(log10(nodes + 1)) times. */
   readonly retransmitMult: number
   /** The interval for sending queued claims to `broadcastFanout` members, and for digests after a state change. */
-  readonly newsTicks: number
-  readonly newsFanout: number
+  readonly broadcastTicks: number
+  readonly broadcastFanout: number
   /** Dead members still receive broadcasts for this long, so that they can refute. */
-  readonly newsToDeadTicks: number
+  readonly broadcastToDeadTicks: number
   /** The digest interval when state is unchanged. Gauges spread at this rate. */
   readonly digestTicks: number
   /** The push-pull interval. Above 32 nodes, it grows with each doubling. */
@@ -168,9 +168,9 @@ export function gossipTiming(of: { tickMs: number; probeIntervalMs: number; prob
     suspicionMult: 4,
     suspicionMaxMult: 6,
     retransmitMult: 4,
-    newsTicks: ticks(200),
-    newsFanout: 3,
-    newsToDeadTicks: ticks(30_000),
+    broadcastTicks: ticks(200),
+    broadcastFanout: 3,
+    broadcastToDeadTicks: ticks(30_000),
     digestTicks: ticks(1000),
     exchangeTicks: ticks(30_000),
     reconnectTicks: ticks(10_000),

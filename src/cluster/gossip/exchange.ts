@@ -1,7 +1,7 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
 import { exchangeBytesMax } from './limits.ts'
-import { hear } from './membership.ts'
+import { applyClaim } from './membership.ts'
 import { claimBytes } from './messages.ts'
 import type { Claim } from './messages.ts'
 
@@ -22,12 +22,12 @@ export function tickExchange(core: Core): void {
 }
 
 export function onExchangeRequest(core: Core, from: NodeId, members: readonly Claim[]): void {
-  for (const claim of members) hear(core, claim, 'exchange')
+  for (const claim of members) applyClaim(core, claim, 'exchange')
   core.send(from, { kind: 'exchange-response', members: claims(core) })
 }
 
 export function onExchangeResponse(core: Core, members: readonly Claim[]): void {
-  for (const claim of members) hear(core, claim, 'exchange')
+  for (const claim of members) applyClaim(core, claim, 'exchange')
 }
 
 function request(core: Core): { kind: 'exchange-request'; members: Claim[] } {

@@ -12,11 +12,11 @@ import type {
 } from './effects.ts'
 import { onExchangeRequest, onExchangeResponse, tickExchange } from './exchange.ts'
 import { contactsMax } from './limits.ts'
-import { hear, remove, tickMembers } from './membership.ts'
+import { applyClaim, remove, tickMembers } from './membership.ts'
 import type { GossipMessage } from './messages.ts'
 import type { OwnerValues } from './owner-values.ts'
 import { onAck, onLinkDown, onNack, onPing, onPingRequest, onTicksMissed, tickProbing } from './probing.ts'
-import { heat, onDeltas, onDigestRequest, onDigestResponse, tickSpreading } from './spreading.ts'
+import { speedUpDigests, onDeltas, onDigestRequest, onDigestResponse, tickSpreading } from './spreading.ts'
 import { isWellFormed } from './well-formed.ts'
 
 /**
@@ -30,7 +30,7 @@ import { isWellFormed } from './well-formed.ts'
  */
 export class Gossip {
   readonly #core: Core
-  #toldStatus: GossipStatus | null = null
+  #reportedStatus: GossipStatus | null = null
 
   constructor(options: GossipOptions) {
     this.#core = new Core(options)
@@ -102,7 +102,7 @@ export class Gossip {
     const { phase, health, incarnation, members, own } = this.#core
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 }
     for (const { status } of members.all()) counts[status] += 1
-    const keys = { state: own.keysOfState, gauges: own.values.gauges.size }
+    const keys = { state: own.stateKeyCount, gauges: own.values.gauges.size }
     return { phase, health: health.score, incarnation, members: counts, keys }
   }
 
@@ -172,19 +172,19 @@ export class Gossip {
       core.counters.messagesRefused += 1
       return
     }
-    hear(core, { ...from, status: 'alive', by: from.node, age: 0 }, 'gossip')
+    applyClaim(core, { ...from, status: 'alive', by: from.node, age: 0 }, 'gossip')
     const known = core.members.get(from.node)
     if (known !== undefined && from.generation < known.generation) {
       // The sender is an earlier process of the node. If it is still running, tell it that it was superseded.
-      if (message.kind === 'exchange-request') core.sendStanding(known)
+      if (message.kind === 'exchange-request') core.sendKnownClaim(known)
       return
     }
-    for (const claim of message.claims) hear(core, claim, 'gossip')
-    if (core.isRunning) this.#answer(message)
+    for (const claim of message.claims) applyClaim(core, claim, 'gossip')
+    if (core.isRunning) this.#dispatch(message)
     else if (message.kind === 'ping') onPing(core, from.node, message.seq)
   }
 
-  #answer(message: GossipMessage): void {
+  #dispatch(message: GossipMessage): void {
     const core = this.#core
     const from = message.from.node
     switch (message.kind) {
@@ -219,7 +219,7 @@ export class Gossip {
     const before = core.own.values.stateVersion
     const refused = write()
     if (refused !== null) core.refused.push(refused)
-    if (core.own.values.stateVersion > before) heat(core)
+    if (core.own.values.stateVersion > before) speedUpDigests(core)
   }
 
   #leave(): void {
@@ -233,17 +233,17 @@ export class Gossip {
 
   #takeStatus(): GossipStatus | null {
     const { phase, health, incarnation, memberEvents, own } = this.#core
-    const told = this.#toldStatus
-    const isTold =
-      told !== null &&
-      told.phase === phase &&
-      told.health === health.score &&
-      told.incarnation === incarnation &&
-      told.keys.state === own.keysOfState &&
-      told.keys.gauges === own.values.gauges.size &&
+    const reported = this.#reportedStatus
+    const isReported =
+      reported !== null &&
+      reported.phase === phase &&
+      reported.health === health.score &&
+      reported.incarnation === incarnation &&
+      reported.keys.state === own.stateKeyCount &&
+      reported.keys.gauges === own.values.gauges.size &&
       memberEvents.length === 0
-    if (isTold) return null
-    this.#toldStatus = this.status()
-    return this.#toldStatus
+    if (isReported) return null
+    this.#reportedStatus = this.status()
+    return this.#reportedStatus
   }
 }

@@ -3,7 +3,7 @@
 /** Maximum known members, including dead and left ones. At the limit, new members are ignored until one is reaped. */
 export const membersMax = 1024
 /** Maximum tombstones of reaped members, which stop stale claims from reviving them. The oldest is evicted first. */
-export const gravesMax = 4096
+export const memberTombstonesMax = 4096
 /** Maximum initial contacts. */
 export const contactsMax = 256
 /** Maximum concurrent pings on behalf of other nodes. */

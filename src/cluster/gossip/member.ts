@@ -18,9 +18,9 @@ export type Member = {
 }
 
 /** What remains of a reaped member, so that stale claims cannot revive it. */
-export type Grave = Pick<Member, 'generation' | 'incarnation' | 'status'>
+export type MemberTombstone = Pick<Member, 'generation' | 'incarnation' | 'status'>
 
-type Standing = Pick<Claim, 'generation' | 'incarnation' | 'status'>
+type ClaimRank = Pick<Claim, 'generation' | 'incarnation' | 'status'>
 
 /**
  * The total order of claims about a node: a later generation wins, then `left` (which is final within a generation),
@@ -28,7 +28,7 @@ type Standing = Pick<Claim, 'generation' | 'incarnation' | 'status'>
  * converge regardless of message order. A dead member is revived only by a higher incarnation, which only its own live
  * process can issue.
  */
-export function isNewer(claim: Standing, known: Standing): boolean {
+export function isNewer(claim: ClaimRank, known: ClaimRank): boolean {
   if (claim.generation !== known.generation) return claim.generation > known.generation
   if (known.status === 'left' || claim.status === 'left') return known.status !== 'left'
   if (claim.incarnation !== known.incarnation) return claim.incarnation > known.incarnation

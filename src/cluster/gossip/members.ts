@@ -1,13 +1,13 @@
 import type { NodeId } from '../../model/ids.ts'
 import { compareIds } from '../../model/ids.ts'
-import { gravesMax } from './limits.ts'
+import { memberTombstonesMax } from './limits.ts'
 import { isLive } from './member.ts'
-import type { Grave, Member } from './member.ts'
+import type { MemberTombstone, Member } from './member.ts'
 
 /** The other known nodes, ordered by id, and the tombstones of reaped ones. */
 export class Members {
   readonly #byId = new Map<NodeId, Member>()
-  readonly #graves = new Map<NodeId, Grave>()
+  readonly #tombstones = new Map<NodeId, MemberTombstone>()
   #all: readonly Member[] | null = null
   #live: readonly Member[] | null = null
 
@@ -15,8 +15,8 @@ export class Members {
     return this.#byId.get(node)
   }
 
-  grave(node: NodeId): Grave | undefined {
-    return this.#graves.get(node)
+  tombstone(node: NodeId): MemberTombstone | undefined {
+    return this.#tombstones.get(node)
   }
 
   get size(): number {
@@ -35,20 +35,20 @@ export class Members {
   }
 
   put(member: Member): void {
-    this.#graves.delete(member.node)
+    this.#tombstones.delete(member.node)
     this.#byId.set(member.node, member)
     this.#all = null
     this.#live = null
   }
 
   /** Replaces a member with a tombstone. */
-  bury({ node, generation, incarnation, status }: Member): void {
+  reap({ node, generation, incarnation, status }: Member): void {
     this.#byId.delete(node)
     this.#all = null
     this.#live = null
-    this.#graves.delete(node)
-    this.#graves.set(node, { generation, incarnation, status })
-    const [eldest] = this.#graves.keys()
-    if (this.#graves.size > gravesMax && eldest !== undefined) this.#graves.delete(eldest)
+    this.#tombstones.delete(node)
+    this.#tombstones.set(node, { generation, incarnation, status })
+    const [oldest] = this.#tombstones.keys()
+    if (this.#tombstones.size > memberTombstonesMax && oldest !== undefined) this.#tombstones.delete(oldest)
   }
 }

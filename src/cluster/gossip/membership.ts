@@ -11,26 +11,26 @@ import { confirmSuspicion, startSuspicion, suspicionEndTick } from './suspicion.
  * Applies a membership claim (SWIM paper 4.2). A claim that is newer than the current view is adopted and rebroadcast.
  * A suspicion of this node is refuted with a higher incarnation. Nothing else changes a member's status.
  */
-export function hear(core: Core, claim: Claim, through: 'gossip' | 'exchange'): void {
+export function applyClaim(core: Core, claim: Claim, through: 'gossip' | 'exchange'): void {
   if (claim.node === core.id) {
-    hearOfSelf(core, claim)
+    applySelfClaim(core, claim)
     return
   }
   const known = core.members.get(claim.node)
-  const grave = core.members.grave(claim.node)
+  const tombstone = core.members.tombstone(claim.node)
   if (known === undefined) {
-    if (grave !== undefined && !isNewer(claim, grave)) return
+    if (tombstone !== undefined && !isNewer(claim, tombstone)) return
     admit(core, claim)
     return
   }
-  const heard = through === 'exchange' ? softened(claim, known) : claim
-  if (isNewer(heard, known)) replace(core, heard, known)
-  else confirm(core, heard, known)
+  const incoming = through === 'exchange' ? softened(claim, known) : claim
+  if (isNewer(incoming, known)) replace(core, incoming, known)
+  else confirm(core, incoming, known)
 }
 
 /** Suspects a member whose probe failed. Tells it directly, because the links to the other members may be broken. */
 export function accuse(core: Core, member: Member): void {
-  hear(core, { ...core.claimOf(member), status: 'suspect', by: core.id }, 'gossip')
+  applyClaim(core, { ...core.claimOf(member), status: 'suspect', by: core.id }, 'gossip')
   core.send(member.node, { kind: 'news' })
 }
 
@@ -38,17 +38,17 @@ export function accuse(core: Core, member: Member): void {
 export function remove(core: Core, node: NodeId): void {
   const member = core.members.get(node)
   if (member === undefined) return
-  hear(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')
+  applyClaim(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')
 }
 
 /** Declares suspects dead when their timeout expires, and reaps members that have been gone for long. */
 export function tickMembers(core: Core): void {
   for (const member of core.members.all()) {
     if (member.suspicion !== null && core.tick >= suspicionEndTick(member.suspicion)) {
-      hear(core, { ...core.claimOf(member), status: 'dead', by: core.id }, 'gossip')
+      applyClaim(core, { ...core.claimOf(member), status: 'dead', by: core.id }, 'gossip')
       core.send(member.node, { kind: 'news' })
     } else if (!isLive(member) && core.tick - member.sinceTick >= core.options.reapTicks) {
-      core.members.bury(member)
+      core.members.reap(member)
       core.broadcasts.drop(member.node)
       core.changed.push(...core.keyValues.drop(member.node))
       core.memberEvents.push(eventOf('forgotten', member))
@@ -65,11 +65,11 @@ function softened(claim: Claim, known: Member): Claim {
   return { ...claim, status: 'suspect', age: 0 }
 }
 
-function hearOfSelf(core: Core, claim: Claim): void {
+function applySelfClaim(core: Core, claim: Claim): void {
   if (!core.isRunning) return
   // This can only happen if two processes were started from copies of one data directory.
-  const isOfDouble = claim.generation === core.generation && claim.status === 'left' && claim.by === core.id
-  if (claim.generation > core.generation || isOfDouble) {
+  const isFromDuplicate = claim.generation === core.generation && claim.status === 'left' && claim.by === core.id
+  if (claim.generation > core.generation || isFromDuplicate) {
     core.phase = 'superseded'
   } else if (claim.generation < core.generation) {
     if (!core.broadcasts.has(core.id)) core.broadcasts.queue(core.selfClaim())
@@ -92,7 +92,7 @@ function admit(core: Core, claim: Claim): void {
   }
   put(core, claim)
   if (isLive(claim)) join(core, claim.node)
-  if (claim.status !== 'alive') tell(core, claim.status, claim)
+  if (claim.status !== 'alive') emit(core, claim.status, claim)
 }
 
 function replace(core: Core, claim: Claim, known: Member): void {
@@ -100,13 +100,13 @@ function replace(core: Core, claim: Claim, known: Member): void {
   if (claim.generation !== known.generation) {
     core.changed.push(...core.keyValues.drop(claim.node))
     if (isLive(claim)) join(core, claim.node)
-    if (claim.status !== 'alive') tell(core, claim.status, claim)
+    if (claim.status !== 'alive') emit(core, claim.status, claim)
     return
   }
   if (claim.status === 'left') core.changed.push(...core.keyValues.drop(claim.node))
   if (claim.status === known.status) return
-  if (claim.status !== 'alive') tell(core, claim.status, claim)
-  else tell(core, known.status === 'suspect' ? 'refuted' : 'alive', claim)
+  if (claim.status !== 'alive') emit(core, claim.status, claim)
+  else emit(core, known.status === 'suspect' ? 'refuted' : 'alive', claim)
 }
 
 /** Inserts a new live process at a random position in the current probe round (SWIM 4.3). */
@@ -127,7 +127,7 @@ function put(core: Core, claim: Claim): void {
   core.broadcasts.queue(claim)
 }
 
-function tell(core: Core, kind: MemberEvent['kind'], { node }: Claim): void {
+function emit(core: Core, kind: MemberEvent['kind'], { node }: Claim): void {
   const member = core.members.get(node)
   if (member !== undefined) core.memberEvents.push(eventOf(kind, member))
 }

@@ -24,7 +24,7 @@ export class OwnValues {
   }
 
   /** Excludes tombstones. */
-  get keysOfState(): number {
+  get stateKeyCount(): number {
     return this.values.state.size - this.#tombstones.length
   }
 

@@ -33,8 +33,8 @@ export type Relay = {
 export function tickProbing(core: Core): void {
   const { probe } = core
   if (probe !== null) {
-    if (!probe.isIndirect && core.tick >= probe.indirectTick) askOthers(core, probe)
-    if (core.tick >= probe.endTick) endInVain(core, probe)
+    if (!probe.isIndirect && core.tick >= probe.indirectTick) probeIndirectly(core, probe)
+    if (core.tick >= probe.endTick) failProbe(core, probe)
   }
   if (core.probe === null && core.tick >= core.nextProbeTick) begin(core)
   tickRelays(core)
@@ -83,7 +83,7 @@ export function onLinkDown(core: Core, peer: NodeId): void {
   probe?.asked.delete(peer)
   for (const relay of core.relays.values()) if (relay.target === peer) nack(core, relay)
   if (probe?.target === peer) {
-    if (!probe.isIndirect) askOthers(core, probe)
+    if (!probe.isIndirect) probeIndirectly(core, probe)
     // No response can be missed on a broken link, so the health multiplier does not apply.
     probe.endTick = Math.min(probe.endTick, core.tick + core.options.probeTicks)
     return
@@ -166,7 +166,7 @@ function isLiveMember(core: Core, node: NodeId): boolean {
 type Target = { readonly node: NodeId; readonly generation: number }
 
 /** Picks random alive members. In a small cluster that is all of them. */
-function askOthers(core: Core, probe: Probe): void {
+function probeIndirectly(core: Core, probe: Probe): void {
   probe.isIndirect = true
   const others = core.members.live().filter(({ node, status }) => node !== probe.target && status === 'alive')
   for (const { node } of core.pick(others, core.options.indirectProbes)) {
@@ -180,7 +180,7 @@ function askOthers(core: Core, probe: Probe): void {
  * The probe got no ack. If the helpers were silent too, the fault is probably local, so each missing nack worsens this
  * node's health (Lifeguard 4.1).
  */
-function endInVain(core: Core, probe: Probe): void {
+function failProbe(core: Core, probe: Probe): void {
   core.probe = null
   core.counters.probesFailed += 1
   const missing = [...probe.asked.values()].filter((isNacked) => !isNacked).length

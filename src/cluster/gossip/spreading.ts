@@ -12,10 +12,10 @@ import type { Delta, DigestEntry } from './messages.ts'
  * the broadcast rate for a while after a state change. Gauges change constantly, so they never raise the rate.
  */
 export function tickSpreading(core: Core): void {
-  tickNews(core)
+  tickBroadcasts(core)
   if (!core.isRunning) return
-  const { digestTicks, newsTicks } = core.options
-  const interval = core.tick < core.hotUntilTick ? newsTicks : digestTicks
+  const { digestTicks, broadcastTicks } = core.options
+  const interval = core.tick < core.hotUntilTick ? broadcastTicks : digestTicks
   core.nextDigestTick = Math.min(core.nextDigestTick, core.tick + interval)
   if (core.tick < core.nextDigestTick) return
   core.nextDigestTick = core.tick + interval
@@ -25,8 +25,8 @@ export function tickSpreading(core: Core): void {
 }
 
 /** After a state change, sends as many fast digests as a claim has transmissions. */
-export function heat(core: Core): void {
-  core.hotUntilTick = core.tick + core.options.newsTicks * core.transmitsMax()
+export function speedUpDigests(core: Core): void {
+  core.hotUntilTick = core.tick + core.options.broadcastTicks * core.transmitsMax()
 }
 
 /** Responds with what the requester lacks, and requests what it has in addition. Sends nothing if both agree. */
@@ -35,7 +35,7 @@ export function onDigestRequest(core: Core, from: NodeId, digest: readonly Diges
   const wanted = digest.filter((entry) => isKnown(core, entry) && missing.compare(entry, valuesOf(core, entry)))
   const deltas = missing.deltas((bound) => core.random.below(bound))
   if (wanted.length === 0 && deltas.length === 0) return
-  core.send(from, { kind: 'digest-response', digest: wanted.map((entry) => have(core, entry)), deltas })
+  core.send(from, { kind: 'digest-response', digest: wanted.map((entry) => digestEntry(core, entry)), deltas })
 }
 
 export function onDigestResponse(core: Core, from: NodeId, digest: readonly DigestEntry[]): void {
@@ -50,18 +50,18 @@ export function onDeltas(core: Core, deltas: readonly Delta[]): void {
     if (delta.owner === core.id || !isKnown(core, delta)) continue
     const { changed, isStateNew } = core.keyValues.apply(delta)
     core.changed.push(...changed)
-    if (isStateNew) heat(core)
+    if (isStateNew) speedUpDigests(core)
   }
 }
 
-function tickNews(core: Core): void {
-  if (core.broadcasts.size === 0 || core.tick < core.nextNewsTick) return
-  core.nextNewsTick = core.tick + core.options.newsTicks
-  const since = core.tick - core.options.newsToDeadTicks
-  const told = core.members
+function tickBroadcasts(core: Core): void {
+  if (core.broadcasts.size === 0 || core.tick < core.nextBroadcastTick) return
+  core.nextBroadcastTick = core.tick + core.options.broadcastTicks
+  const since = core.tick - core.options.broadcastToDeadTicks
+  const targets = core.members
     .all()
     .filter((member) => isLive(member) || (member.status === 'dead' && member.sinceTick >= since))
-  for (const { node } of core.pick(told, core.options.newsFanout)) {
+  for (const { node } of core.pick(targets, core.options.broadcastFanout)) {
     if (core.broadcasts.size > 0) core.send(node, { kind: 'news' })
   }
 }
@@ -84,7 +84,7 @@ function digest(core: Core): DigestEntry[] {
   const entries: DigestEntry[] = []
   let room = digestBytesMax
   for (const { node, generation } of [...owners.slice(start), ...owners.slice(0, start)]) {
-    const entry = have(core, { owner: node, generation })
+    const entry = digestEntry(core, { owner: node, generation })
     room -= digestEntryBytes(entry)
     if (room < 0) break
     entries.push(entry)
@@ -92,7 +92,7 @@ function digest(core: Core): DigestEntry[] {
   return entries
 }
 
-function have(core: Core, { owner, generation }: { owner: NodeId; generation: number }): DigestEntry {
+function digestEntry(core: Core, { owner, generation }: { owner: NodeId; generation: number }): DigestEntry {
   const values = owner === core.id ? core.own.values : core.keyValues.get(owner)
   const isSame = values?.generation === generation
   return { owner, generation, state: isSame ? values.stateVersion : 0, gauges: isSame ? values.gaugesVersion : 0 }

@@ -4,11 +4,11 @@ import type { Configuration, ConfigurationChange } from './configuration.ts'
 import type { Core } from './core.ts'
 import type { Entry } from './entry.ts'
 import type { RefusalReason } from './messages.ts'
-import { counts } from './progress.ts'
+import { countsTowardQuorum } from './progress.ts'
 import type { Progress } from './progress.ts'
 import { tallyVotes } from './quorum.ts'
-import { appendOwn, isActive, sendHeartbeat } from './replication.ts'
-import { furthestVoter, tellToCampaign } from './transfer.ts'
+import { appendAsLeader, isActive, sendHeartbeat } from './replication.ts'
+import { furthestVoter, sendTimeoutNow } from './transfer.ts'
 
 /**
  * Membership changes (thesis 4). A configuration takes effect when its entry is appended. Changes are made one at a
@@ -24,7 +24,7 @@ export function planChange(core: Core, change: ConfigurationChange): Configurati
   const { configuration, configurationIndex } = core.log
   const isSettled = configurationIndex <= core.commitIndex && !isJoint(configuration)
   if (!isSettled || !core.hasCommittedOwnTerm) return 'change-under-way'
-  if (change.kind === 'promote' && !isServed(core, change.node)) return 'change-refused'
+  if (change.kind === 'promote' && !isPromotable(core, change.node)) return 'change-refused'
   const changed = changeConfiguration(configuration, change)
   if (changed === undefined) return 'change-refused'
   // A missing healthy majority is usually temporary, so the refusal is retryable.
@@ -35,36 +35,36 @@ export function planChange(core: Core, change: ConfigurationChange): Configurati
  * A quorum that needs a recovering member would block, and so would that member's recovery. A silent member may be one.
  */
 function hasMajority(core: Core, configuration: Configuration): boolean {
-  const counted = [...core.progress].filter(([, progress]) => isWell(core, progress)).map(([member]) => member)
+  const counted = [...core.progress].filter(([, progress]) => isHealthy(core, progress)).map(([member]) => member)
   return tallyVotes(configuration, new Map([core.id, ...counted].map((voter) => [voter, true]))) === 'won'
 }
 
-function isWell(core: Core, progress: Progress): boolean {
-  return isActive(core, progress) && counts(progress)
+function isHealthy(core: Core, progress: Progress): boolean {
+  return isActive(core, progress) && countsTowardQuorum(progress)
 }
 
 /**
  * A voter that cannot receive entries would hold up commits. A learner is therefore promoted only if it is healthy, is
  * replicating from the log, and has received the current configuration.
  */
-function isServed(core: Core, learner: NodeId): boolean {
+function isPromotable(core: Core, learner: NodeId): boolean {
   const progress = core.progress.get(learner)
-  if (progress?.state !== 'replicate' || !isWell(core, progress)) return false
+  if (progress?.state !== 'replicate' || !isHealthy(core, progress)) return false
   return progress.match >= core.log.configurationIndex
 }
 
 export function appendConfiguration(core: Core, id: ProposalId, configuration: Configuration): Entry {
-  return appendOwn(core, { kind: 'configuration', id, data: encodeConfiguration(configuration) })
+  return appendAsLeader(core, { kind: 'configuration', id, data: encodeConfiguration(configuration) })
 }
 
-const nobody = '' as ProposalId
+const noProposal = '' as ProposalId
 
 /** Follows up on a committed configuration: leaves a joint one, or steps down if this leader was removed. */
 export function settleConfiguration(core: Core): void {
   const { configuration, configurationIndex } = core.log
   if (configurationIndex > core.commitIndex || !core.hasCommittedOwnTerm) return
   if (isJoint(configuration)) {
-    if (core.transfer === null) appendConfiguration(core, nobody, leaveJoint(configuration))
+    if (core.transfer === null) appendConfiguration(core, noProposal, leaveJoint(configuration))
   } else if (!configuration.voters.includes(core.id)) {
     resign(core)
   }
@@ -73,8 +73,8 @@ export function settleConfiguration(core: Core): void {
 /** A removed leader announces the commit index, and tells one voter to campaign immediately. */
 function resign(core: Core): void {
   for (const [member, progress] of core.progress) sendHeartbeat(core, member, progress)
-  const heir = furthestVoter(core)
-  if (heir !== null) tellToCampaign(core, heir)
+  const successor = furthestVoter(core)
+  if (successor !== null) sendTimeoutNow(core, successor)
   core.becomeFollower(core.term, null)
 }
 
@@ -92,7 +92,7 @@ export function promoteCaughtUp(core: Core): void {
     if (!isDue || core.transfer !== null) continue
     const promoted = planChange(core, { kind: 'promote', node })
     if (typeof promoted === 'string') continue
-    appendConfiguration(core, nobody, promoted)
+    appendConfiguration(core, noProposal, promoted)
     return
   }
 }

@@ -16,7 +16,7 @@ import type { Recovery } from './recovery.ts'
 type Outgoing = MessageBody & { readonly term?: Term }
 
 /** A leadership transfer in progress: see transfer.ts. */
-type Transfer = { readonly to: NodeId; readonly untilTick: number; isTold: boolean }
+type Transfer = { readonly to: NodeId; readonly untilTick: number; isTimeoutNowSent: boolean }
 
 /**
  * The state of one Raft node, the transitions common to all roles, and the pending output. The other modules (election,
@@ -44,14 +44,14 @@ export class Core {
   /** While the disk is full, the bytes that this node still accepts as a follower. */
   spareBytes = 0
   /** The disk is full, and this node should try to transfer leadership away. */
-  isHandOverDue = false
+  isTransferDue = false
   role: Role = 'follower'
   /** The leader of `term`, if known. A term has at most one. */
   leader: NodeId | null = null
   /** Never decreases, and never exceeds the last log index. */
   commitIndex: Index
   /** The last index delivered to the state machine, as an entry or in a snapshot. */
-  handedOutIndex: Index = 0
+  deliveredIndex: Index = 0
   /** The last index that the state machine reported as applied. Initially the snapshot's index. */
   appliedIndex: Index
   /** The state machine has reported progress, so it has loaded the initial snapshot and the log may be compacted. */
@@ -73,7 +73,7 @@ export class Core {
   /** When to consider a pre-vote ahead of the election timeout; see `onPeerConnected`. */
   earlyPreVoteTick: number | null = null
   /** Until this tick the leader is presumed dead, and elections use short timeouts (election.ts). */
-  hurriedUntilTick = 0
+  fastElectionUntilTick = 0
   /** Responses to the current campaign, keyed by voter so that duplicates count once. */
   readonly votes = new Map<NodeId, boolean>()
   /** Follower only: the log is known to match this term's leader up to this index. */
@@ -129,8 +129,8 @@ export class Core {
     const { log } = this
     if (this.isRecovering) return false
     if (isVoter(log.configuration, this.id)) return true
-    const isOpen = log.configurationIndex > this.commitIndex
-    return isOpen && isVoter(log.configurationAt(log.configurationIndex - 1), this.id)
+    const isUncommitted = log.configurationIndex > this.commitIndex
+    return isUncommitted && isVoter(log.configurationAt(log.configurationIndex - 1), this.id)
   }
 
   knows(id: NodeId): boolean {
@@ -142,8 +142,8 @@ export class Core {
     return this.log.term(this.commitIndex) === this.term
   }
 
-  get isHurried(): boolean {
-    return this.ticks < this.hurriedUntilTick
+  get isFastElection(): boolean {
+    return this.ticks < this.fastElectionUntilTick
   }
 
   /**
@@ -153,7 +153,7 @@ export class Core {
   get isSticky(): boolean {
     const { leaseReads, electionTicks } = this.options
     if (leaseReads && this.role !== 'leader') return this.ticks - this.leaderHeardAtTick < electionTicks
-    return this.leader !== null && this.electionElapsed < electionTicks && !this.isHurried
+    return this.leader !== null && this.electionElapsed < electionTicks && !this.isFastElection
   }
 
   becomeFollower(term: Term, leader: NodeId | null): void {
@@ -167,7 +167,7 @@ export class Core {
     if (place.term > this.term) {
       this.term = place.term
       this.vote = null
-      this.hurriedUntilTick = 0
+      this.fastElectionUntilTick = 0
     }
     this.role = place.role
     this.leader = place.leader
@@ -185,7 +185,7 @@ export class Core {
   }
 
   /** Whether there is output that need not wait for the disk. */
-  get hasSaid(): boolean {
+  get hasOutput(): boolean {
     const { send, sendSnapshot, readable, readsRefused, refused } = this
     return send.length + sendSnapshot.length + readable.length + readsRefused.length + refused.length > 0
   }
@@ -204,7 +204,7 @@ export class Core {
 
   /** During a fast election the timeout is short, to retry while other voters notice that the leader is gone. */
   drawElectionTimeout(): number {
-    if (this.isHurried) return 2 + this.#random.below(4)
+    if (this.isFastElection) return 2 + this.#random.below(4)
     return this.options.electionTicks + this.#random.below(this.options.electionTicks)
   }
 

@@ -42,7 +42,7 @@ export function tickElection(core: Core): void {
  * still hears. With leases, the full timeout applies.
  */
 export function onLeaderLost(core: Core): void {
-  if (core.isHurried || core.options.leaseReads) return
+  if (core.isFastElection || core.options.leaseReads) return
   core.electionElapsed = Math.max(core.electionElapsed, core.options.electionTicks)
 }
 
@@ -54,8 +54,8 @@ export function onLeaderLost(core: Core): void {
  * break a lease, so it is ignored with `leaseReads`.
  */
 export function onLeaderGone(core: Core): void {
-  if (!core.isVoter || core.isHurried || core.options.leaseReads || core.leader === null) return
-  core.hurriedUntilTick = core.ticks + core.options.electionTicks
+  if (!core.isVoter || core.isFastElection || core.options.leaseReads || core.leader === null) return
+  core.fastElectionUntilTick = core.ticks + core.options.electionTicks
   core.electionElapsed = 0
   core.electionTimeout = 1 + 2 * otherVoters(core.log.configuration, core.leader).indexOf(core.id)
 }

@@ -2,9 +2,9 @@ import { assert } from '../../std/assert.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
 import type { Entry, Index, Term } from './entry.ts'
-import { isRoomFor, spend } from './full-disk.ts'
+import { hasSpaceFor, chargeSpareBytes } from './full-disk.ts'
 import type { Message } from './messages.ts'
-import { endRecovery, isHeldBack, noticeLoss } from './recovery.ts'
+import { endRecovery, isHeldBack, detectLoss } from './recovery.ts'
 
 /**
  * The follower's side of replication. It makes its log match the leader's, and responds once that is durable. Committed
@@ -12,7 +12,7 @@ import { endRecovery, isHeldBack, noticeLoss } from './recovery.ts'
  */
 
 /** A follower's log may grow to this multiple of the leader's limit. */
-const overfullShare = 2
+const followerLogFactor = 2
 
 type AppendRequest = Extract<Message, { kind: 'append-request' }>
 type HeartbeatRequest = Extract<Message, { kind: 'heartbeat-request' }>
@@ -29,9 +29,9 @@ export function onAppendRequest(core: Core, message: AppendRequest): void {
   }
   // Skip entries that the log already has, so that a late or short request truncates nothing (R5).
   const at = entries.findIndex((entry) => !log.matches(entry.index, entry.term))
-  const news = at < 0 ? [] : entries.slice(at)
-  if (news.length > 0 && (isOverfull(core) || !isRoomFor(core, news))) return
-  takeOver(core, message, news)
+  const newEntries = at < 0 ? [] : entries.slice(at)
+  if (newEntries.length > 0 && (isOverfull(core) || !hasSpaceFor(core, newEntries))) return
+  appendFromLeader(core, message, newEntries)
   // Compacted entries were committed, so they match every leader's log.
   const match = Math.max(prevIndex + entries.length, log.baseIndex)
   core.matchedIndex = Math.max(core.matchedIndex, match)
@@ -47,7 +47,7 @@ export function onAppendRequest(core: Core, message: AppendRequest): void {
  */
 export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void {
   if (!follow(core, message)) return
-  noticeLoss(core, message.match)
+  detectLoss(core, message.match)
   if (isHeldBack(core)) return
   const commit = core.isRecovering ? Math.min(message.commit, core.matchedIndex) : message.commit
   if (commit <= core.log.lastIndex) core.commitTo(commit)
@@ -65,22 +65,22 @@ export function onHeartbeatRequest(core: Core, message: HeartbeatRequest): void 
  * allow compaction. The request is dropped, and the leader resends it after a heartbeat.
  */
 function isOverfull({ log, options }: Core): boolean {
-  return log.bytes > overfullShare * options.logBytesMax
+  return log.bytes > followerLogFactor * options.logBytesMax
 }
 
 /** Accepts the sender as leader and resets the election timer. Returns false if this term has another leader. */
 export function follow(core: Core, leader: { readonly from: NodeId; readonly term: Term }): boolean {
   if (core.leader !== null && core.leader !== leader.from) return false
-  const wasHurried = core.isHurried
-  core.hurriedUntilTick = 0
+  const wasFastElection = core.isFastElection
+  core.fastElectionUntilTick = 0
   core.leaderHeardAtTick = core.ticks
-  core.isHandOverDue = core.isDiskFull
+  core.isTransferDue = core.isDiskFull
   if (core.role !== 'follower' || core.leader !== leader.from) {
     core.becomeFollower(leader.term, leader.from)
     return true
   }
   core.electionElapsed = 0
-  if (wasHurried) core.electionTimeout = core.drawElectionTimeout()
+  if (wasFastElection) core.electionTimeout = core.drawElectionTimeout()
   return true
 }
 
@@ -89,17 +89,17 @@ export function follow(core: Core, leader: { readonly from: NodeId; readonly ter
  * nodes that lost it, for example by restoring old data directories. Obeying it would lose acknowledged writes, and
  * ignoring it would split the cluster, so this node stops with an error.
  */
-function takeOver(core: Core, { from, term }: AppendRequest, news: readonly Entry[]): void {
-  const first: Index | undefined = news[0]?.index
+function appendFromLeader(core: Core, { from, term }: AppendRequest, newEntries: readonly Entry[]): void {
+  const first: Index | undefined = newEntries[0]?.index
   if (first === undefined) return
   if (first <= core.log.lastIndex) {
-    const isOpen = first > core.commitIndex
+    const isUncommitted = first > core.commitIndex
     assert(
-      isOpen,
+      isUncommitted,
       () => `leader ${from} of term ${term} would overwrite entry ${first}, which is committed: its log lost it`,
     )
     core.log.truncateFrom(first)
   }
-  core.log.append(news)
-  spend(core, news)
+  core.log.append(newEntries)
+  chargeSpareBytes(core, newEntries)
 }

@@ -18,13 +18,13 @@ import { furthestVoter, startTransfer } from './transfer.ts'
 
 export function onDiskFull(core: Core, { isFull, spareBytes }: RaftEvent & { kind: 'disk-full' }): void {
   const isOnset = isFull && !core.isDiskFull
-  core.isHandOverDue = isFull && (core.isHandOverDue || isOnset)
+  core.isTransferDue = isFull && (core.isTransferDue || isOnset)
   core.spareBytes = isOnset ? spareBytes : Math.min(core.spareBytes, spareBytes)
   core.isDiskFull = isFull
 }
 
 /** Whether this leader may accept commands. A member is assumed to have space until it reports otherwise. */
-export function isRoomForCommands(core: Core): boolean {
+export function hasSpaceForCommands(core: Core): boolean {
   if (core.isDiskFull) return false
   // This runs for every command, so allocate only if some disk is full.
   let full: Map<NodeId, boolean> | null = null
@@ -34,12 +34,12 @@ export function isRoomForCommands(core: Core): boolean {
 }
 
 /** Whether this follower may append these new entries. */
-export function isRoomFor(core: Core, entries: readonly Entry[]): boolean {
+export function hasSpaceFor(core: Core, entries: readonly Entry[]): boolean {
   return !core.isDiskFull || core.spareBytes > 0 || entries.every(({ kind }) => kind !== 'command')
 }
 
 /** Deducts appended entries from the allowance. */
-export function spend(core: Core, entries: readonly Entry[]): void {
+export function chargeSpareBytes(core: Core, entries: readonly Entry[]): void {
   if (core.isDiskFull) for (const entry of entries) core.spareBytes -= entryBytes(entry)
 }
 
@@ -48,12 +48,12 @@ export function spend(core: Core, entries: readonly Entry[]): void {
  * majority without it. It retries if the transfer timed out (transfer.ts) or another node has led since (follower.ts).
  * It does not retry after the target lost its campaign, which could repeat forever.
  */
-export function handOverForRoom(core: Core): void {
-  if (!core.isHandOverDue || core.transfer !== null) return
+export function transferIfDiskFull(core: Core): void {
+  if (!core.isTransferDue || core.transfer !== null) return
   const others = [...core.progress].filter(([, progress]) => isActive(core, progress))
   const answers = new Map(others.map(([member]) => [member, true]))
   if (tallyVotes(core.log.configuration, answers) !== 'won') return
-  const heir = furthestVoter(core, ({ isDiskFull }) => isDiskFull === false)
-  if (heir !== null) startTransfer(core, heir)
-  core.isHandOverDue = core.transfer === null
+  const successor = furthestVoter(core, ({ isDiskFull }) => isDiskFull === false)
+  if (successor !== null) startTransfer(core, successor)
+  core.isTransferDue = core.transfer === null
 }

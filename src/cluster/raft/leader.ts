@@ -3,11 +3,11 @@ import type { ProposalId } from '../../model/ids.ts'
 import { isJoint } from './configuration.ts'
 import { promoteCaughtUp, settleConfiguration } from './configuration-change.ts'
 import type { Core } from './core.ts'
-import { handOverForRoom } from './full-disk.ts'
+import { transferIfDiskFull } from './full-disk.ts'
 import { otherVoters, tallyVotes } from './quorum.ts'
 import { renewLease } from './reads.ts'
-import { remind } from './recovery.ts'
-import { appendOwn, followConfiguration, isActive, isReplicationDue, replicate, sendHeartbeat } from './replication.ts'
+import { sendRecoveryIndex } from './recovery.ts'
+import { appendAsLeader, syncProgress, isActive, isReplicationDue, replicate, sendHeartbeat } from './replication.ts'
 import { continueTransfer, furthestVoter, startTransfer, tickTransfer } from './transfer.ts'
 
 /**
@@ -22,8 +22,8 @@ export function becomeLeader(core: Core): void {
   assert(core.role === 'candidate' && core.vote === core.id, 'a leader was a candidate')
   core.enter({ role: 'leader', term: core.term, leader: core.id })
   core.sinceEntryMs = 0
-  followConfiguration(core)
-  const noop = appendOwn(core, { kind: 'noop', id: '' as ProposalId, data: new Uint8Array() })
+  syncProgress(core)
+  const noop = appendAsLeader(core, { kind: 'noop', id: '' as ProposalId, data: new Uint8Array() })
   for (const progress of core.progress.values()) progress.awaitedCommit = noop.index
 }
 
@@ -38,7 +38,7 @@ export function tickLeader(core: Core): void {
     }
   }
   tickTransfer(core)
-  if (!isServedByItsDisk(core)) {
+  if (!checkDisk(core)) {
     core.becomeFollower(core.term, null)
     return
   }
@@ -47,7 +47,7 @@ export function tickLeader(core: Core): void {
   renewLease(core)
   for (const [member, progress] of core.progress) {
     sendHeartbeat(core, member, progress)
-    remind(core, member, progress)
+    sendRecoveryIndex(core, member, progress)
   }
   promoteCaughtUp(core)
 }
@@ -65,22 +65,22 @@ function hasQuorum(core: Core): boolean {
  * target can catch up. After a whole timeout it steps down, because its heartbeats would block the election of a
  * working leader.
  */
-function isServedByItsDisk(core: Core): boolean {
+function checkDisk(core: Core): boolean {
   const { options, persistence, progress, log } = core
-  if (persistence.underWaySinceTick === null || otherVoters(log.configuration, core.id).length === 0) return true
-  const waitedTicks = core.ticks - persistence.underWaySinceTick
+  if (persistence.inFlightSinceTick === null || otherVoters(log.configuration, core.id).length === 0) return true
+  const waitedTicks = core.ticks - persistence.inFlightSinceTick
   if (waitedTicks >= options.electionTicks) return false
-  const heir = furthestVoter(core)
-  const hasHeir = heir !== null && progress.get(heir)?.state === 'replicate'
-  if (2 * waitedTicks >= options.electionTicks && core.transfer === null && hasHeir) startTransfer(core, heir)
+  const successor = furthestVoter(core)
+  const hasSuccessor = successor !== null && progress.get(successor)?.state === 'replicate'
+  if (2 * waitedTicks >= options.electionTicks && core.transfer === null && hasSuccessor) startTransfer(core, successor)
   return true
 }
 
 /** Whether `lead` may have work to do. */
 export function isLeadingDue(core: Core): boolean {
-  const { transfer, isHandOverDue, log } = core
+  const { transfer, isTransferDue: isHandOverDue, log } = core
   const { configuration } = log
-  if (isHandOverDue || transfer?.isTold === false) return true
+  if (isHandOverDue || transfer?.isTimeoutNowSent === false) return true
   return isJoint(configuration) || !configuration.voters.includes(core.id) || isReplicationDue(core)
 }
 
@@ -88,7 +88,7 @@ export function isLeadingDue(core: Core): boolean {
 export function lead(core: Core): void {
   settleConfiguration(core)
   if (core.role !== 'leader') return
-  handOverForRoom(core)
+  transferIfDiskFull(core)
   continueTransfer(core)
   replicate(core)
 }

@@ -107,9 +107,9 @@ export class RaftLog {
 
   /** The configuration in effect at `index`, which must not precede the snapshot. */
   configurationAt(index: Index): Configuration {
-    const ruling = this.#configurations.findLast((one) => one.index <= index)
-    assert(ruling !== undefined, () => `the configuration at ${index} is known`)
-    return ruling.configuration
+    const effective = this.#configurations.findLast((one) => one.index <= index)
+    assert(effective !== undefined, () => `the configuration at ${index} is known`)
+    return effective.configuration
   }
 
   /** The term at `index`, which must not precede the base. Index 0 has term 0. */
@@ -204,7 +204,7 @@ export class RaftLog {
       this.#truncateFrom = Math.min(this.#truncateFrom ?? index, index)
       this.#writtenIndex = index - 1
     }
-    this.#undurableFrom(index)
+    this.#invalidateFrom(index)
   }
 
   /** Drops and returns the entries before `firstIndex`. The local snapshot must cover all of them. */
@@ -220,14 +220,14 @@ export class RaftLog {
       term: this.term(firstIndex - 1),
       time: this.time(firstIndex - 1),
     }
-    const gone = this.#entries.splice(0, index - this.#base.index)
-    this.#bytesUpToBase = this.#bytesUpTo.splice(0, gone.length).at(-1) ?? this.#bytesUpToBase
+    const dropped = this.#entries.splice(0, index - this.#base.index)
+    this.#bytesUpToBase = this.#bytesUpTo.splice(0, dropped.length).at(-1) ?? this.#bytesUpToBase
     this.#base = { index, term, time }
     this.#snapshot = snapshot
-    const ruling = this.#configurations.findLastIndex((one) => one.index <= snapshot.index)
-    this.#configurations = this.#configurations.slice(ruling)
+    const effective = this.#configurations.findLastIndex((one) => one.index <= snapshot.index)
+    this.#configurations = this.#configurations.slice(effective)
     this.#compact = { firstIndex, snapshot }
-    return gone
+    return dropped
   }
 
   /** Replaces the whole log with a leader's snapshot. Writes in flight no longer make it durable. */
@@ -242,7 +242,7 @@ export class RaftLog {
     this.#compact = null
     this.#truncateFrom = null
     this.#writtenIndex = snapshot.index
-    this.#undurableFrom(snapshot.index)
+    this.#invalidateFrom(snapshot.index)
   }
 
   /** Whether there are unwritten changes that other nodes may come to depend on. */
@@ -251,7 +251,7 @@ export class RaftLog {
   }
 
   /** Whether there is an unwritten compaction, on which no other node depends. */
-  get hasUnwrittenBeginning(): boolean {
+  get hasUnwrittenCompaction(): boolean {
     return this.#compact !== null
   }
 
@@ -292,7 +292,7 @@ export class RaftLog {
     return this.#bytesUpTo[index - this.#base.index - 2] ?? this.#bytesUpToBase
   }
 
-  #undurableFrom(index: Index): void {
+  #invalidateFrom(index: Index): void {
     this.#durableIndex = Math.min(this.#durableIndex, index - 1)
     for (const write of this.#writes) write.upTo = Math.min(write.upTo, index - 1)
   }

@@ -15,7 +15,7 @@ export class Persistence {
   #persistedSeq = 0
   /** The newest synced batch. No message depends on a batch that holds only a commit hint. */
   #syncSeq = 0
-  readonly #underWay: { readonly seq: number; readonly hardState: HardState; readonly tick: number }[] = []
+  readonly #inFlight: { readonly seq: number; readonly hardState: HardState; readonly tick: number }[] = []
   /** Messages queued since the last `take`. They depend on all changes so far. */
   #waiting: Message[] = []
   /** Messages that need no new write, but wait for a batch in flight. */
@@ -26,8 +26,8 @@ export class Persistence {
   }
 
   /** The tick at which the oldest unfinished batch was taken, or null if there is none. */
-  get underWaySinceTick(): number | null {
-    return this.#underWay[0]?.tick ?? null
+  get inFlightSinceTick(): number | null {
+    return this.#inFlight[0]?.tick ?? null
   }
 
   /** Queues the message until all earlier changes are durable. */
@@ -54,7 +54,7 @@ export class Persistence {
       if (mustSync) this.#syncSeq = seq
       // oxlint-disable-next-line unicorn/no-thenable -- a list of messages, never a function: nothing can await it
       persist = { seq, hardState, ...log.takeUnwritten(seq), mustSync, then: mustSync ? waiting : [] }
-      this.#underWay.push({ seq, hardState, tick })
+      this.#inFlight.push({ seq, hardState, tick })
       this.#hardState = hardState
     }
     if (!mustSync) for (const message of waiting) this.#held.push({ untilSeq: this.#syncSeq, message })
@@ -63,7 +63,7 @@ export class Persistence {
 
   /** Marks the batch as durable, and returns the hard state that it wrote. */
   persisted(seq: number): HardState {
-    const batch = this.#underWay.shift()
+    const batch = this.#inFlight.shift()
     assert(batch?.seq === seq, () => `batch ${seq} is the oldest one under way`)
     this.#persistedSeq = seq
     return batch.hardState
@@ -74,7 +74,7 @@ export class Persistence {
     const before = this.#hardState
     return (
       log.hasUnwritten ||
-      log.hasUnwrittenBeginning ||
+      log.hasUnwrittenCompaction ||
       term !== before.term ||
       vote !== before.vote ||
       isRecovering !== before.isRecovering

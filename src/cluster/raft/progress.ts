@@ -27,7 +27,7 @@ export type Progress = {
   /** Tick of the last send or acknowledgement of in-flight entries. The leader follows up if it gets too old. */
   sentAtTick: number
   /** The highest commit index sent. Heartbeats repeat it in case of loss. */
-  toldCommit: Index
+  sentCommit: Index
   /** A caller on the member awaits the commit of this index. Other commits can ride on the next message. */
   awaitedCommit: Index
   /** The newest read context that it has acknowledged. */
@@ -49,7 +49,7 @@ export type Progress = {
 }
 
 /** Whether the member counts toward quorums, for commits, reads, leases and leadership transfer. */
-export function counts({ recovery }: Progress): boolean {
+export function countsTowardQuorum({ recovery }: Progress): boolean {
   return recovery === null
 }
 
@@ -63,7 +63,7 @@ export function newProgress(lastIndex: Index): Progress {
     inflights: new Inflights(),
     snapshot: null,
     sentAtTick: 0,
-    toldCommit: 0,
+    sentCommit: 0,
     awaitedCommit: 0,
     ackedRead: 0,
     ackedLease: 0,

@@ -4,9 +4,9 @@ import { appendConfiguration, planChange } from './configuration-change.ts'
 import type { Core } from './core.ts'
 import { entryOverheadBytes } from './entry.ts'
 import type { Entry } from './entry.ts'
-import { isRoomForCommands } from './full-disk.ts'
+import { hasSpaceForCommands } from './full-disk.ts'
 import type { Message, ProposalContent, RefusalReason } from './messages.ts'
-import { appendOwn } from './replication.ts'
+import { appendAsLeader } from './replication.ts'
 
 /**
  * Proposals. A leader appends them directly, and other nodes forward them to the leader once. A refusal here guarantees
@@ -23,7 +23,7 @@ export function propose(core: Core, proposal: Proposal): void {
   const { id, content } = proposal
   assert(id !== '', 'a proposal has an id')
   assert(!core.pending.has(id), () => `proposal ${id} is made once`)
-  const why = reasonToRefuseHere(core, content) ?? handIn(core, proposal)
+  const why = reasonToRefuseHere(core, content) ?? submit(core, proposal)
   if (why !== null) core.refuse(id, why)
   else if (core.leader !== null) core.pending.add(id, { term: core.term, leader: core.leader, tick: core.ticks })
 }
@@ -34,7 +34,7 @@ function reasonToRefuseHere(core: Core, content: ProposalContent): RefusalReason
   return core.pending.size >= core.options.pendingProposalsMax ? 'overloaded' : null
 }
 
-function handIn(core: Core, proposal: Proposal): RefusalReason | null {
+function submit(core: Core, proposal: Proposal): RefusalReason | null {
   if (core.role === 'leader') {
     const appended = append(core, proposal)
     return typeof appended === 'string' ? appended : null
@@ -52,7 +52,7 @@ function append(core: Core, { id, content }: Proposal): Entry | RefusalReason {
     const configuration = planChange(core, content.change)
     return typeof configuration === 'string' ? configuration : appendConfiguration(core, id, configuration)
   }
-  return reasonToRefuseCommand(core, content) ?? appendOwn(core, { kind: 'command', id, data: content.data })
+  return reasonToRefuseCommand(core, content) ?? appendAsLeader(core, { kind: 'command', id, data: content.data })
 }
 
 /** `uncommittedBytesMax` always admits one proposal when nothing is uncommitted. */
@@ -62,7 +62,7 @@ function reasonToRefuseCommand(
 ): RefusalReason | null {
   const { uncommittedBytesMax, unappliedEntriesMax, logBytesMax } = core.options
   if (isTooLarge(core, command)) return 'too-large'
-  if (!isRoomForCommands(core)) return 'disk-full'
+  if (!hasSpaceForCommands(core)) return 'disk-full'
   const bytes = command.data.length + entryOverheadBytes
   const uncommittedBytes = core.log.bytesAfter(core.commitIndex)
   if (uncommittedBytes > 0 && uncommittedBytes + bytes > uncommittedBytesMax) return 'overloaded'

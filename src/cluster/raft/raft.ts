@@ -11,9 +11,9 @@ import { onProposeUnsent, propose, tickProposals } from './proposals.ts'
 import { beginReads, failForwarded, read, refuseForwarded, tickReads } from './reads.ts'
 import { receive } from './receive.ts'
 import { onRolledBack } from './recovery.ts'
-import { counts } from './progress.ts'
+import { countsTowardQuorum } from './progress.ts'
 import { advanceCommit, memberProgress, onSnapshotFailed, onUnreachable } from './replication.ts'
-import { letGo, onSnapshotReceived, onSnapshotted, snapshotMeta } from './snapshots.ts'
+import { compactLog, onSnapshotReceived, onSnapshotted, snapshotMeta } from './snapshots.ts'
 import { onTargetUnreachable, startTransfer } from './transfer.ts'
 
 /**
@@ -68,7 +68,7 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  */
 export class Raft {
   readonly #core: Core
-  #toldStatus: RaftStatus | null = null
+  #reportedStatus: RaftStatus | null = null
 
   constructor(options: RaftOptions) {
     this.#core = new Core(options)
@@ -99,7 +99,7 @@ export class Raft {
         this.#persisted(event.seq)
         return
       case 'applied':
-        assert(event.index <= core.handedOutIndex, 'only what was handed out can have been applied')
+        assert(event.index <= core.deliveredIndex, 'only what was handed out can have been applied')
         core.appliedIndex = Math.max(core.appliedIndex, event.index)
         core.hasApplied = true
         return
@@ -144,13 +144,13 @@ export class Raft {
   get hasEffects(): boolean {
     const core = this.#core
     return (
-      core.hasSaid ||
+      core.hasOutput ||
       core.reads.hasNew ||
       core.persistence.isDue(core.hardState, core.log) ||
       this.#newSnapshot !== null ||
-      this.#applicableIndex > core.handedOutIndex ||
+      this.#applicableIndex > core.deliveredIndex ||
       (core.role === 'leader' && isLeadingDue(core)) ||
-      !this.#isStatusTold
+      !this.#isStatusReported
     )
   }
 
@@ -225,7 +225,7 @@ export class Raft {
     else tickElection(core)
     tickProposals(core)
     tickReads(core)
-    if (core.ticks % core.options.heartbeatTicks === 0) letGo(core)
+    if (core.ticks % core.options.heartbeatTicks === 0) compactLog(core)
   }
 
   #persisted(seq: number): void {
@@ -252,14 +252,14 @@ export class Raft {
 
   /** A durable snapshot that covers entries which were not delivered to the state machine. */
   get #newSnapshot(): SnapshotMeta | null {
-    const { log, handedOutIndex } = this.#core
+    const { log, deliveredIndex: handedOutIndex } = this.#core
     const { snapshot, durableIndex } = log
     return snapshot !== null && snapshot.index > handedOutIndex && snapshot.index <= durableIndex ? snapshot : null
   }
 
   #takeRestore(): SnapshotMeta | null {
     const snapshot = this.#newSnapshot
-    if (snapshot !== null) this.#core.handedOutIndex = snapshot.index
+    if (snapshot !== null) this.#core.deliveredIndex = snapshot.index
     return snapshot
   }
 
@@ -268,7 +268,7 @@ export class Raft {
    * is delivered while an installed snapshot is not yet durable.
    */
   get #applicableIndex(): Index {
-    const { log, commitIndex, handedOutIndex, appliedIndex, options } = this.#core
+    const { log, commitIndex, deliveredIndex: handedOutIndex, appliedIndex, options } = this.#core
     const { snapshotIndex, durableIndex } = log
     if (handedOutIndex < snapshotIndex) return handedOutIndex
     const roomUpTo = Math.max(appliedIndex, snapshotIndex) + options.unappliedEntriesMax
@@ -278,40 +278,40 @@ export class Raft {
   #takeCommitted(): readonly Entry[] {
     const core = this.#core
     const upTo = this.#applicableIndex
-    assert(core.handedOutIndex <= upTo, 'what was handed out stays committed and durable')
-    const entries = core.log.between(core.handedOutIndex + 1, upTo)
-    core.handedOutIndex = upTo
+    assert(core.deliveredIndex <= upTo, 'what was handed out stays committed and durable')
+    const entries = core.log.between(core.deliveredIndex + 1, upTo)
+    core.deliveredIndex = upTo
     for (const entry of entries) {
       for (const id of core.pending.applied(entry)) core.refuse(id, 'overwritten')
     }
     return entries
   }
 
-  get #isStatusTold(): boolean {
+  get #isStatusReported(): boolean {
     const { role, term, leader, commitIndex, isRecovering, log, progress } = this.#core
-    const told = this.#toldStatus
+    const reported = this.#reportedStatus
     return (
-      told !== null &&
-      told.role === role &&
-      told.term === term &&
-      told.leader === leader &&
-      told.isRecovering === isRecovering &&
-      told.configuration === log.configuration &&
-      told.isConfigurationCommitted === log.configurationIndex <= commitIndex &&
-      told.firstIndex === log.baseIndex + 1 &&
-      told.snapshotIndex === log.snapshotIndex &&
+      reported !== null &&
+      reported.role === role &&
+      reported.term === term &&
+      reported.leader === leader &&
+      reported.isRecovering === isRecovering &&
+      reported.configuration === log.configuration &&
+      reported.isConfigurationCommitted === log.configurationIndex <= commitIndex &&
+      reported.firstIndex === log.baseIndex + 1 &&
+      reported.snapshotIndex === log.snapshotIndex &&
       // The end of a member's recovery may be the only change.
-      told.progress.every(({ node, isRecovering: wasRecovering }) => {
+      reported.progress.every(({ node, isRecovering: wasRecovering }) => {
         const member = progress.get(node)
-        return member === undefined || counts(member) !== wasRecovering
+        return member === undefined || countsTowardQuorum(member) !== wasRecovering
       })
     )
   }
 
   #takeStatus(): RaftStatus | null {
-    if (this.#isStatusTold) return null
-    this.#toldStatus = this.status()
-    return this.#toldStatus
+    if (this.#isStatusReported) return null
+    this.#reportedStatus = this.status()
+    return this.#reportedStatus
   }
 }
 

@@ -33,11 +33,11 @@ export function beginReads(core: Core): void {
     core.sendNow(core.leader, { kind: 'read-request', id: core.reads.forward(core.ticks) })
   } else if (core.hasCommittedOwnTerm) {
     if (core.ticks < core.leaseUntilTick) answer(core, { ...core.reads.endNew(), index: core.commitIndex })
-    else askVoters(core)
+    else startReadRound(core)
   }
 }
 
-function askVoters(core: Core): void {
+function startReadRound(core: Core): void {
   core.reads.beginRound(core.commitIndex, core.ticks)
   for (const [member, progress] of core.progress) {
     if (isVoter(core.log.configuration, member)) sendHeartbeat(core, member, progress)
@@ -91,7 +91,7 @@ function answer(
     const progress = core.progress.get(from)
     if (progress === undefined) continue
     // The response doubles as a commit notification, unless the member may still lack entries up to `index`.
-    if (progress.match >= index) progress.toldCommit = Math.max(progress.toldCommit, index)
+    if (progress.match >= index) progress.sentCommit = Math.max(progress.sentCommit, index)
     else progress.awaitedCommit = Math.max(progress.awaitedCommit, index)
   }
 }

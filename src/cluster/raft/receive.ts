@@ -16,9 +16,9 @@ import { isWellFormed } from './well-formed.ts'
 
 /** Adopts a higher term where required (paper 5.1), then dispatches the message. */
 export function receive(core: Core, message: Message): void {
-  if (message.to !== core.id || !isWellFormed(message) || !isHeard(core, message)) return
+  if (message.to !== core.id || !isWellFormed(message) || !acceptsSender(core, message)) return
   if (message.term < core.term) {
-    receiveFromThePast(core, message)
+    receiveStale(core, message)
     return
   }
   if (message.term > core.term && raisesTerm(message)) {
@@ -89,7 +89,7 @@ export function receive(core: Core, message: Message): void {
  * deposed leader step down, so that a node whose term ran ahead can rejoin. The refusal of a proposal stays valid in
  * any later term.
  */
-function receiveFromThePast(core: Core, message: Message): void {
+function receiveStale(core: Core, message: Message): void {
   switch (message.kind) {
     case 'append-request':
       core.sendWhenDurable(message.from, {
@@ -139,7 +139,7 @@ function receiveFromThePast(core: Core, message: Message): void {
  * as a leader of this or a later term or a candidate with a more up-to-date log, or if it is responding to the leader
  * that is removing it. No other node can change this node's term, and no message makes its sender a member.
  */
-function isHeard(core: Core, message: Message): boolean {
+function acceptsSender(core: Core, message: Message): boolean {
   if (message.from === core.id) return false
   const isCandidate = message.kind === 'pre-vote-request' || message.kind === 'vote-request'
   if (isCandidate && core.isRecovering) return false

@@ -4,7 +4,7 @@ import type { Core } from './core.ts'
 import type { Index } from './entry.ts'
 import type { Message } from './messages.ts'
 import type { Progress } from './progress.ts'
-import { advanceCommit, appendOwn, beginProbing, hear } from './replication.ts'
+import { advanceCommit, appendAsLeader, beginProbing, recordContact } from './replication.ts'
 import { onTargetUnreachable } from './transfer.ts'
 
 /**
@@ -73,7 +73,7 @@ export function isHeldBack(core: Core): boolean {
 }
 
 /** `match` is what this node has acknowledged to the current leader. A shorter log has lost durable entries. */
-export function noticeLoss(core: Core, match: Index): void {
+export function detectLoss(core: Core, match: Index): void {
   if (match > core.log.lastIndex) core.isRecovering = true
 }
 
@@ -95,21 +95,21 @@ export function endRecovery(core: Core): void {
 
 /** The leader's side. A repeated request gets the same response. */
 export function onRecoveryRequest(core: Core, { from, nonce }: RecoveryRequest): void {
-  const progress = hear(core, from)
+  const progress = recordContact(core, from)
   if (core.role !== 'leader' || progress === undefined) return
   if (progress.recovery?.nonce !== nonce) {
-    forget(core, from, progress)
-    const { index } = appendOwn(core, { kind: 'noop', id: '' as ProposalId, data: new Uint8Array() })
+    resetProgress(core, from, progress)
+    const { index } = appendAsLeader(core, { kind: 'noop', id: '' as ProposalId, data: new Uint8Array() })
     progress.recovery = { nonce, index }
     progress.awaitedCommit = index
   }
-  remind(core, from, progress)
+  sendRecoveryIndex(core, from, progress)
 }
 
 /** Discards everything that the member has acknowledged. */
-function forget(core: Core, member: NodeId, progress: Progress): void {
+function resetProgress(core: Core, member: NodeId, progress: Progress): void {
   progress.match = 0
-  progress.toldCommit = 0
+  progress.sentCommit = 0
   progress.ackedRead = 0
   progress.ackedLease = 0
   progress.caughtUpRounds = 0
@@ -119,7 +119,7 @@ function forget(core: Core, member: NodeId, progress: Progress): void {
 }
 
 /** Tells a recovering member the index from which it counts again. */
-export function remind(core: Core, member: NodeId, { recovery }: Progress): void {
+export function sendRecoveryIndex(core: Core, member: NodeId, { recovery }: Progress): void {
   if (recovery !== null) core.sendNow(member, { kind: 'recovery-response', ...recovery })
 }
 
@@ -133,7 +133,7 @@ export function onRecoveryResponse(core: Core, message: RecoveryResponse): void 
 
 /** The member is healthy: it has recovered, or its request was late or a duplicate. */
 function countAgain(core: Core, { from, nonce, index }: RecoveryResponse): void {
-  const progress = hear(core, from)
+  const progress = recordContact(core, from)
   if (progress?.recovery?.nonce !== nonce || progress.recovery.index !== index) return
   progress.recovery = null
   advanceCommit(core)

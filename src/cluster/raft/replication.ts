@@ -6,7 +6,7 @@ import type { MemberProgress } from './effects.ts'
 import { entryBytes } from './entry.ts'
 import type { Entry, EntryKind, Index } from './entry.ts'
 import type { Message } from './messages.ts'
-import { counts, newProgress } from './progress.ts'
+import { countsTowardQuorum, newProgress } from './progress.ts'
 import type { Progress } from './progress.ts'
 import { otherMembers, quorumIndex } from './quorum.ts'
 
@@ -25,14 +25,14 @@ type HeartbeatResponse = Extract<Message, { kind: 'heartbeat-response' }>
  * as after a leader with a fast clock, it advances at half speed. Otherwise nothing would expire until the clock caught
  * up.
  */
-export function appendOwn(core: Core, content: { kind: EntryKind; id: ProposalId; data: Uint8Array }): Entry {
+export function appendAsLeader(core: Core, content: { kind: EntryKind; id: ProposalId; data: Uint8Array }): Entry {
   const { log, term, now, sinceEntryMs } = core
   const time = Math.max(now, log.lastTime + Math.floor(sinceEntryMs / 2))
   const entry: Entry = { index: log.lastIndex + 1, term, time, ...content }
   core.sinceEntryMs = 0
   log.append([entry])
   if (entry.id !== '') core.ownTermIds.add(entry.id)
-  if (entry.kind === 'configuration') followConfiguration(core)
+  if (entry.kind === 'configuration') syncProgress(core)
   return entry
 }
 
@@ -40,7 +40,7 @@ export function appendOwn(core: Core, content: { kind: EntryKind; id: ProposalId
  * Updates the replication targets to the newest configuration. A removed member still gets entries for an election
  * timeout, or until it is told that its removal is committed, so that it does not start campaigning.
  */
-export function followConfiguration(core: Core): void {
+export function syncProgress(core: Core): void {
   const { log, progress, ticks, options } = core
   const before = new Map(progress)
   const members = new Set(otherMembers(log.configuration, core.id))
@@ -62,33 +62,33 @@ export function followConfiguration(core: Core): void {
 export function replicate(core: Core): void {
   for (const [member, progress] of core.progress) {
     const { leaving } = progress
-    if (leaving !== null && (progress.toldCommit >= leaving.index || core.ticks >= leaving.untilTick)) {
+    if (leaving !== null && (progress.sentCommit >= leaving.index || core.ticks >= leaving.untilTick)) {
       core.progress.delete(member)
       continue
     }
-    while (mayGetMore(core, progress)) {
+    while (canSendMore(core, progress)) {
       if (progress.next <= core.log.baseIndex) sendSnapshot(core, member, progress)
       else sendAppend(core, member, progress)
     }
-    if (isNewsAwaited(core, progress)) sendHeartbeat(core, member, progress)
+    if (isCommitAwaited(core, progress)) sendHeartbeat(core, member, progress)
   }
 }
 
 /** Whether `replicate` has work to do. */
 export function isReplicationDue(core: Core): boolean {
   for (const progress of core.progress.values())
-    if (progress.leaving !== null || mayGetMore(core, progress) || isNewsAwaited(core, progress)) return true
+    if (progress.leaving !== null || canSendMore(core, progress) || isCommitAwaited(core, progress)) return true
   return false
 }
 
-function mayGetMore({ log, options }: Core, { awaiting, state, next, inflights }: Progress): boolean {
+function canSendMore({ log, options }: Core, { awaiting, state, next, inflights }: Progress): boolean {
   if (awaiting !== 'nothing') return false
   if (state === 'probe' || next <= log.baseIndex) return true
   return next <= log.lastIndex && !inflights.isFull(options.inflightMax, options.inflightBytesMax)
 }
 
 /** Whether the member awaits a commit, and a higher commit index can be sent to it now. */
-function isNewsAwaited({ commitIndex }: Core, { awaitedCommit, toldCommit, match }: Progress): boolean {
+function isCommitAwaited({ commitIndex }: Core, { awaitedCommit, sentCommit: toldCommit, match }: Progress): boolean {
   return awaitedCommit > toldCommit && Math.min(match, commitIndex) > toldCommit
 }
 
@@ -116,7 +116,7 @@ function sendEntries(
   assert(progress.match < progress.next, 'what is acknowledged is not sent again')
   if (progress.state === 'probe') progress.sentAtTick = core.ticks
   const upTo = prevIndex + entries.length
-  progress.toldCommit = Math.max(progress.toldCommit, Math.min(core.commitIndex, upTo))
+  progress.sentCommit = Math.max(progress.sentCommit, Math.min(core.commitIndex, upTo))
   core.sendNow(member, {
     kind: 'append-request',
     prevIndex,
@@ -143,7 +143,7 @@ function sendSnapshot(core: Core, member: NodeId, progress: Progress): void {
  */
 export function sendHeartbeat(core: Core, member: NodeId, progress: Progress): void {
   const commit = Math.min(progress.match, core.commitIndex)
-  progress.toldCommit = Math.max(progress.toldCommit, commit)
+  progress.sentCommit = Math.max(progress.sentCommit, commit)
   core.sendNow(member, { kind: 'heartbeat-request', commit, read: core.reads.awaitedContext, match: progress.match })
 }
 
@@ -153,13 +153,13 @@ export function onAppendAccepted(core: Core, message: AppendAccepted): void {
 
 /** The member's durable log or snapshot matches this leader's log up to `match`. */
 export function acknowledged(core: Core, member: NodeId, match: Index): void {
-  const progress = hear(core, member)
+  const progress = recordContact(core, member)
   if (progress === undefined || match > core.log.lastIndex) return
-  const isNews = match > progress.match
-  if (isNews) progress.sentAtTick = core.ticks
+  const hasAdvanced = match > progress.match
+  if (hasAdvanced) progress.sentAtTick = core.ticks
   progress.match = Math.max(progress.match, match)
   progress.inflights.freeUpTo(progress.match)
-  if (progress.state === 'probe' && (isNews || match >= progress.next - 1)) beginReplicating(progress)
+  if (progress.state === 'probe' && (hasAdvanced || match >= progress.next - 1)) beginReplicating(progress)
   if (progress.state === 'snapshot' && match >= Math.min(progress.snapshot?.index ?? 0, core.log.baseIndex)) {
     beginReplicating(progress)
   }
@@ -181,15 +181,15 @@ function beginReplicating(progress: Progress): void {
  */
 export function onAppendRejected(core: Core, message: AppendRejected): void {
   const { from, prevIndex, hintIndex, hintTerm } = message
-  const progress = hear(core, from)
+  const progress = recordContact(core, from)
   if (progress === undefined || progress.state === 'snapshot' || prevIndex >= progress.next) return
   const isAnswerToProbe = progress.awaiting === 'answer' && prevIndex === progress.next - 1
   if (progress.state === 'probe' && !isAnswerToProbe) return
   if (prevIndex <= progress.match) {
-    if (counts(progress)) return
+    if (countsTowardQuorum(progress)) return
     // The acknowledgement predates the member's loss.
     progress.match = 0
-    progress.toldCommit = 0
+    progress.sentCommit = 0
   }
   const agree = core.log.lastIndexWithTermAtMost(hintTerm, Math.min(hintIndex, prevIndex - 1))
   beginProbing(progress, Math.max(progress.match, agree) + 1)
@@ -205,25 +205,25 @@ export function beginProbing(progress: Progress, next: Index): void {
 
 /** If a live member has left a request unanswered for too long, the request or its response was lost, so follow up. */
 export function onHeartbeatResponse(core: Core, message: HeartbeatResponse): void {
-  const progress = hear(core, message.from)
+  const progress = recordContact(core, message.from)
   if (progress === undefined) return
   progress.isDiskFull = message.isDiskFull
-  if (counts(progress) && message.read <= core.reads.context) {
+  if (countsTowardQuorum(progress) && message.read <= core.reads.context) {
     progress.ackedRead = Math.max(progress.ackedRead, message.read)
     if (message.honorsLease === true) progress.ackedLease = Math.max(progress.ackedLease, message.read)
   }
   const { heartbeatTicks, electionTicks } = core.options
   const waitedTicks = core.ticks - progress.sentAtTick
   if (progress.state === 'snapshot') {
-    if (progress.awaiting === 'answer' && waitedTicks >= electionTicks) askAboutSnapshot(core, message.from, progress)
+    if (progress.awaiting === 'answer' && waitedTicks >= electionTicks) followUpSnapshot(core, message.from, progress)
   } else if (waitedTicks >= heartbeatTicks) {
     if (progress.state === 'probe') progress.awaiting = 'nothing'
-    else if (!progress.inflights.isEmpty) askAboutEntries(core, message.from, progress)
+    else if (!progress.inflights.isEmpty) followUpEntries(core, message.from, progress)
   }
 }
 
 /** Sends an empty request after all sent entries. It is accepted if they arrived, and rejected otherwise. */
-function askAboutEntries(core: Core, member: NodeId, progress: Progress): void {
+function followUpEntries(core: Core, member: NodeId, progress: Progress): void {
   progress.sentAtTick = core.ticks
   const prevIndex = progress.next - 1
   if (prevIndex >= core.log.baseIndex) sendEntries(core, { member, progress, prevIndex, entries: [] })
@@ -231,7 +231,7 @@ function askAboutEntries(core: Core, member: NodeId, progress: Progress): void {
 }
 
 /** Sends an empty request that is accepted if the snapshot was installed and only the acknowledgement was lost. */
-function askAboutSnapshot(core: Core, member: NodeId, progress: Progress): void {
+function followUpSnapshot(core: Core, member: NodeId, progress: Progress): void {
   const { snapshot } = progress
   assert(snapshot !== null, 'a snapshot is on its way')
   progress.sentAtTick = core.ticks
@@ -256,7 +256,7 @@ export function onSnapshotFailed(core: Core, peer: NodeId): void {
   progress.awaiting = 'sign-of-life'
 }
 
-export function hear(core: Core, from: NodeId): Progress | undefined {
+export function recordContact(core: Core, from: NodeId): Progress | undefined {
   const progress = core.progress.get(from)
   if (progress === undefined) return undefined
   progress.heardAtTick = core.ticks
@@ -277,7 +277,7 @@ export function advanceCommit(core: Core): void {
 
 function countedMatch(core: Core, voter: NodeId): Index {
   const progress = core.progress.get(voter)
-  return progress !== undefined && counts(progress) ? progress.match : 0
+  return progress !== undefined && countsTowardQuorum(progress) ? progress.match : 0
 }
 
 /** Whether the member was heard within the last election timeout. */
@@ -290,6 +290,13 @@ export function memberProgress(core: Core): readonly MemberProgress[] {
   return members.map(([node, progress]) => {
     const { match, state } = progress
     const isDiskFull = progress.isDiskFull === true
-    return { node, match, state, isActive: isActive(core, progress), isRecovering: !counts(progress), isDiskFull }
+    return {
+      node,
+      match,
+      state,
+      isActive: isActive(core, progress),
+      isRecovering: !countsTowardQuorum(progress),
+      isDiskFull,
+    }
   })
 }

@@ -15,7 +15,7 @@ import { isActive } from './replication.ts'
 /** The metadata for a snapshot taken after applying `index`, or null if it would cover nothing new. */
 export function snapshotMeta(core: Core, index: Index): SnapshotMeta | null {
   const { log } = core
-  if (index <= log.snapshotIndex || index > core.handedOutIndex) return null
+  if (index <= log.snapshotIndex || index > core.deliveredIndex) return null
   return { index, term: log.term(index), time: log.time(index), configuration: log.configurationAt(index) }
 }
 
@@ -23,8 +23,8 @@ export function snapshotMeta(core: Core, index: Index): SnapshotMeta | null {
 export function onSnapshotted(core: Core, snapshot: SnapshotMeta): void {
   const { log } = core
   if (snapshot.index <= log.snapshotIndex) return
-  assert(snapshot.index <= core.handedOutIndex, 'a snapshot holds what was applied')
-  const firstIndex = beginningBehind(core, snapshot)
+  assert(snapshot.index <= core.deliveredIndex, 'a snapshot holds what was applied')
+  const firstIndex = firstRetainedIndex(core, snapshot)
   for (const entry of log.compact(firstIndex, snapshot)) core.ownTermIds.delete(entry.id)
 }
 
@@ -32,24 +32,24 @@ export function onSnapshotted(core: Core, snapshot: SnapshotMeta): void {
  * Periodically compacts further. That is possible once members have caught up, or if the node stopped before the log on
  * disk recorded its snapshot. It waits until the state machine has loaded the snapshot.
  */
-export function letGo(core: Core): void {
+export function compactLog(core: Core): void {
   const { log, appliedIndex, hasApplied } = core
   const { snapshot } = log
   if (snapshot === null || !hasApplied || appliedIndex < snapshot.index) return
-  const firstIndex = beginningBehind(core, snapshot)
+  const firstIndex = firstRetainedIndex(core, snapshot)
   if (firstIndex <= log.baseIndex + 1) return
   for (const entry of log.compact(firstIndex, snapshot)) core.ownTermIds.delete(entry.id)
 }
 
 /** Keeps the entries that a progressing member needs. Otherwise it could need one snapshot after another forever. */
-function beginningBehind(core: Core, snapshot: SnapshotMeta): Index {
+function firstRetainedIndex(core: Core, snapshot: SnapshotMeta): Index {
   const { log, options, progress } = core
-  let lackedFrom = snapshot.index - options.trailingEntries + 1
+  let neededFrom = snapshot.index - options.trailingEntries + 1
   for (const member of progress.values()) {
-    const isGettingOn = member.snapshot !== null || (member.state === 'replicate' && isActive(core, member))
-    if (isGettingOn) lackedFrom = Math.min(lackedFrom, (member.snapshot?.index ?? member.match) + 1)
+    const isProgressing = member.snapshot !== null || (member.state === 'replicate' && isActive(core, member))
+    if (isProgressing) neededFrom = Math.min(neededFrom, (member.snapshot?.index ?? member.match) + 1)
   }
-  let firstIndex = Math.max(log.baseIndex + 1, lackedFrom)
+  let firstIndex = Math.max(log.baseIndex + 1, neededFrom)
   const bytesBehind = log.bytesAfter(snapshot.index)
   const isTooMuch = (): boolean => log.bytesAfter(firstIndex - 1) - bytesBehind > options.logBytesMax / trailingShare
   while (firstIndex <= snapshot.index && isTooMuch()) firstIndex += 1

@@ -1,6 +1,6 @@
 import type { NodeId } from '../../model/ids.ts'
 import type { Core } from './core.ts'
-import { counts } from './progress.ts'
+import { countsTowardQuorum } from './progress.ts'
 import type { Progress } from './progress.ts'
 import { isActive } from './replication.ts'
 
@@ -16,24 +16,24 @@ export function startTransfer(core: Core, to: NodeId | null): void {
   const target = to ?? furthestVoter(core)
   if (core.role !== 'leader' || target === null || target === core.transfer?.to) return
   const progress = core.progress.get(target)
-  if (progress === undefined || !counts(progress) || !core.log.configuration.voters.includes(target)) return
-  core.transfer = { to: target, untilTick: core.ticks + core.options.electionTicks, isTold: false }
+  if (progress === undefined || !countsTowardQuorum(progress) || !core.log.configuration.voters.includes(target)) return
+  core.transfer = { to: target, untilTick: core.ticks + core.options.electionTicks, isTimeoutNowSent: false }
 }
 
 /** Tells the target to campaign once it has the whole log. */
 export function continueTransfer(core: Core): void {
   const { transfer } = core
-  if (transfer === null || transfer.isTold) return
+  if (transfer === null || transfer.isTimeoutNowSent) return
   if (core.progress.get(transfer.to)?.match === core.log.lastIndex) {
-    transfer.isTold = true
-    tellToCampaign(core, transfer.to)
+    transfer.isTimeoutNowSent = true
+    sendTimeoutNow(core, transfer.to)
   }
 }
 
 export function tickTransfer(core: Core): void {
   if (core.transfer === null || core.ticks < core.transfer.untilTick) return
   core.transfer = null
-  core.isHandOverDue = core.isDiskFull
+  core.isTransferDue = core.isDiskFull
 }
 
 /** Aborts a transfer to an unreachable target. */
@@ -41,7 +41,7 @@ export function onTargetUnreachable(core: Core, peer: NodeId): void {
   if (core.transfer?.to === peer) core.transfer = null
 }
 
-export function tellToCampaign(core: Core, voter: NodeId): void {
+export function sendTimeoutNow(core: Core, voter: NodeId): void {
   // The target may campaign at any time in this term, so no lease is safe.
   core.endLease(Infinity)
   core.sendNow(voter, { kind: 'timeout-now' })
@@ -52,7 +52,7 @@ export function furthestVoter(core: Core, mayLead: (voter: Progress) => boolean 
   let furthest: { node: NodeId; match: number } | null = null
   for (const [node, progress] of core.progress) {
     if (!core.log.configuration.voters.includes(node) || !isActive(core, progress)) continue
-    if (!counts(progress) || !mayLead(progress)) continue
+    if (!countsTowardQuorum(progress) || !mayLead(progress)) continue
     if (furthest === null || progress.match > furthest.match) furthest = { node, match: progress.match }
   }
   return furthest?.node ?? null

@@ -12,13 +12,13 @@ export function isWellFormed(message: Message): boolean {
   switch (message.kind) {
     case 'pre-vote-request':
     case 'vote-request':
-      return isPlace(message.lastIndex, message.lastTerm) && message.lastTerm <= message.term
+      return isLogPosition(message.lastIndex, message.lastTerm) && message.lastTerm <= message.term
     case 'append-request':
-      return isPlace(message.prevIndex, message.prevTerm) && isCount(message.commit) && areConsecutive(message)
+      return isLogPosition(message.prevIndex, message.prevTerm) && isCount(message.commit) && areConsecutive(message)
     case 'append-accepted':
       return isCount(message.match)
     case 'append-rejected':
-      return isCount(message.prevIndex) && isPlace(message.hintIndex, message.hintTerm)
+      return isCount(message.prevIndex) && isLogPosition(message.hintIndex, message.hintTerm)
     case 'heartbeat-request':
       return isCount(message.commit) && isCount(message.read) && isCount(message.match)
     case 'heartbeat-response':
@@ -70,7 +70,7 @@ function isUsable(content: ProposalContent): boolean {
 }
 
 /** Index and term are both 0 before the first entry, and both positive afterwards. */
-function isPlace(index: number, term: number): boolean {
+function isLogPosition(index: number, term: number): boolean {
   return isCount(index) && isCount(term) && (index === 0) === (term === 0)
 }
 

@@ -29,8 +29,8 @@ export function crc32c(bytes: Uint8Array, from: number, to: number): number {
 
 /** LevelDB masks stored checksums, because a CRC over data that contains CRCs is weak. */
 export function unmask(stored: number): number {
-  const turned = (stored - 0xa282ead8) >>> 0
-  return ((turned >>> 17) | (turned << 15)) >>> 0
+  const rotated = (stored - 0xa282ead8) >>> 0
+  return ((rotated >>> 17) | (rotated << 15)) >>> 0
 }
 
 function byte(bytes: Uint8Array, at: number): number {

@@ -23,13 +23,13 @@ const hashedFrom = 16
 const fixedBytes = 56
 
 /** A buffer that is reused for each batch. Allocating one per write would dominate garbage collection. */
-export class EncodingRoom {
+export class EncodingBuffer {
   #kept = new Memory(0)
 
   of(size: number): Memory {
     if (size <= this.#kept.all.length) return this.#kept
     const memory = new Memory(size)
-    if (size <= keptRoomBytesMax) this.#kept = memory
+    if (size <= retainedBytesMax) this.#kept = memory
     return memory
   }
 }
@@ -48,17 +48,17 @@ class Memory {
 }
 
 /** Larger batches are rare, so their buffers are not retained. */
-const keptRoomBytesMax = 1024 * 1024
+const retainedBytesMax = 1024 * 1024
 
 /** Encodes consecutive entries, chaining the first to `prevHash`. The records are valid until the buffer is reused. */
 export function encodeEntries(
   entries: readonly Entry[],
   prevHash: Uint8Array,
-  room: EncodingRoom = new EncodingRoom(),
+  buffer: EncodingBuffer = new EncodingBuffer(),
 ): Uint8Array[] {
   let size = 0
   for (const { id, data } of entries) size += fixedBytes + Buffer.byteLength(id) + data.length
-  const { all, bytes, view } = room.of(size)
+  const { all, bytes, view } = buffer.of(size)
   const records: Uint8Array[] = []
   let at = 0
   /** The offset of the previous entry's hash in `bytes`. */

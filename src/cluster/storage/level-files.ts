@@ -1,6 +1,6 @@
 import { readFile, readdir } from 'node:fs/promises'
 import path from 'node:path'
-import { numbersEnd, numbersIn, parseBatch, parseLog, parseManifest, parseTable } from './level-format.ts'
+import { sequenceEnd, sequenceRange, parseBatch, parseLog, parseManifest, parseTable } from './level-format.ts'
 import type { Change, Manifest } from './level-format.ts'
 import type { RecordReader, Row } from './records.ts'
 import { isMissing } from './slot-file.ts'
@@ -38,7 +38,7 @@ export async function inspectFolder(folder: string): Promise<'new' | 'unmade' | 
     const why = await tableDamage(folder, names, { number, size })
     if (why !== null) return { why }
   }
-  const why = disorder(logs.filter(({ number }) => number >= logNumber))
+  const why = checkSequence(logs.filter(({ number }) => number >= logNumber))
   return why === null ? 'sound' : { why }
 }
 
@@ -46,7 +46,7 @@ export async function inspectFolder(folder: string): Promise<'new' | 'unmade' | 
 export async function readManifest(folder: string): Promise<Manifest | string> {
   const name = await currentManifest(folder)
   if (name === undefined) return 'the file CURRENT is damaged: it names no manifest'
-  const bytes = await readIfThere(path.join(folder, name))
+  const bytes = await readIfExists(path.join(folder, name))
   if (bytes === null) return `the file ${name} is missing`
   const { records, badAt, isTail } = parseLog(bytes)
   if (badAt !== null && !isTail) return `the file ${name} is damaged at byte ${badAt}`
@@ -54,7 +54,7 @@ export async function readManifest(folder: string): Promise<Manifest | string> {
 }
 
 async function currentManifest(folder: string): Promise<string | undefined> {
-  const current = await readIfThere(path.join(folder, 'CURRENT'))
+  const current = await readIfExists(path.join(folder, 'CURRENT'))
   return /^(MANIFEST-\d+)\n$/.exec(new TextDecoder().decode(current ?? new Uint8Array()))?.[1]
 }
 
@@ -68,7 +68,7 @@ async function readLogs(folder: string, names: readonly string[]): Promise<reado
   const logs: LogFile[] = []
   for (const name of names) {
     const number = fileNumber(name, 'log')
-    const bytes = number === null ? null : await readIfThere(path.join(folder, name))
+    const bytes = number === null ? null : await readIfExists(path.join(folder, name))
     if (number !== null && bytes !== null) logs.push({ number, bytes })
   }
   return logs.sort((a, b) => a.number - b.number)
@@ -78,12 +78,12 @@ async function readLogs(folder: string, names: readonly string[]): Promise<reado
  * Sequence numbers must increase. LevelDB aborts the process on a duplicate, as after a misdirected write, and on one
  * that is too large, as in a file that is not a write-ahead log.
  */
-function disorder(logs: readonly LogFile[]): string | null {
+function checkSequence(logs: readonly LogFile[]): string | null {
   let before = -1
   for (const { number, bytes } of logs) {
     for (const record of parseLog(bytes).records) {
-      const { first, last } = numbersIn(record)
-      if (first <= before || last >= numbersEnd)
+      const { first, last } = sequenceRange(record)
+      if (first <= before || last >= sequenceEnd)
         return `the write-ahead log ${numbered(number)}.log is damaged: its changes are out of order`
       before = last
     }
@@ -97,7 +97,7 @@ async function tableDamage(
   { number, size }: { number: number; size: number },
 ): Promise<string | null> {
   const name = tableName(names, number)
-  const bytes = name === undefined ? null : await readIfThere(path.join(folder, name))
+  const bytes = name === undefined ? null : await readIfExists(path.join(folder, name))
   if (name === undefined || bytes === null) return `the table ${numbered(number)}.ldb is missing`
   if (bytes.length !== size) return `the table ${name} has ${bytes.length} bytes, ${size} were written`
   const table = parseTable(bytes)
@@ -124,7 +124,7 @@ export async function salvage(folder: string): Promise<RecordReader> {
     return log !== null && (typeof manifest === 'string' || log >= manifest.logNumber)
   }
   for (const name of names.filter(isLive)) {
-    const bytes = await readIfThere(path.join(folder, name))
+    const bytes = await readIfExists(path.join(folder, name))
     if (bytes === null) continue
     if (fileNumber(name, 'log') !== null) for (const record of parseLog(bytes).records) take(parseBatch(record))
     else {
@@ -186,7 +186,7 @@ export async function namesIn(folder: string): Promise<string[]> {
 }
 
 /** Returns null if the file does not exist. */
-export async function readIfThere(file: string): Promise<Uint8Array | null> {
+export async function readIfExists(file: string): Promise<Uint8Array | null> {
   try {
     return await readFile(file)
   } catch (error) {

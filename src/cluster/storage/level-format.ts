@@ -72,10 +72,10 @@ export type Change = { readonly key: Uint8Array; readonly value: Uint8Array | nu
 /** Size of a batch header: sequence number and count. */
 const batchFrom = 12
 /** Exclusive upper bound of sequence numbers. */
-export const numbersEnd = 2 ** 56
+export const sequenceEnd = 2 ** 56
 
 /** The range of sequence numbers in one write-ahead log record. */
-export function numbersIn(record: Uint8Array): { readonly first: number; readonly last: number } {
+export function sequenceRange(record: Uint8Array): { readonly first: number; readonly last: number } {
   const first = uint64(record, 0)
   return { first, last: record.length < batchFrom ? first : first + uint32(record, 8) - 1 }
 }
@@ -146,7 +146,7 @@ export function parseTable(bytes: Uint8Array): ParsedTable | string {
   const index = readBlock(bytes, footer.handle())
   if (index === undefined) return 'the checksum of its index does not match'
   if (metaIndex === undefined) return 'the checksum of its meta index does not match'
-  const sound: Uint8Array[] = []
+  const intact: Uint8Array[] = []
   const bad: ParsedTable['bad'][number][] = []
   let after: Uint8Array | null = null
   for (const [separator, handleBytes] of blockRows(index)) {
@@ -155,10 +155,10 @@ export function parseTable(bytes: Uint8Array): ParsedTable | string {
     const block = readBlock(bytes, handle)
     if (block === undefined)
       bad.push({ why: `the checksum of its block at ${handle?.at ?? '?'} does not match`, after, upTo })
-    else sound.push(block)
+    else intact.push(block)
     after = upTo
   }
-  return { changes: () => sound.flatMap((block) => blockRows(block).map(changeOf)), bad }
+  return { changes: () => intact.flatMap((block) => blockRows(block).map(changeOf)), bad }
 }
 
 function changeOf([key, value]: readonly [Uint8Array, Uint8Array]): Change {

@@ -22,7 +22,7 @@ export class LevelRecords implements Records {
   readonly #scrub: LevelScrub
   #db: Database | null = null
   #writes = 0
-  #resting: (() => void)[] = []
+  #idleWaiters: (() => void)[] = []
 
   constructor(dataDir: string) {
     this.#dataDir = dataDir
@@ -30,7 +30,7 @@ export class LevelRecords implements Records {
     this.#newFolder = path.join(dataDir, 'raft.new')
     this.#asideFolder = path.join(dataDir, 'damaged')
     this.#scrub = new LevelScrub(this.#folder, {
-      atRest: (look) => this.#atRest(look),
+      whenIdle: (inspect) => this.#whenIdle(inspect),
       // This range is beyond the last key, so it only flushes the write-ahead log.
       flush: () => this.compact(Uint8Array.of(0xff), Uint8Array.of(0xff, 0xff)),
     })
@@ -58,13 +58,13 @@ export class LevelRecords implements Records {
 
   /** Uses an iterator: LevelDB's `get` trusts unverified Bloom filters, where a flipped bit exposes an older value. */
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
-    const [value] = await damageTold(this.#opened().values({ gte: key, lte: key, limit: 1 }).all())
+    const [value] = await wrapCorruption(this.#opened().values({ gte: key, lte: key, limit: 1 }).all())
     return value
   }
 
   iterate(from: Uint8Array, to: Uint8Array): RowIterator {
     const iterator = this.#opened().iterator({ gte: from, lt: to, highWaterMarkBytes: readAheadBytes })
-    return { next: () => damageTold(iterator.nextv(rowsPerRead)), close: () => iterator.close() }
+    return { next: () => wrapCorruption(iterator.nextv(rowsPerRead)), close: () => iterator.close() }
   }
 
   batch(): RecordBatch {
@@ -79,7 +79,7 @@ export class LevelRecords implements Records {
           await batch.write({ sync })
         } finally {
           this.#writes -= 1
-          if (this.#writes === 0) for (const look of this.#resting.splice(0)) look()
+          if (this.#writes === 0) for (const inspect of this.#idleWaiters.splice(0)) inspect()
         }
       },
     }
@@ -125,7 +125,7 @@ export class LevelRecords implements Records {
   /** Completes or undoes an interrupted `replace`. The new folder is known to be complete once the old one is gone. */
   async #finishReplace(): Promise<void> {
     if ((await namesIn(this.#newFolder)).length === 0) return
-    await this.#checkFree(this.#newFolder)
+    await this.#checkUnlocked(this.#newFolder)
     if ((await namesIn(this.#folder)).length > 0) return rm(this.#newFolder, { recursive: true })
     await rm(this.#folder, { recursive: true, force: true })
     await rename(this.#newFolder, this.#folder)
@@ -136,7 +136,7 @@ export class LevelRecords implements Records {
   async #inspect(): Promise<'new' | 'sound' | { readonly why: string }> {
     const found = await inspectFolder(this.#folder)
     if (found === 'new' || found === 'sound') return found
-    await this.#checkFree(this.#folder)
+    await this.#checkUnlocked(this.#folder)
     const again = await inspectFolder(this.#folder)
     if (again !== 'unmade') return again
     await rm(this.#folder, { recursive: true })
@@ -144,7 +144,7 @@ export class LevelRecords implements Records {
   }
 
   /** LevelDB takes its lock before it reads any file, so test the lock with an open that is bound to fail. */
-  async #checkFree(folder: string): Promise<void> {
+  async #checkUnlocked(folder: string): Promise<void> {
     if ((await namesIn(folder)).length === 0) return
     try {
       await openDatabase(folder, { createIfMissing: false, errorIfExists: true }).then((db) => db.close())
@@ -161,10 +161,10 @@ export class LevelRecords implements Records {
     )
   }
 
-  #atRest<Result>(look: () => Result): Promise<Result> {
-    if (this.#writes === 0) return Promise.resolve(look())
+  #whenIdle<Result>(inspect: () => Result): Promise<Result> {
+    if (this.#writes === 0) return Promise.resolve(inspect())
     return new Promise((resolve) => {
-      this.#resting.push(() => resolve(look()))
+      this.#idleWaiters.push(() => resolve(inspect()))
     })
   }
 
@@ -211,7 +211,7 @@ async function fill(folder: string, records: Iterable<Row>): Promise<void> {
   }
 }
 
-async function damageTold<Result>(reading: Promise<Result>): Promise<Result> {
+async function wrapCorruption<Result>(reading: Promise<Result>): Promise<Result> {
   try {
     return await reading
   } catch (error) {

@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs'
 import path from 'node:path'
-import { fileNumber, namesIn, numbered, readIfThere, readManifest, tableName } from './level-files.ts'
+import { fileNumber, namesIn, numbered, readIfExists, readManifest, tableName } from './level-files.ts'
 import { parseLog, parseTable } from './level-format.ts'
 import type { TableFile } from './level-format.ts'
 import type { FilesReport } from './records.ts'
@@ -42,7 +42,7 @@ export class LevelScrub {
 
   async #verifyTable({ number, size }: TableFile): Promise<FilesReport> {
     const name = tableName(await namesIn(this.#folder), number)
-    const bytes = name === undefined ? null : await readIfThere(path.join(this.#folder, name))
+    const bytes = name === undefined ? null : await readIfExists(path.join(this.#folder, name))
     if (name === undefined || bytes === null) {
       const manifest = await readManifest(this.#folder)
       const isLive = typeof manifest === 'string' || manifest.tables.some((table) => table.number === number)
@@ -62,14 +62,14 @@ export class LevelScrub {
   async #verifyLogs(): Promise<FilesReport> {
     const names = (await namesIn(this.#folder)).filter((name) => fileNumber(name, 'log') !== null)
     // Sizes measured while no write is in progress cover only complete records.
-    const sizes = await this.#ports.atRest(() => names.map((name) => this.#sizeOf(name)))
+    const sizes = await this.#ports.whenIdle(() => names.map((name) => this.#sizeOf(name)))
     const before = this.#logSizes
     this.#logSizes = new Map()
     let read = 0
     let why = names.length === 0 ? 'the write-ahead log is missing' : null
     for (const [at, name] of names.entries()) {
       const size = sizes[at] ?? null
-      const bytes = size === null ? null : await readIfThere(path.join(this.#folder, name))
+      const bytes = size === null ? null : await readIfExists(path.join(this.#folder, name))
       if (size === null || bytes === null) continue
       read += size
       this.#logSizes.set(name, size)
@@ -94,7 +94,7 @@ export class LevelScrub {
 
 export type ScrubPorts = {
   /** Calls the function at a moment when no write is in progress, and resolves to its result. */
-  readonly atRest: <Result>(look: () => Result) => Promise<Result>
+  readonly whenIdle: <Result>(inspect: () => Result) => Promise<Result>
   /** Flushes the write-ahead log to tables, and starts a new one. */
   readonly flush: () => Promise<void>
 }

@@ -4,7 +4,7 @@ import { OperatingError } from '../../model/operating-error.ts'
 import { decodeEntry } from './entry-record.ts'
 import * as record from './log-record.ts'
 import type { Damage, Head, Meta } from './log-record.ts'
-import { LogPlaces } from './log-places.ts'
+import { LogIndex } from './log-index.ts'
 import { RecordsDamaged } from './records.ts'
 import type { RecordReader, Row } from './records.ts'
 
@@ -21,7 +21,7 @@ export type LoadedLog = {
   readonly snapshot: SnapshotMeta | null
   /** From the head record's first index, up to the end or the first corruption. */
   readonly entries: readonly Entry[]
-  readonly places: LogPlaces
+  readonly places: LogIndex
   /** There are no records at all. */
   readonly isEmpty: boolean
   /** The first corruption found, as a sentence. */
@@ -51,7 +51,7 @@ class Loader {
   head: Head | null = null
   snapshot: SnapshotMeta | null = null
   readonly entries: Entry[] = []
-  places = new LogPlaces(1, record.chainStart)
+  places = new LogIndex(1, record.chainStart)
   isEmpty = true
   why: string | null = null
 
@@ -71,7 +71,7 @@ class Loader {
       return
     }
     if (this.meta === null) this.#damage('the meta record', 'it is missing')
-    this.places = new LogPlaces(this.head.firstIndex, this.head.anchor)
+    this.places = new LogIndex(this.head.firstIndex, this.head.anchor)
     await this.#loadEntries(this.head)
     this.#checkEnd(this.head)
     this.#checkSnapshot(this.head)

@@ -4,7 +4,7 @@ import type { SnapshotMeta } from '../raft/effects.ts'
 import type { HardState, Index } from '../raft/entry.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { isNodeId } from '../../model/ids.ts'
-import type { FormingPromise, Quarantine } from './log-store.ts'
+import type { BootstrapPromise, Quarantine } from './log-store.ts'
 
 /**
  * Encodes the log's records other than entries (entry-record.ts): meta (the node's identity), head (hard state and log
@@ -21,7 +21,7 @@ export const formatVersion = 3
 export type Meta = {
   readonly nodeId: NodeId
   readonly generation: number
-  readonly promise: FormingPromise | null
+  readonly promise: BootstrapPromise | null
   readonly joined: ClusterId | null
   readonly quarantine: StoredQuarantine | null
 }

@@ -1,7 +1,7 @@
 import type { Index } from '../raft/entry.ts'
 import { decodeEntry } from './entry-record.ts'
 import { entriesEnd } from './log-loading.ts'
-import type { LogPlaces } from './log-places.ts'
+import type { LogIndex } from './log-index.ts'
 import { entryKey, entryPrefix, indexOfKey, isDamage, readUint64, sameBytes, viewOf } from './log-record.ts'
 import type { ScrubDamage, ScrubReport } from './log-store.ts'
 import { RecordsDamaged } from './records.ts'
@@ -20,7 +20,7 @@ export class LogScrub {
   #next: Index = 0
   #writes = 0
   #waiting: (() => void)[] = []
-  #concerned: { from: Uint8Array; to: Uint8Array } | null = null
+  #corruptRange: { from: Uint8Array; to: Uint8Array } | null = null
 
   constructor(records: Records, vote: VoteFile, log: ScrubbedLog) {
     this.#records = records
@@ -48,10 +48,10 @@ export class LogScrub {
   }
 
   /** The key range of corrupt blocks, to be compacted once its records have been rewritten. */
-  takeConcerned(): { from: Uint8Array; to: Uint8Array } | null {
-    const concerned = this.#concerned
-    this.#concerned = null
-    return concerned
+  takeCorruptRange(): { from: Uint8Array; to: Uint8Array } | null {
+    const range = this.#corruptRange
+    this.#corruptRange = null
+    return range
   }
 
   async #verifyFiles(): Promise<ScrubReport> {
@@ -65,8 +65,8 @@ export class LogScrub {
     if (mend !== 'rewrite') return { why, mend }
     const { places } = this.#log.expected()
     const { from, to } = damage
-    const before = this.#concerned
-    this.#concerned = {
+    const before = this.#corruptRange
+    this.#corruptRange = {
       from: before !== null && Buffer.compare(before.from, from) < 0 ? before.from : from,
       to: before !== null && Buffer.compare(before.to, to) > 0 ? before.to : to,
     }
@@ -80,12 +80,12 @@ export class LogScrub {
     const { others } = this.#log.expected()
     let bytes = 0
     for (const [key] of others) {
-      const isSound = await this.#isSound(key, (value) => {
+      const isIntact = await this.#isIntact(key, (value) => {
         bytes += value?.length ?? 0
         const expected = this.#log.expected().others.find((other) => sameBytes(other[0], key))?.[1]
         return expected === undefined || (value !== undefined && sameBytes(value, expected))
       })
-      if (isSound) continue
+      if (isIntact) continue
       const why = `the record of key ${key[0] ?? 0} is corrupted`
       return { records: others.length, bytes, isRoundDone: false, damage: { why, mend: { first: 1, last: 0 } } }
     }
@@ -112,7 +112,7 @@ export class LogScrub {
       records += 1
       bytes += value.length
       if (isEntry(this.#log.expected().places, index, value)) continue
-      if (await this.#isSound(key, (now) => isEntry(this.#log.expected().places, index, now))) continue
+      if (await this.#isIntact(key, (now) => isEntry(this.#log.expected().places, index, now))) continue
       return { records, bytes, isRoundDone: false, damage: this.#ofEntry(index) }
     }
     if (rows.length > 0) return { records, bytes, isRoundDone: false, damage: null }
@@ -127,7 +127,7 @@ export class LogScrub {
       const missing = Math.max(this.#next, this.#log.expected().places.firstIndex)
       this.#next = missing + 1
       if (missing >= index) return null
-      if (!(await this.#isSound(entryKey(missing), (now) => isEntry(this.#log.expected().places, missing, now))))
+      if (!(await this.#isIntact(entryKey(missing), (now) => isEntry(this.#log.expected().places, missing, now))))
         return this.#ofEntry(missing)
     }
     return null
@@ -157,14 +157,14 @@ export class LogScrub {
   }
 
   /** False only if the record was wrong while no write was in progress. Otherwise the next round checks again. */
-  async #isSound(key: Uint8Array, check: (value: Uint8Array | undefined) => boolean): Promise<boolean> {
+  async #isIntact(key: Uint8Array, check: (value: Uint8Array | undefined) => boolean): Promise<boolean> {
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
-      if (!this.#log.atRest()) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-      if (!this.#log.atRest()) continue
+      if (!this.#log.isIdle()) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+      if (!this.#log.isIdle()) continue
       const before = this.#writes
       const value = await this.#records.get(key)
       if (check(value)) return true
-      if (this.#log.atRest() && this.#writes === before) return false
+      if (this.#log.isIdle() && this.#writes === before) return false
     }
     return true
   }
@@ -173,17 +173,17 @@ export class LogScrub {
 /** The expected contents of the records, from the writer's memory. */
 export type ScrubbedLog = {
   expected(): {
-    readonly places: LogPlaces
+    readonly places: LogIndex
     /** The records other than entries. */
     readonly others: readonly Row[]
   }
   /** Whether no write is in progress. */
-  atRest(): boolean
+  isIdle(): boolean
 }
 
 const attemptsMax = 5
 
-function isEntry(places: LogPlaces, index: Index, value: Uint8Array | undefined): boolean {
+function isEntry(places: LogIndex, index: Index, value: Uint8Array | undefined): boolean {
   // The entry has been compacted since.
   if (index < places.firstIndex) return true
   if (index > places.lastIndex) return value === undefined

@@ -46,7 +46,7 @@ export type LogStore = {
   /** Writes the batch atomically: truncate, append and hard state. With `sync`, resolves after fsync. */
   write(batch: LogBatch): Promise<void>
   /** Makes the bootstrap promise durable. Asserts that no different promise exists. */
-  writePromise(promise: FormingPromise): Promise<void>
+  writePromise(promise: BootstrapPromise): Promise<void>
   /** Durably binds this node to the cluster that it joins, at most once per data directory. */
   writeJoined(clusterId: ClusterId): Promise<void>
   close(): Promise<void>
@@ -63,13 +63,13 @@ export type LogBatch = {
 }
 
 /** The promise to bootstrap exactly this cluster. Made at most once per data directory. */
-export type FormingPromise = { readonly clusterId: ClusterId; readonly voters: readonly NodeId[] }
+export type BootstrapPromise = { readonly clusterId: ClusterId; readonly voters: readonly NodeId[] }
 
 export type StoredNode = {
   readonly nodeId: NodeId
   /** Increments on every start. */
   readonly generation: number
-  readonly promise: FormingPromise | null
+  readonly promise: BootstrapPromise | null
   /** The cluster that admitted this node, if it joined rather than bootstrapped. */
   readonly joined: ClusterId | null
   readonly hardState: HardState

@@ -2,7 +2,7 @@ import { assert } from '../../std/assert.ts'
 import type { SnapshotMeta } from '../raft/effects.ts'
 import type { HardState, Index, Term } from '../raft/entry.ts'
 import type { ClusterId } from '../../model/ids.ts'
-import type { FormingPromise, LogBatch } from './log-store.ts'
+import type { BootstrapPromise, LogBatch } from './log-store.ts'
 
 /**
  * The invariants of every batch, in any store. Terms never decrease, a vote never changes within a term, committed
@@ -79,7 +79,7 @@ function checkCompact(tail: LogTail, batch: LogBatch, compact: NonNullable<LogBa
 }
 
 /** A data directory is bound to a cluster only once. */
-export function assertSamePromise(stored: FormingPromise | null, promise: FormingPromise): void {
+export function assertSamePromise(stored: BootstrapPromise | null, promise: BootstrapPromise): void {
   if (stored === null) return
   assert(
     stored.clusterId === promise.clusterId && stored.voters.join() === promise.voters.join(),
@@ -88,7 +88,7 @@ export function assertSamePromise(stored: FormingPromise | null, promise: Formin
   )
 }
 
-export function assertFree(bound: { promise: FormingPromise | null; joined: ClusterId | null }, to: ClusterId): void {
+export function assertFree(bound: { promise: BootstrapPromise | null; joined: ClusterId | null }, to: ClusterId): void {
   assert(bound.promise === null, () => `promised to form ${bound.promise?.clusterId}, now to join ${to}`)
   assert(bound.joined === null || bound.joined === to, () => `joined ${bound.joined}, now ${to}`)
 }

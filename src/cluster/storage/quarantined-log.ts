@@ -4,7 +4,7 @@ import { encodeEntries, hashOfEntry } from './entry-record.ts'
 import type { LoadedLog } from './log-loading.ts'
 import * as record from './log-record.ts'
 import type { Head, Meta, StoredQuarantine } from './log-record.ts'
-import { LogPlaces } from './log-places.ts'
+import { LogIndex } from './log-index.ts'
 import type { QuarantinedLog } from './log-store.ts'
 import type { Row } from './records.ts'
 
@@ -21,7 +21,7 @@ export function quarantinedRecords(options: {
   end: { readonly index: Index; readonly hash: Uint8Array } | null
   seq: number
   identity: Omit<Meta, 'quarantine'>
-}): { readonly rows: Iterable<Row>; readonly meta: Meta; readonly head: Head; readonly places: LogPlaces } {
+}): { readonly rows: Iterable<Row>; readonly meta: Meta; readonly head: Head; readonly places: LogIndex } {
   const { begin, log, seq, identity } = options
   const { hardState, snapshot, entries } = begin
   const firstIndex = entries[0]?.index ?? (snapshot?.index ?? 0) + 1
@@ -38,7 +38,7 @@ export function quarantinedRecords(options: {
   )
   const chainedTo = hashBefore(log, begin, firstIndex)
   const anchor = chainedTo ?? record.chainStart
-  const places = new LogPlaces(firstIndex, anchor)
+  const places = new LogIndex(firstIndex, anchor)
   for (const [entry, bytes] of encoded(entries, anchor)) {
     assert(entry.index === places.lastIndex + 1, () => `entry ${entry.index} in the place of ${places.lastIndex + 1}`)
     places.append(entry.term, hashOfEntry(bytes))
@@ -92,11 +92,11 @@ function beginQuarantine(
 }
 
 /** Updates the verification result. Returns the same object if nothing changed. */
-export function quarantineAfter(quarantine: StoredQuarantine, places: LogPlaces, isBegun: boolean): StoredQuarantine {
+export function quarantineAfter(quarantine: StoredQuarantine, places: LogIndex, isInstall: boolean): StoredQuarantine {
   const { lostHash, lostUpTo } = quarantine
   if (lostHash === null) return quarantine
   // An installed snapshot starts a new hash chain.
-  if (isBegun) return { ...quarantine, lostHash: null }
+  if (isInstall) return { ...quarantine, lostHash: null }
   if (lostUpTo < places.firstIndex - 1) return quarantine
   const verified = lostUpTo > places.lastIndex ? null : record.sameBytes(places.hash(lostUpTo), lostHash)
   return verified === quarantine.verified ? quarantine : { ...quarantine, verified }

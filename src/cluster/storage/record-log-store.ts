@@ -4,16 +4,16 @@ import type { SnapshotMeta } from '../raft/effects.ts'
 import type { Entry } from '../raft/entry.ts'
 import type { ClusterId, NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { EncodingRoom, encodeEntries, hashAt, hashOfEntry } from './entry-record.ts'
-import { LeftBehind } from './left-behind.ts'
+import { EncodingBuffer, encodeEntries, hashAt, hashOfEntry } from './entry-record.ts'
+import { LogCleaner } from './log-cleaner.ts'
 import { foreignError, loadLog } from './log-loading.ts'
 import type { LoadedLog } from './log-loading.ts'
 import * as record from './log-record.ts'
 import type { Damage, Head, Meta, StoredQuarantine } from './log-record.ts'
-import { LogPlaces } from './log-places.ts'
+import { LogIndex } from './log-index.ts'
 import { LogScrub } from './log-scrub.ts'
 import type {
-  FormingPromise,
+  BootstrapPromise,
   LogBatch,
   LogStore,
   Quarantine,
@@ -26,7 +26,7 @@ import type { LogTail } from './log-tail.ts'
 import { settleNodeId } from './node-id.ts'
 import { quarantineAfter, quarantinedRecords } from './quarantined-log.ts'
 import type { RecordBatch, Records, SlotFile } from './records.ts'
-import { disagreement, knownEnd, knownHardState, knownIdentity } from './two-homes.ts'
+import { disagreement, knownEnd, knownHardState, knownIdentity } from './vote-cross-check.ts'
 import { VoteFile } from './vote-file.ts'
 import type { VoteRecord } from './vote-record.ts'
 
@@ -41,12 +41,12 @@ export class RecordLogStore implements LogStore {
   readonly #firstGeneration: number
   readonly #records: Records
   readonly #vote: VoteFile
-  readonly #leftBehind: LeftBehind
+  readonly #cleaner: LogCleaner
   readonly #scrub: LogScrub
-  readonly #room = new EncodingRoom()
+  readonly #buffer = new EncodingBuffer()
   #meta: Meta | null = null
   #head: Head = emptyHead
-  #places = new LogPlaces(1, record.chainStart)
+  #places = new LogIndex(1, record.chainStart)
   #snapshot: SnapshotMeta | null = null
   #condemned: string | null = null
   #damaged: Damaged | null = null
@@ -55,19 +55,19 @@ export class RecordLogStore implements LogStore {
   #lastQuarantine: StoredQuarantine | null = null
   #writing = false
   /** The error of the first failed write. Every later write fails with it too. */
-  #dead: Error | null = null
+  #fatalError: Error | null = null
 
   constructor({ where, records, voteFile, clock, firstGeneration = 1 }: RecordLogStoreOptions) {
     this.#where = where
     // Generation 0 means that no start has completed, so it must not result from a clock that starts at 0.
     this.#firstGeneration = Math.max(1, firstGeneration)
     this.#records = records
-    const failed = (error: unknown): void => void this.#die(error)
+    const failed = (error: unknown): void => void this.#fail(error)
     this.#vote = new VoteFile({ file: voteFile, clock, failed })
-    this.#leftBehind = new LeftBehind(records, failed)
+    this.#cleaner = new LogCleaner(records, failed)
     this.#scrub = new LogScrub(records, this.#vote, {
       expected: () => this.#expected(),
-      atRest: () => !this.#writing,
+      isIdle: () => !this.#writing,
     })
   }
 
@@ -99,8 +99,8 @@ export class RecordLogStore implements LogStore {
       const damage = { why, condemned: condemned !== null }
       const hardState = knownHardState(log, vote)
       const quarantine = log.meta?.quarantine ?? null
-      const told = quarantine === null ? null : quarantineOf(quarantine)
-      return { ...this.#damaged.identity, hardState, snapshot, entries, damage, quarantine: told }
+      const previous = quarantine === null ? null : quarantineOf(quarantine)
+      return { ...this.#damaged.identity, hardState, snapshot, entries, damage, quarantine: previous }
     } catch (error) {
       await Promise.allSettled([this.#vote.close(), this.#records.close()])
       if (isOwn(error)) throw error
@@ -109,7 +109,7 @@ export class RecordLogStore implements LogStore {
   }
 
   async quarantine(begin: QuarantinedLog): Promise<StoredNode> {
-    const { log, vote, identity } = this.#damaged ?? this.#whole()
+    const { log, vote, identity } = this.#damaged ?? this.#intactLog()
     const generation = this.#generationAfter(identity)
     const seq = Math.max(log.head?.seq ?? 0, vote?.seq ?? 0) + 1
     const end = knownEnd(log, vote)
@@ -123,7 +123,7 @@ export class RecordLogStore implements LogStore {
       this.#lastQuarantine = next.meta.quarantine
       await this.#vote.saveTwice(this.#voteRecord(next.meta))
     } catch (error) {
-      throw this.#die(error)
+      throw this.#fail(error)
     }
     this.#damaged = null
     const { hardState, snapshot, entries } = begin
@@ -137,19 +137,19 @@ export class RecordLogStore implements LogStore {
       const places = this.#places
       const tail = this.#tail()
       const keptTo = keptIndex(tail, batch)
-      const isBegun = batch.install !== null
-      const keptTerm = keptTo >= places.firstIndex && !isBegun ? places.term(keptTo) : (this.#snapshot?.term ?? 0)
+      const isInstall = batch.install !== null
+      const keptTerm = keptTo >= places.firstIndex && !isInstall ? places.term(keptTo) : (this.#snapshot?.term ?? 0)
       const next = advanceTail(tail, batch, keptTerm)
       const writing = this.#records.batch()
       for (let index = keptTo + 1; index <= before.lastIndex; index += 1) writing.delete(record.entryKey(index))
       const { hardState, snapshot, firstIndex, lastIndex } = next
-      if (isBegun) this.#places = new LogPlaces(keptTo + 1, record.chainStart)
+      if (isInstall) this.#places = new LogIndex(keptTo + 1, record.chainStart)
       else places.truncate(keptTo)
       this.#append(writing, batch.entries)
-      if (!isBegun) places.begin(firstIndex)
+      if (!isInstall) places.begin(firstIndex)
       if (snapshot !== null && snapshot !== tail.snapshot)
         writing.put(record.snapshotKey, record.encodeSnapshotMeta(snapshot))
-      const nextMeta = this.#judged(meta, isBegun)
+      const nextMeta = this.#withVerification(meta, isInstall)
       if (nextMeta !== meta) writing.put(record.metaKey, record.encodeMeta(nextMeta))
       const { anchor } = this.#places
       const lastHash = this.#places.hash(lastIndex)
@@ -168,13 +168,13 @@ export class RecordLogStore implements LogStore {
       if (isPromise && sync) await this.#vote.saveDurably(this.#voteRecord(nextMeta))
       else if (sync) this.#vote.save(this.#voteRecord(nextMeta))
       // Cleanup waits for the first write, because until then the log may still be quarantined.
-      if (this.#isUntouched) this.#leftBehind.leaveUnknown(firstIndex)
-      else this.#leftBehind.leave(before.firstIndex, Math.min(firstIndex - 1, before.lastIndex))
+      if (this.#isUntouched) this.#cleaner.deleteBelow(firstIndex)
+      else this.#cleaner.deleteRange(before.firstIndex, Math.min(firstIndex - 1, before.lastIndex))
       this.#isUntouched = false
     })
   }
 
-  writePromise(promise: FormingPromise): Promise<void> {
+  writePromise(promise: BootstrapPromise): Promise<void> {
     return this.#exclusively(async (meta) => {
       assert(meta.joined === null, () => `joined ${meta.joined}, now to form ${promise.clusterId}`)
       assertSamePromise(meta.promise, promise)
@@ -195,7 +195,7 @@ export class RecordLogStore implements LogStore {
     try {
       await this.#vote.saveTwice(this.#voteRecord(meta))
     } catch (error) {
-      throw this.#die(error)
+      throw this.#fail(error)
     }
   }
 
@@ -203,7 +203,7 @@ export class RecordLogStore implements LogStore {
     this.#opened()
     try {
       // Wait for the compaction after a repair, which removes the corrupt copy.
-      await this.#leftBehind.atRest()
+      await this.#cleaner.idle()
       return await this.#scrub.next()
     } catch (error) {
       throw isOwn(error) ? error : this.#failure('verify', 'check the health of its disk', error)
@@ -224,14 +224,14 @@ export class RecordLogStore implements LogStore {
       if (this.#snapshot !== null) writing.put(record.snapshotKey, record.encodeSnapshotMeta(this.#snapshot))
       writing.put(record.headKey, record.encodeHead(this.#head))
       await writing.write({ sync: true })
-      const concerned = this.#scrub.takeConcerned()
-      if (concerned !== null) this.#leftBehind.compact(concerned.from, concerned.to)
+      const range = this.#scrub.takeCorruptRange()
+      if (range !== null) this.#cleaner.compact(range.from, range.to)
     })
   }
 
   async close(): Promise<void> {
     assert(!this.#writing, 'the log store is closed during a write')
-    await this.#leftBehind.end()
+    await this.#cleaner.end()
     try {
       await this.#vote.close()
     } finally {
@@ -277,7 +277,7 @@ export class RecordLogStore implements LogStore {
   }
 
   /** Describes an intact log that must be quarantined because its snapshot is lost. */
-  #whole(): Damaged {
+  #intactLog(): Damaged {
     const meta = this.#opened()
     assert(this.#isUntouched, 'a log is set aside before anything is written')
     const { quarantine: _, ...identity } = meta
@@ -292,7 +292,7 @@ export class RecordLogStore implements LogStore {
     const key = new Uint8Array(record.entryKeyBytes)
     let at = 0
     let size = 0
-    for (const bytes of encodeEntries(entries, places.hash(places.lastIndex), this.#room)) {
+    for (const bytes of encodeEntries(entries, places.hash(places.lastIndex), this.#buffer)) {
       const entry = entries[at]
       assert(entry !== undefined, 'each record is one of the entries')
       writing.put(record.entryKey(entry.index, key), bytes)
@@ -300,13 +300,13 @@ export class RecordLogStore implements LogStore {
       at += 1
       size += bytes.length
     }
-    this.#leftBehind.written(size)
+    this.#cleaner.written(size)
   }
 
   /** Updates the quarantine's verification result. Returns the same object if nothing changed. */
-  #judged(meta: Meta, isBegun: boolean): Meta {
+  #withVerification(meta: Meta, isInstall: boolean): Meta {
     if (meta.quarantine === null) return meta
-    const quarantine = quarantineAfter(meta.quarantine, this.#places, isBegun)
+    const quarantine = quarantineAfter(meta.quarantine, this.#places, isInstall)
     if (quarantine === meta.quarantine) return meta
     this.#lastQuarantine = quarantine
     return { ...meta, quarantine }
@@ -334,7 +334,7 @@ export class RecordLogStore implements LogStore {
     return { hardState, snapshot, firstIndex, lastIndex, lastTerm }
   }
 
-  #expected(): { readonly places: LogPlaces; readonly others: readonly (readonly [Uint8Array, Uint8Array])[] } {
+  #expected(): { readonly places: LogIndex; readonly others: readonly (readonly [Uint8Array, Uint8Array])[] } {
     const others: [Uint8Array, Uint8Array][] = [
       [record.metaKey, record.encodeMeta(this.#opened())],
       [record.headKey, record.encodeHead(this.#head)],
@@ -346,22 +346,22 @@ export class RecordLogStore implements LogStore {
   /** One write at a time (R4). Any error fails the store permanently (R10), because a retry could hide lost data. */
   async #exclusively(write: (meta: Meta) => Promise<void>): Promise<void> {
     const meta = this.#opened()
-    if (this.#dead !== null) throw this.#dead
+    if (this.#fatalError !== null) throw this.#fatalError
     assert(!this.#writing, 'a second write is started before the first has ended')
     this.#writing = true
     try {
       await write(meta)
     } catch (error) {
-      throw this.#die(error)
+      throw this.#fail(error)
     } finally {
       this.#writing = false
       this.#scrub.written()
     }
   }
 
-  #die(error: unknown): Error {
-    this.#dead ??= isOwn(error) ? error : this.#failure('write to', wayOut, error)
-    return this.#dead
+  #fail(error: unknown): Error {
+    this.#fatalError ??= isOwn(error) ? error : this.#failure('write to', remedy, error)
+    return this.#fatalError
   }
 
   #opened(): Meta {
@@ -419,4 +419,4 @@ const emptyHead: Head = {
   lastHash: record.chainStart,
 }
 
-const wayOut = 'free disk space or replace the disk, then restart the node'
+const remedy = 'free disk space or replace the disk, then restart the node'

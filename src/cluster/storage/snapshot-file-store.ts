@@ -65,7 +65,7 @@ export class SnapshotFileStore implements SnapshotStore {
     })
   }
 
-  verify(snapshot: SnapshotMeta, pause = goOn): Promise<string | null> {
+  verify(snapshot: SnapshotMeta, pause = noPause): Promise<string | null> {
     return this.#reporting(`read snapshot ${snapshotName(snapshot)} of`, async () => {
       const place = this.#pathOf(`${snapshotName(snapshot)}${wholeEnding}`)
       const damage = await damageOf(place, snapshot, pause)
@@ -288,12 +288,12 @@ async function damageOf(place: string, snapshot: SnapshotMeta, pause: Pause): Pr
 
 /** Awaited between two pieces. */
 type Pause = () => Promise<void>
-const goOn: Pause = () => Promise.resolve()
+const noPause: Pause = () => Promise.resolve()
 
 /** Verifies the file. Its data is retained only if `target` allocates a buffer for it. */
 async function readSnapshot(
   file: FileHandle,
-  { size, target, pause = goOn }: { size: number; target?: (length: number) => Uint8Array; pause?: Pause },
+  { size, target, pause = noPause }: { size: number; target?: (length: number) => Uint8Array; pause?: Pause },
 ): Promise<{ snapshot: SnapshotMeta; data: Uint8Array } | Damage> {
   const start = new Uint8Array(Math.min(headBytes, size))
   await readAll(file, start, 0)

@@ -28,10 +28,10 @@ export class VoteFile {
   #isDirty = false
   #isWriteDue = false
   #isSyncDue = false
-  #gathering: Timer | null = null
+  #writeTimer: Timer | null = null
   #timer: Timer | null = null
-  #underWay: Promise<void> | null = null
-  #dead: Error | null = null
+  #running: Promise<void> | null = null
+  #failure: Error | null = null
   #isClosed = false
 
   constructor(options: { file: SlotFile; clock: Clock; failed: (error: unknown) => void }) {
@@ -63,8 +63,8 @@ export class VoteFile {
   /** Writes the record soon, unless a newer one replaces it. A write per batch would cost as much as the batch. */
   save(record: VoteRecord): void {
     this.#take(record)
-    this.#gathering ??= this.#clock.after(writeEveryMs, () => {
-      this.#gathering = null
+    this.#writeTimer ??= this.#clock.after(writeEveryMs, () => {
+      this.#writeTimer = null
       this.#isWriteDue = true
       this.#kick()
     })
@@ -87,11 +87,11 @@ export class VoteFile {
 
   /** Compares the file with what was written, and rewrites it if it differs. `why` describes the corruption. */
   async verify(): Promise<{ bytes: number; why: string | null }> {
-    await this.#atRest()
+    await this.#idle()
     const before = this.#count
     const found = await this.#file.read()
     // A concurrent write makes the comparison meaningless. The next round repeats it.
-    if (this.#count !== before || this.#underWay !== null || this.#newest === null)
+    if (this.#count !== before || this.#running !== null || this.#newest === null)
       return { bytes: found?.length ?? 0, why: null }
     const wrong = ([0, 1] as const).find((slot) => {
       const written = this.#slots[slot]
@@ -109,10 +109,10 @@ export class VoteFile {
   async close(): Promise<void> {
     this.#isClosed = true
     this.#timer?.cancel()
-    this.#gathering?.cancel()
-    await this.#atRest()
-    if (this.#dead === null) await this.#writeNewest()
-    if (this.#isDirty && this.#dead === null) await this.#file.sync()
+    this.#writeTimer?.cancel()
+    await this.#idle()
+    if (this.#failure === null) await this.#writeNewest()
+    if (this.#isDirty && this.#failure === null) await this.#file.sync()
     await this.#file.close()
   }
 
@@ -122,14 +122,14 @@ export class VoteFile {
     this.#unwritten = record
   }
 
-  async #atRest(): Promise<void> {
-    while (this.#underWay !== null) await this.#underWay
+  async #idle(): Promise<void> {
+    while (this.#running !== null) await this.#running
   }
 
   #kick(): void {
-    if (this.#underWay !== null) return
-    this.#underWay = this.#run().finally(() => {
-      this.#underWay = null
+    if (this.#running !== null) return
+    this.#running = this.#run().finally(() => {
+      this.#running = null
       // A caller that this run woke may have requested another write.
       if (this.#isWriteDue || this.#waiting.length > 0) this.#kick()
     })
@@ -138,7 +138,7 @@ export class VoteFile {
   async #run(): Promise<void> {
     let waiting: Waiting[] = []
     try {
-      if (this.#dead !== null) throw this.#dead
+      if (this.#failure !== null) throw this.#failure
       while (this.#isWriteDue || this.#waiting.length > 0 || this.#isSyncDue) {
         waiting = this.#waiting
         this.#waiting = []
@@ -151,8 +151,8 @@ export class VoteFile {
       this.#isWriteDue = false
       this.#isSyncDue = false
       this.#unwritten = null
-      if (this.#dead === null) {
-        this.#dead = error instanceof Error ? error : new Error('write the vote file', { cause: error })
+      if (this.#failure === null) {
+        this.#failure = error instanceof Error ? error : new Error('write the vote file', { cause: error })
         this.#failed(error)
       }
       for (const { reject } of [...waiting, ...this.#waiting.splice(0)]) reject(error)
@@ -162,8 +162,8 @@ export class VoteFile {
   async #writeNewest(): Promise<void> {
     const record = this.#unwritten
     this.#isWriteDue = false
-    this.#gathering?.cancel()
-    this.#gathering = null
+    this.#writeTimer?.cancel()
+    this.#writeTimer = null
     if (record === null) return
     this.#unwritten = null
     this.#count += 1

@@ -5,11 +5,17 @@ import { NotificationRouter } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import { unreachable } from '../../std/assert.ts'
 import type { Clock } from '../../std/clock.ts'
-import { Paced } from '../../std/paced.ts'
+import { LogThrottle } from '../../std/log-throttle.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { decodeCallMessage, encodeCallMessage } from './call-codec.ts'
-import { frameTypes, isHandFrame, isMailFrame, isRpcFrame, isWordFrame } from '../../net/wire/frame-types.ts'
+import {
+  frameTypes,
+  isHandoffFrame,
+  isNotificationFrame,
+  isRpcFrame,
+  isControlFrame,
+} from '../../net/wire/frame-types.ts'
 import { decodeHandoffMessage } from './handoff-codec.ts'
 import type { LaneLimits } from '../../net/wire/limits.ts'
 import { decodeQueueMessage } from './notification-codec.ts'
@@ -41,12 +47,12 @@ export class CallsLane {
   readonly #handoffs: PeerHandoffs
   readonly #linkWaits: LinkWaits
   readonly #sender: LaneSender
-  readonly #unreadable: Paced
+  readonly #unreadable: LogThrottle
   readonly #counters = { framesIgnored: 0, framesMalformed: 0 }
 
   constructor(options: CallsLaneOptions) {
     this.#options = options
-    this.#unreadable = new Paced(options.clock)
+    this.#unreadable = new LogThrottle(options.clock)
     const { node, notificationQueues, expectsLink, rpcLinkWaitMs = 1000 } = options
     this.#sender = new LaneSender(options)
     const sender = this.#sender
@@ -116,15 +122,15 @@ export class CallsLane {
 
   /** A frame of the lane has come from the peer. */
   receive(peer: NodeId, type: number, payload: Uint8Array): void {
-    if (isWordFrame(type)) {
+    if (isControlFrame(type)) {
       const message = decodeControlMessage(type, payload)
       if ('malformed' in message) this.#malformed(peer, message.malformed)
       else this.#peerNotifications.receiveControl(message)
-    } else if (isMailFrame(type)) {
+    } else if (isNotificationFrame(type)) {
       const notification = decodeQueueMessage(type, payload)
       if ('malformed' in notification) this.#malformed(peer, notification.malformed)
       else this.#peerNotifications.receiveNotification(peer, notification)
-    } else if (isHandFrame(type)) {
+    } else if (isHandoffFrame(type)) {
       const message = decodeHandoffMessage(type, payload)
       if ('malformed' in message) this.#malformed(peer, message.malformed)
       else this.#handoffs.receive(peer, message)

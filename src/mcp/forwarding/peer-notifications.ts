@@ -5,7 +5,7 @@ import type { CloseQueue, NotificationQueues, QueueOpening } from '../calls/noti
 import type { NotificationRouter, QueueLinks } from '../calls/notification-router.ts'
 import type { Log } from '../../std/log/log.ts'
 import type { Clock } from '../../std/clock.ts'
-import { Paced } from '../../std/paced.ts'
+import { LogThrottle } from '../../std/log-throttle.ts'
 import type { NodeId, SessionId } from '../../model/ids.ts'
 import { encodeQueueMessage } from './notification-codec.ts'
 import type { QueueMessage } from './notification-codec.ts'
@@ -26,7 +26,7 @@ export class PeerNotifications implements QueueLinks, ControlLinks {
   /** How to close the boxes that peers read, by the peer's number of its reading; as many as there are sessions. */
   readonly #opened = new Map<NodeId, Map<number, CloseQueue>>()
   readonly #waiting: PendingControlMessages
-  readonly #dropped: Paced
+  readonly #dropped: LogThrottle
   readonly #counters = { controlMessagesDropped: 0, notificationsDropped: 0, peersBehind: 0 }
 
   constructor(options: PeerNotificationsOptions) {
@@ -35,7 +35,7 @@ export class PeerNotifications implements QueueLinks, ControlLinks {
       clock: options.clock,
       dropped: (node, frame) => this.#drop(node, frame),
     })
-    this.#dropped = new Paced(options.clock)
+    this.#dropped = new LogThrottle(options.clock)
   }
 
   get counters(): Readonly<PeerNotificationsCounters> {

@@ -47,17 +47,17 @@ export class Handshake {
     if (this.#state === 'done') return { kind: 'waiting', send: [] }
     switch (message.kind) {
       case 'dialer-hello':
-        if (this.#options.role !== 'acceptor' || this.#state !== 'await-hello') return this.#outOfTurn(message)
+        if (this.#options.role !== 'acceptor' || this.#state !== 'await-hello') return this.#unexpected(message)
         return this.#answerHello(message.hello)
       case 'acceptor-hello':
-        if (this.#options.role !== 'dialer' || this.#state !== 'await-hello') return this.#outOfTurn(message)
+        if (this.#options.role !== 'dialer' || this.#state !== 'await-hello') return this.#unexpected(message)
         this.#received = message.hello
         return this.#checkProof(message.proof)
       case 'dialer-proof':
-        if (this.#options.role !== 'acceptor' || this.#state !== 'await-proof') return this.#outOfTurn(message)
+        if (this.#options.role !== 'acceptor' || this.#state !== 'await-proof') return this.#unexpected(message)
         return this.#checkProof(message.proof)
       case 'welcome':
-        if (this.#state !== 'await-welcome') return this.#outOfTurn(message)
+        if (this.#state !== 'await-welcome') return this.#unexpected(message)
         return this.#open([])
       case 'refuse':
         return this.#refusedByPeer(message)
@@ -70,7 +70,7 @@ export class Handshake {
   admit(): HandshakeStep {
     assert(this.#state === 'deciding' && this.#peer !== null, 'only a proven peer can be admitted')
     const error = this.#options.admit(this.#peer)
-    if (error !== null && fatalCodes.has(error.code) && this.#options.isOutgrown()) {
+    if (error !== null && fatalCodes.has(error.code) && this.#options.isHelloStale()) {
       // This node has joined a cluster since the hellos, and the peer may have too. Retry instead of failing.
       const again = this.#refusal('already-connected', 'the cluster formed during this handshake; reconnect')
       return this.#end({ why: 'outgrown' }, [again])
@@ -120,8 +120,8 @@ export class Handshake {
     const [older, newer] = own.max < theirs.min ? [own, theirs] : [theirs, own]
     if (this.#received?.hello !== null && newer.min <= older.max) return null
     const ranges = `this node speaks ${rangeText(own)} and the other ${rangeText(theirs)}`
-    const wayOut = `upgrade the older node through a release that speaks both ${older.max} and ${newer.min}`
-    return new OperatingError('incompatible-version', `${ranges}; ${wayOut}`)
+    const remedy = `upgrade the older node through a release that speaks both ${older.max} and ${newer.min}`
+    return new OperatingError('incompatible-version', `${ranges}; ${remedy}`)
   }
 
   /** The order of the checks decides which problem is reported first. */
@@ -185,7 +185,7 @@ export class Handshake {
     if (message.code === 'already-connected') return this.#end({ why: 'already-connected', peer: proven }, [])
     const spared = proven?.node === this.#ownHello.peer.node && !yieldsTo(this.#ownHello.peer, proven)
     const fatal = trusted && fatalCodes.has(message.code) && !spared
-    if (fatal && this.#options.isOutgrown()) return this.#end({ why: 'outgrown' }, [])
+    if (fatal && this.#options.isHelloStale()) return this.#end({ why: 'outgrown' }, [])
     const node = proven?.node ?? null
     const error = new OperatingError(
       message.code,
@@ -194,7 +194,7 @@ export class Handshake {
     return this.#end({ why: 'refused', by: 'peer', error, node, clusterId: proven?.clusterId ?? null, fatal }, [])
   }
 
-  #outOfTurn(message: HandshakeMessage): HandshakeStep {
+  #unexpected(message: HandshakeMessage): HandshakeStep {
     return this.#end({ why: 'malformed', detail: `unexpected ${message.kind} message` }, [])
   }
 
@@ -241,7 +241,7 @@ export type HandshakeOptions = {
    * True if this node has joined or promised a cluster since it sent its hello. A stale hello can make a node look
    * wiped, so the handshake must be repeated.
    */
-  readonly isOutgrown: () => boolean
+  readonly isHelloStale: () => boolean
 }
 
 /** The next action: send the messages in order, then proceed according to `kind`. */

@@ -19,9 +19,9 @@ export class JoinAttempt {
   readonly request: JoinRequest
   readonly #exchangeKey = new ExchangeKey()
 
-  constructor(said: Omit<JoinRequest, 'key' | 'nonce'>) {
+  constructor(fields: Omit<JoinRequest, 'key' | 'nonce'>) {
     const nonce = new Uint8Array(randomBytes(nonceBytes))
-    this.request = { featureLevel: supportedFeatureLevel, ...said, key: this.#exchangeKey.publicBytes, nonce }
+    this.request = { featureLevel: supportedFeatureLevel, ...fields, key: this.#exchangeKey.publicBytes, nonce }
   }
 
   /** `sent` is the encoded request. */
@@ -36,13 +36,13 @@ export class JoinAttempt {
       const isProven = key.verify(proof, labels.refusal, [sent, ...refusalParts(code, message)])
       return { kind: 'refused', isProven, error: new OperatingError(code, printable(message)) }
     }
-    if (!key.verify(answer.proof, labels.welcome, [sent, answer.key, answer.sealed])) return notBelieved
+    if (!key.verify(answer.proof, labels.welcome, [sent, answer.key, answer.sealed])) return unverified
     const grant = key.open(answer.sealed, {
       own: this.#exchangeKey,
       theirs: answer.key,
-      about: key.prove(labels.sealed, [sent, answer.key]),
+      context: key.prove(labels.sealed, [sent, answer.key]),
     })
-    return grant === null ? notBelieved : { kind: 'welcome', grant }
+    return grant === null ? unverified : { kind: 'welcome', grant }
   }
 }
 
@@ -54,10 +54,10 @@ export type JoinOutcome =
   | { readonly kind: 'not-believed' }
 
 /** The member's checks of a request, before it consults the token state, the configuration or the directory. */
-export function checkJoinRequest(sent: SentJoinRequest, asked: AskedNode): JoinCheck {
-  const { clusterId, clusterName, now, versions } = asked
+export function checkJoinRequest(sent: SentJoinRequest, responder: Responder): JoinCheck {
+  const { clusterId, clusterName, now, versions } = responder
   // Derive the key for the cluster that the token names, to tell a token from before a recovery from a forged one.
-  const key = asked.keyOf(sent.clusterId, sent.tokenId)
+  const key = responder.keyOf(sent.clusterId, sent.tokenId)
   const hasProven = key.verify(sent.proof, labels.request, [sent.bytes])
   const proven = hasProven ? key : null
   const refuse = (code: ErrorCode, message: string): JoinCheck => ({
@@ -102,7 +102,7 @@ export function checkJoinRequest(sent: SentJoinRequest, asked: AskedNode): JoinC
   return { kind: 'proven', key, request }
 }
 
-export type AskedNode = {
+export type Responder = {
   readonly clusterId: ClusterId
   readonly clusterName: string
   readonly keyOf: (clusterId: ClusterId, tokenId: string) => JoinKey
@@ -122,8 +122,8 @@ export function welcomeJoiner(
 ): Welcome | null {
   const { key, sent } = to
   const own = new ExchangeKey()
-  const about = key.prove(labels.sealed, [sent.bytes, own.publicBytes])
-  const sealed = key.seal(grant, { own, theirs: sent.request.key, about })
+  const context = key.prove(labels.sealed, [sent.bytes, own.publicBytes])
+  const sealed = key.seal(grant, { own, theirs: sent.request.key, context })
   if (sealed === null) return null
   const proof = key.prove(labels.welcome, [sent.bytes, own.publicBytes, sealed])
   return { kind: 'welcome', key: own.publicBytes, sealed, proof }
@@ -150,7 +150,7 @@ const labels = {
   sealed: 'quorate join 1, sealed',
 } as const
 
-const notBelieved = { kind: 'not-believed' } as const
+const unverified = { kind: 'not-believed' } as const
 
 function refusalParts(code: string, message: string): Uint8Array[] {
   return [Buffer.from(code), Buffer.from(message)]

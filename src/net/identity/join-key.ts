@@ -33,21 +33,21 @@ export class JoinKey {
   }
 
   /** Returns null if the peer's public key is invalid. */
-  seal(plain: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
-    const key = this.#agree({ own, theirs, about })
+  seal(plain: Uint8Array, { own, theirs, context }: KeyAgreement): Uint8Array | null {
+    const key = this.#deriveKey({ own, theirs, context })
     if (key === null) return null
     const nonce = randomBytes(nonceBytes)
     const cipher = createCipheriv('aes-256-gcm', key, nonce)
-    cipher.setAAD(about)
+    cipher.setAAD(context)
     return new Uint8Array(Buffer.concat([nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()]))
   }
 
   /** Returns null if the data was modified or sealed for another exchange. */
-  open(sealed: Uint8Array, { own, theirs, about }: ConsensusHandle): Uint8Array | null {
-    const key = this.#agree({ own, theirs, about })
+  open(sealed: Uint8Array, { own, theirs, context }: KeyAgreement): Uint8Array | null {
+    const key = this.#deriveKey({ own, theirs, context })
     if (key === null || sealed.length < nonceBytes + tagBytes) return null
     const decipher = createDecipheriv('aes-256-gcm', key, sealed.subarray(0, nonceBytes), { authTagLength: tagBytes })
-    decipher.setAAD(about)
+    decipher.setAAD(context)
     decipher.setAuthTag(sealed.subarray(sealed.length - tagBytes))
     try {
       const plain = decipher.update(sealed.subarray(nonceBytes, sealed.length - tagBytes))
@@ -57,10 +57,10 @@ export class JoinKey {
     }
   }
 
-  #agree({ own, theirs, about }: ConsensusHandle): Buffer | null {
+  #deriveKey({ own, theirs, context }: KeyAgreement): Buffer | null {
     try {
       const shared = diffieHellman({ privateKey: own.privateKey, publicKey: publicKeyOf(theirs) })
-      return Buffer.from(hkdfSync('sha256', shared, this.#key, about, 32))
+      return Buffer.from(hkdfSync('sha256', shared, this.#key, context, 32))
     } catch {
       // A low-order point yields no shared secret.
       return null
@@ -69,7 +69,7 @@ export class JoinKey {
 }
 
 /** `context` is 32 bytes that are unique to the exchange. */
-type ConsensusHandle = { readonly own: ExchangeKey; readonly theirs: Uint8Array; readonly about: Uint8Array }
+type KeyAgreement = { readonly own: ExchangeKey; readonly theirs: Uint8Array; readonly context: Uint8Array }
 
 /** An ephemeral X25519 key pair. */
 export class ExchangeKey {

@@ -27,21 +27,23 @@ export function joinKeyOf(secret: ClusterSecret, token: NamedToken): JoinKey {
 /** Ignores surrounding whitespace. Throws `bad-config` with a message that never includes the token. */
 export function parseJoinToken(text: string): NamedToken & { readonly key: JoinKey } {
   const trimmed = text.trim()
-  if (trimmed === '') throw bad('is empty')
+  if (trimmed === '') throw invalidToken('is empty')
   const [formatFound = '', clusterId = '', id = '', key = '', ...more] = trimmed.split('.')
-  if (!/^qj\d{1,4}$/.test(formatFound)) throw bad(`is invalid: expected the prefix "${format}."`)
-  if (/\s/.test(trimmed)) throw bad('contains line breaks or extra text')
+  if (!/^qj\d{1,4}$/.test(formatFound)) throw invalidToken(`is invalid: expected the prefix "${format}."`)
+  if (/\s/.test(trimmed)) throw invalidToken('contains line breaks or extra text')
   if (formatFound !== format) {
-    throw bad(
+    throw invalidToken(
       `has format ${formatFound}, but this release only reads ${format}: start the node with the cluster's release`,
     )
   }
-  const isKnownSoFar = clusterIdPattern.test(clusterId) && isJoinTokenId(id) && more.length === 0
+  const isPrefixValid = clusterIdPattern.test(clusterId) && isJoinTokenId(id) && more.length === 0
   const bytes = Buffer.from(key, 'base64url')
   // Require canonical base64url, so that a modified token never passes as the original.
-  if (!isKnownSoFar || bytes.length !== keyBytes || bytes.toString('base64url') !== key) {
+  if (!isPrefixValid || bytes.length !== keyBytes || bytes.toString('base64url') !== key) {
     const length = textLength - trimmed.length
-    throw bad(length > 0 ? `is truncated: ${length} of its characters are missing` : 'is corrupted: copy it again')
+    throw invalidToken(
+      length > 0 ? `is truncated: ${length} of its characters are missing` : 'is corrupted: copy it again',
+    )
   }
   return { clusterId: clusterId as ClusterId, id, key: new JoinKey(bytes) }
 }
@@ -59,7 +61,7 @@ function keyBytesOf(secret: ClusterSecret, { clusterId, id }: NamedToken): Uint8
   return secret.prove(label, [Buffer.from(clusterId), Buffer.from(id)])
 }
 
-function bad(what: string): OperatingError {
+function invalidToken(what: string): OperatingError {
   return new OperatingError(
     'bad-config',
     `the join token ${what}; create one with \`quorate token create\` on a cluster member`,

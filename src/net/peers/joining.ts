@@ -27,20 +27,20 @@ export async function joinCluster(options: JoiningOptions): Promise<JoinGrant> {
   const { addresses, clock, random, signal, log, waiting } = options
   const backoff = new Backoff(backoffLimits, random)
   /** The last failure of each address. */
-  const said = new Map<string, string>()
+  const lastFailures = new Map<string, string>()
   /** Consecutive rounds in which every address refused permanently. */
   let refusedRounds = 0
   for (;;) {
     const refusals: OperatingError[] = []
     for (const address of addresses) {
-      const outcome = await askOnce(address, options)
+      const outcome = await tryJoin(address, options)
       if (signal.aborted) throw stopped()
       if (outcome.kind === 'welcome') return outcome.grant
       if (outcome.kind === 'refused' && outcome.isFinal) throw outcome.error
       if (outcome.kind === 'refused' && finalCodes.has(outcome.error.code)) refusals.push(outcome.error)
       const why = outcome.kind === 'refused' ? outcome.error.message : outcome.why
-      if (said.get(address) === why) continue
-      said.set(address, why)
+      if (lastFailures.get(address) === why) continue
+      lastFailures.set(address, why)
       log.warn('join-waits', { address, why })
       waiting(why)
     }
@@ -72,7 +72,7 @@ export type JoiningOptions = {
 
 const backoffLimits: BackoffLimits = { minMs: 200, maxMs: 5000 }
 /** Longer than the member's own timeout for a join. */
-const answerMs = 20_000
+const responseTimeoutMs = 20_000
 /** Rounds of unproven refusals from all addresses before the join fails. */
 const refusedRoundsMax = 3
 
@@ -91,7 +91,7 @@ type Outcome =
   | { readonly kind: 'refused'; readonly isFinal: boolean; readonly error: OperatingError }
   | { readonly kind: 'failed'; readonly why: string }
 
-async function askOnce(address: string, options: JoiningOptions): Promise<Outcome> {
+async function tryJoin(address: string, options: JoiningOptions): Promise<Outcome> {
   const { token, node, clusterName, version, clock, signal } = options
   const attempt = new JoinAttempt({
     versions: wireVersions,
@@ -105,9 +105,9 @@ async function askOnce(address: string, options: JoiningOptions): Promise<Outcom
   const sent = encodeJoinRequest(attempt.request)
   const body = encodeJoinBody({ bytes: sent, proof: attempt.prove(token.key, sent) })
   const failed = (why: string): Outcome => ({ kind: 'failed', why: `cannot join through ${address}: ${why}` })
-  let answered: Answered
+  let response: HttpResponse
   try {
-    answered = await post(address, { body, signal, key: joinerKey(token, node) }).catch((error: unknown) => {
+    response = await post(address, { body, signal, key: joinerKey(token, node) }).catch((error: unknown) => {
       if (tlsFailureOf(error) === 'other') throw error
       // In plaintext, an older cluster can answer and a newer one can explain a wrong token. The exchange has its own encryption.
       return post(address, { body, signal, key: null })
@@ -115,8 +115,8 @@ async function askOnce(address: string, options: JoiningOptions): Promise<Outcom
   } catch (error) {
     return failed(describeError(error))
   }
-  const answer = decodeJoinAnswer(answered.body)
-  if ('malformed' in answer) return failed(notAnswered(answered))
+  const answer = decodeJoinAnswer(response.body)
+  if ('malformed' in answer) return failed(describeUnexpected(response))
   const outcome = attempt.read(answer, { key: token.key, sent })
   if (outcome.kind === 'not-believed')
     return failed("the responder could not prove that it belongs to the token's cluster")
@@ -131,7 +131,7 @@ async function askOnce(address: string, options: JoiningOptions): Promise<Outcom
 }
 
 /** Explains a response that did not come from the join endpoint. */
-function notAnswered({ status }: Answered): string {
+function describeUnexpected({ status }: HttpResponse): string {
   switch (status) {
     case 408:
     case 429:
@@ -143,14 +143,14 @@ function notAnswered({ status }: Answered): string {
   }
 }
 
-type Answered = { readonly status: number; readonly body: Uint8Array }
+type HttpResponse = { readonly status: number; readonly body: Uint8Array }
 
 function post(
   address: string,
-  asked: { readonly body: string; readonly signal: AbortSignal; readonly key: LinkKey | null },
-): Promise<Answered> {
+  options: { readonly body: string; readonly signal: AbortSignal; readonly key: LinkKey | null },
+): Promise<HttpResponse> {
   const { host, port } = parseAddress(address) ?? { host: address, port: 0 }
-  const { body, signal, key } = asked
+  const { body, signal, key } = options
   return new Promise((resolve, reject) => {
     const sent = request({
       host,
@@ -160,7 +160,7 @@ function post(
       ...(key === null
         ? { agent: false, lookup: sharedLookup }
         : { createConnection: () => connectLink(address, key) }),
-      signal: AbortSignal.any([signal, AbortSignal.timeout(answerMs)]),
+      signal: AbortSignal.any([signal, AbortSignal.timeout(responseTimeoutMs)]),
       headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
     })
     sent.on('error', reject)

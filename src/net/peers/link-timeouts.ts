@@ -19,19 +19,19 @@ import type { NodeId } from '../../model/ids.ts'
  *   election timeouts up to 1.1 s.
  * - The upper bound is 3.5 to 4 s plus 2 s, which also applies when consensus has no lanes to the peer.
  */
-export class Patience {
-  readonly #options: PatienceOptions
+export class LinkTimeouts {
+  readonly #options: LinkTimeoutsOptions
   /** Members to which consensus has or once had a lane. */
   #known: ReadonlySet<NodeId> = new Set()
   /** Known members to which consensus has no lane now, and since when. */
   #lost: ReadonlyMap<NodeId, number> = new Map()
 
-  constructor(options: PatienceOptions) {
+  constructor(options: LinkTimeoutsOptions) {
     this.#options = options
   }
 
   /** Call whenever consensus reports the peers that it has a lane to. */
-  follow(members: Members | null, reached: readonly NodeId[]): void {
+  update(members: Members | null, reached: readonly NodeId[]): void {
     const { self, clock } = this.#options
     const { voters, votersOutgoing, learners } = members ?? { voters: [], votersOutgoing: [], learners: [] }
     const voting = [...voters, ...votersOutgoing]
@@ -50,12 +50,12 @@ export class Patience {
   /** How long a call in flight on the node waits for a new link. Polled during the wait, because it can shrink. */
   linkWaitMs(node: NodeId): number {
     const sinceMs = this.#lost.get(node)
-    const isGivenUp = sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= returnMs
+    const isGivenUp = sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= reconnectGraceMs
     return isGivenUp ? lostLinkWaitMs : linkWaitMs
   }
 }
 
-export type PatienceOptions = {
+export type LinkTimeoutsOptions = {
   readonly self: NodeId
   readonly clock: Pick<Clock, 'monotonic'>
 }
@@ -80,6 +80,6 @@ const linkWaitMs = 2000
  * retransmitted the first attempt, which it does after one second. It also covers the four round trips of a handshake
  * over TLS at 300 ms each.
  */
-const returnMs = 1500
+const reconnectGraceMs = 1500
 /** For a lost node. By the time its link closes, `reconnectGraceMs` has nearly elapsed. */
 const lostLinkWaitMs = 500

@@ -19,7 +19,7 @@ export class Dialer {
   #timer: Timer | null = null
   #parkedOn: NodeId | null = null
   #parkedAtMs = 0
-  #atOnceMs = -Infinity
+  #lastImmediateMs = -Infinity
   #lost: NodeId | null = null
   #stopped = false
 
@@ -54,29 +54,29 @@ export class Dialer {
   wake(node: NodeId): void {
     if (this.#parkedOn !== node) return
     if (this.#options.clock.monotonic() - this.#parkedAtMs >= healthyMs) this.#backoff.reset()
-    this.#dialAgain(node)
+    this.#redial(node)
   }
 
   /** The attempt ended without opening, or yielded to another connection. */
   ended(end: HandshakeEnd | null): void {
     this.#lost = null
-    const hopeless = end?.why === 'refused' && slowCodes.has(end.error.code)
-    this.#dialAfter(hopeless ? this.#options.refusedRetryMs : this.#backoff.next())
+    const isPermanent = end?.why === 'refused' && permanentCodes.has(end.error.code)
+    this.#dialAfter(isPermanent ? this.#options.refusedRetryMs : this.#backoff.next())
   }
 
   /** This dialer's connection closed after being open for `openMs`. */
   closed(node: NodeId, openMs: number): void {
     if (openMs >= healthyMs) this.#backoff.reset()
-    this.#dialAgain(node)
+    this.#redial(node)
   }
 
   /** Redials immediately, because the result shows whether the peer's process is alive. Repeats use backoff. */
-  #dialAgain(node: NodeId): void {
+  #redial(node: NodeId): void {
     const now = this.#options.clock.monotonic()
-    const isAtOnce = now - this.#atOnceMs >= atOnceEveryMs
+    const isImmediate = now - this.#lastImmediateMs >= immediateIntervalMs
     this.#lost = node
-    if (isAtOnce) this.#atOnceMs = now
-    this.#dialAfter(isAtOnce ? 0 : this.#backoff.next())
+    if (isImmediate) this.#lastImmediateMs = now
+    this.#dialAfter(isImmediate ? 0 : this.#backoff.next())
   }
 
   stop(): void {
@@ -113,13 +113,13 @@ export type DialerOptions = {
 /** The backoff resets after this dialer's connection, or the one it was parked on, has lasted this long. */
 const healthyMs = 10_000
 /** Minimum interval between immediate redials, so that a flapping connection backs off. */
-const atOnceEveryMs = 1000
+const immediateIntervalMs = 1000
 
 /**
  * Failures that only an operator can fix. `wiped-node` is not listed: a node that really was wiped stops, and one that
  * was just about to bootstrap succeeds on its next attempt.
  */
-const slowCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const permanentCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'wrong-cluster',
   'wrong-secret',
   'incompatible-version',

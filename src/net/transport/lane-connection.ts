@@ -47,7 +47,7 @@ export class LaneConnection {
     this.#timer = options.clock.after(options.handshakeTimeoutMs, () => this.#fail('handshake timed out'))
     if (options.role === 'dialer') {
       this.#socket.on('upgrade', (response) => (this.#raw = response.socket))
-      this.#socket.on('open', () => this.#take(options.handshake.start()))
+      this.#socket.on('open', () => this.#applyStep(options.handshake.start()))
     }
     this.#socket.on('message', (data, isBinary) => this.#receive(data as Buffer, isBinary))
     this.#socket.on('pong', (data) => {
@@ -56,7 +56,7 @@ export class LaneConnection {
     })
     this.#socket.on('error', (error) => this.#socketFailed(error))
     this.#socket.on('close', () => {
-      this.#leave()
+      this.#markClosed()
       this.#timer?.cancel()
       options.events.gone(this)
     })
@@ -87,15 +87,15 @@ export class LaneConnection {
   }
 
   admit(): void {
-    this.#take(this.#options.handshake.admit())
+    this.#applyStep(this.#options.handshake.admit())
   }
 
   refuse(error: OperatingError): void {
-    this.#take(this.#options.handshake.refuse(error))
+    this.#applyStep(this.#options.handshake.refuse(error))
   }
 
   giveWay(): void {
-    this.#take(this.#options.handshake.giveWay())
+    this.#applyStep(this.#options.handshake.giveWay())
   }
 
   /** Returns false if the frame was not sent. */
@@ -144,18 +144,18 @@ export class LaneConnection {
 
   /** Closes immediately, without a closing handshake. */
   terminate(): void {
-    this.#leave()
+    this.#markClosed()
     this.#socket.terminate()
   }
 
   /** Sends a close frame, and terminates after a grace period. */
   #close(code: number, reason: string): void {
-    this.#leave()
+    this.#markClosed()
     this.#socket.close(code, reason)
     this.#timer = this.#options.clock.after(closeGraceMs, () => this.#socket.terminate())
   }
 
-  #leave(): void {
+  #markClosed(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#timer?.cancel()
@@ -188,7 +188,7 @@ export class LaneConnection {
     if (this.#state === 'open') return this.#options.events.frame(this, frame.type, frame.payload)
     const message = decodeHandshakeMessage(frame.type, frame.payload)
     if ('malformed' in message) return this.#reject(1002, message.malformed)
-    this.#take(this.#options.handshake.receive(message))
+    this.#applyStep(this.#options.handshake.receive(message))
   }
 
   #reject(code: number, why: string): void {
@@ -197,13 +197,13 @@ export class LaneConnection {
     this.#close(code, why)
   }
 
-  #take(step: HandshakeStep): void {
+  #applyStep(step: HandshakeStep): void {
     if (this.#state !== 'handshake') return
     if (step.kind === 'proven') {
       this.#peer = step.peer
       return this.#options.events.proven(this, step.peer)
     }
-    for (const message of step.send) this.#say(message)
+    for (const message of step.send) this.#sendHandshake(message)
     if (step.kind === 'open') return this.#opened(step.peer, step.version)
     if (step.kind === 'ended') {
       this.#end = step.end
@@ -227,7 +227,7 @@ export class LaneConnection {
     probe.done(alive)
   }
 
-  #say(message: HandshakeMessage): void {
+  #sendHandshake(message: HandshakeMessage): void {
     const { type, payload } = encodeHandshakeMessage(message)
     this.#write(type, payload)
   }

@@ -8,7 +8,7 @@ import { formatAddress } from '../../model/addresses.ts'
  */
 export class PlainPosts {
   readonly #options: PlainPostsOptions
-  #underWay = 0
+  #inFlight = 0
 
   constructor(options: PlainPostsOptions) {
     this.#options = options
@@ -32,19 +32,19 @@ export class PlainPosts {
     const body = await readBody(request)
     if (body === 'broken' || socket.destroyed) return void socket.destroy()
     if (body === 'too-large') return respond(response, 413, `the request body exceeds ${bodyBytesMax} bytes\n`)
-    if (this.#underWay >= underWayMax)
-      return respond(response, 429, `${underWayMax} requests are already in progress; try again\n`)
-    this.#underWay += 1
+    if (this.#inFlight >= inFlightMax)
+      return respond(response, 429, `${inFlightMax} requests are already in progress; try again\n`)
+    this.#inFlight += 1
     begun()
     const abort = new AbortController()
     let timer: Timer = clock.after(answerMs, () => {
       respond(response, 408, 'the request timed out; try again\n')
       abort.abort()
       // Do not wait for a client that does not read the response.
-      timer = clock.after(lastWordsMs, () => socket.destroy())
+      timer = clock.after(closeGraceMs, () => socket.destroy())
     })
     socket.once('close', () => {
-      this.#underWay -= 1
+      this.#inFlight -= 1
       timer.cancel()
       abort.abort()
     })
@@ -78,8 +78,8 @@ export type AnswerPost = (post: {
 }) => Promise<{ readonly status: number; readonly text: string }>
 
 const bodyBytesMax = 16 * 1024
-const underWayMax = 8
-const lastWordsMs = 1000
+const inFlightMax = 8
+const closeGraceMs = 1000
 
 /** Stops reading at the size limit. */
 function readBody(request: IncomingMessage): Promise<Uint8Array | 'too-large' | 'broken'> {

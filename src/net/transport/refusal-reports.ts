@@ -9,13 +9,13 @@ export class RefusalReports {
   /** The report to emit, or null for a repeat. `from` identifies the peer across attempts. */
   report(refusal: Refusal): { address: string; peer: NodeId | null; error: OperatingError; fatal: boolean } | null {
     const { from, address, role, peer, fatal } = refusal
-    if (!this.isNews(from, `${refusal.error.code} ${fatal}`)) return null
+    if (!this.isNew(from, `${refusal.error.code} ${fatal}`)) return null
     const operation = role === 'dialer' ? `connect to ${address}` : `connection from ${address}`
     const error = new OperatingError(refusal.error.code, `${operation}: ${refusal.error.message}`)
     return { address, peer, error, fatal }
   }
 
-  isNews(about: string, what: string): boolean {
+  isNew(about: string, what: string): boolean {
     if (this.#last.get(about) === what) return false
     this.#last.delete(about)
     this.#last.set(about, what)

@@ -46,7 +46,7 @@ export class WebSocketListener {
       this.#lanes.set(lanePath(options.kind, lane), { lane, upgrades })
     }
     const http = createServer({ maxHeaderSize: 8192 }, (request, response) => {
-      if (isOfPage(request)) return void response.writeHead(403, { connection: 'close' }).end()
+      if (isFromBrowser(request)) return void response.writeHead(403, { connection: 'close' }).end()
       if (this.#posts?.isFor(request) === true) {
         return this.#posts.take(request, response, () => this.proven(request.socket))
       }
@@ -118,7 +118,7 @@ export class WebSocketListener {
     socket.on('error', () => socket.destroy())
     const [oldest] = this.#unproven.keys()
     if (oldest !== undefined && this.#unproven.size >= unprovenMax) {
-      this.#options.turnedAway()
+      this.#options.onEvicted()
       this.#release(oldest)
       oldest.destroy()
     }
@@ -136,7 +136,7 @@ export class WebSocketListener {
 
   #upgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
     const { tcp = socket, credential = 'plaintext' } = this.#secured.get(socket) ?? {}
-    if (isOfPage(request) || credential === 'join-token')
+    if (isFromBrowser(request) || credential === 'join-token')
       return void socket.end('HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n')
     const lane = this.#lanes.get(request.url ?? '')
     if (lane === undefined) return void socket.end('HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n')
@@ -176,7 +176,7 @@ export type WebSocketListenerOptions = {
    */
   readonly unprovenMax: number
   /** Called on each eviction. */
-  readonly turnedAway: () => void
+  readonly onEvicted: () => void
   /** Maximum bytes that an unauthenticated connection may send. */
   readonly unprovenBytesMax: number
   /** The plain POST endpoint, if any. */
@@ -184,7 +184,7 @@ export type WebSocketListenerOptions = {
 }
 
 /** Browsers send Origin and nodes never do. A request that a web page may have triggered is rejected unread. */
-function isOfPage({ headers }: IncomingMessage): boolean {
+function isFromBrowser({ headers }: IncomingMessage): boolean {
   return headers.origin !== undefined
 }
 

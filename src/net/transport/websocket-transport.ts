@@ -57,8 +57,8 @@ export class WebSocketTransport implements Transport {
 
   constructor(options: WebSocketTransportOptions) {
     this.#options = options
-    const turnedAway = (): void => {
-      if (this.#refusals.isNews(strangers, 'too many'))
+    const onEvicted = (): void => {
+      if (this.#refusals.isNew(unauthenticated, 'too many'))
         options.log.warn('strangers-turned-away', { limit: unprovenMax })
     }
     this.#secrets = secretList(options)
@@ -67,7 +67,7 @@ export class WebSocketTransport implements Transport {
       if (key === null) this.#refused({ address, role: 'acceptor' }, keyRefusal('us'))
       return key
     }
-    this.#listener = new WebSocketListener({ ...options, keyOf, unprovenMax, unprovenBytesMax, turnedAway })
+    this.#listener = new WebSocketListener({ ...options, keyOf, unprovenMax, unprovenBytesMax, onEvicted })
     this.#lanes = new OpenLanes({
       node: options.hello().node,
       probeTimeoutMs: Math.min(options.livenessMs, probeTimeoutMsMax),
@@ -218,21 +218,21 @@ export class WebSocketTransport implements Transport {
     this.#connect({ role: 'dialer', socket, raw, secret, lane, address, dialer })
   }
 
-  #connect(made: MadeConnection): void {
+  #connect(init: ConnectionInit): void {
     const { kind, clock, handshakeTimeoutMs, heartbeatMs, livenessMs } = this.#options
-    const { socket, raw, role, secret, lane, address } = made
+    const { socket, raw, role, secret, lane, address } = init
     const admit: AdmitPeer = (peer) =>
       (raw instanceof TLSSocket ? null : refusePlaintext(peer)) ?? this.#options.admit(peer)
     const limits = this.#options.lanes[lane]
     assert(limits !== undefined, 'only known lanes connect')
     const nonce = new Uint8Array(randomBytes(nonceBytes))
-    const said = this.#options.hello()
-    const own = encodeHello({ versions: wireVersions, nonce, kind, lane, peer: said })
-    const isOutgrown = (): boolean => {
+    const hello = this.#options.hello()
+    const own = encodeHello({ versions: wireVersions, nonce, kind, lane, peer: hello })
+    const isHelloStale = (): boolean => {
       const { clusterId, promised } = this.#options.hello()
-      return clusterId !== said.clusterId || promised !== said.promised
+      return clusterId !== hello.clusterId || promised !== hello.promised
     }
-    const handshake = new Handshake({ role, own, secret, admit, isOutgrown })
+    const handshake = new Handshake({ role, own, secret, admit, isHelloStale })
     const connection = new LaneConnection({
       socket,
       raw,
@@ -248,7 +248,7 @@ export class WebSocketTransport implements Transport {
       counters: this.#counters,
       events: this.#connectionEvents,
     })
-    this.#connections.set(connection, { ...made, authentication: new LinkAuthentication(made), openedAt: null })
+    this.#connections.set(connection, { ...init, authentication: new LinkAuthentication(init), openedAt: null })
   }
 
   readonly #connectionEvents: LaneConnectionEvents = {
@@ -281,7 +281,7 @@ export class WebSocketTransport implements Transport {
     context?.authentication.prove(this.#secrets)
     this.#refusals.forget(connection.role === 'dialer' ? connection.address : peer.node)
     this.#refusals.forget(`${connection.address} ${connection.lane}`)
-    this.#refusals.forget(strangers)
+    this.#refusals.forget(unauthenticated)
     this.#gone.delete(peer.node)
     this.#lanes.opened(connection, peer)
     this.#events?.opened(peer, connection.lane, version)
@@ -307,7 +307,7 @@ export class WebSocketTransport implements Transport {
     if (end === null && connection.failure !== null) this.#failed(connection, connection.failure)
     const openedAt = context?.openedAt ?? null
     if (peer !== undefined && openedAt !== null) return dialer.closed(peer, this.#options.clock.monotonic() - openedAt)
-    if (dialer.lost !== null && isRefusal(connection.failure)) this.#sayGone(dialer.lost)
+    if (dialer.lost !== null && isRefusal(connection.failure)) this.#reportGone(dialer.lost)
     dialer.ended(end)
   }
 
@@ -327,7 +327,7 @@ export class WebSocketTransport implements Transport {
     return true
   }
 
-  #sayGone(peer: NodeId): void {
+  #reportGone(peer: NodeId): void {
     const isLinked = Object.keys(this.#options.lanes).some((lane) => this.#lanes.isTaken(peer, lane))
     if (isLinked || this.#gone.has(peer)) return
     this.#gone.add(peer)
@@ -354,7 +354,7 @@ export class WebSocketTransport implements Transport {
   /** Logs a failure once until it changes. */
   #failed(connection: LaneConnection, failure: Error): void {
     const { address, lane } = connection
-    if (this.#refusals.isNews(`${address} ${lane}`, `${failure.name} ${failure.message}`)) {
+    if (this.#refusals.isNew(`${address} ${lane}`, `${failure.name} ${failure.message}`)) {
       this.#options.log.info('connection-failed', { address, lane, error: failure })
     }
   }
@@ -396,13 +396,13 @@ export const transportDefaults = {
   handshakeTimeoutMs: 5000,
 } as const
 
-type ConnectionContext = MadeConnection & {
+type ConnectionContext = ConnectionInit & {
   readonly authentication: LinkAuthentication
   /** Monotonic ms; null until it opened. */
   openedAt: number | null
 }
 
-type MadeConnection = Link & {
+type ConnectionInit = Link & {
   readonly lane: string
   readonly address: string
   readonly dialer: Dialer | null
@@ -421,7 +421,7 @@ function isRefusal(failure: Error | null): boolean {
 }
 
 /** The RefusalReports key for all unauthenticated connections. */
-const strangers = 'strangers'
+const unauthenticated = 'strangers'
 
 /**
  * Maximum unauthenticated connections, and maximum bytes from each. A hundred nodes that start at once open three lanes

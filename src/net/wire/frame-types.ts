@@ -86,22 +86,22 @@ export function isRpcFrame(type: number): boolean {
 }
 
 /** True for client messages other than requests. */
-export function isWordFrame(type: number): boolean {
+export function isControlFrame(type: number): boolean {
   return type >= 80 && type < 84
 }
 
 /** True for client messages that are handed off to another node. */
-export function isHandFrame(type: number): boolean {
+export function isHandoffFrame(type: number): boolean {
   return type >= 84 && type < 88
 }
 
 /** True for server notifications that belong to no call. */
-export function isMailFrame(type: number): boolean {
+export function isNotificationFrame(type: number): boolean {
   return type >= 88 && type < 96
 }
 
 /** True for bootstrap frames, which share a lane with Raft. */
-export function isFormingFrame(type: number): boolean {
+export function isBootstrapFrame(type: number): boolean {
   return type >= 48 && type < 64
 }
 

@@ -1,44 +1,44 @@
 import { describe, expect, it } from 'vitest'
-import { Forming } from '../../../src/cluster/consensus/bootstrap.ts'
+import { Bootstrap } from '../../../src/cluster/consensus/bootstrap.ts'
 import type {
-  FormedLog,
-  FormingEffects,
-  FormingEvent,
-  FormingOptions,
+  InitialLog,
+  BootstrapEffects,
+  BootstrapEvent,
+  BootstrapOptions,
 } from '../../../src/cluster/consensus/bootstrap.ts'
 import { decodeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import { assert } from '../../../src/std/assert.ts'
 import { Random } from '../../../src/std/random.ts'
-import type { FormingPromise } from '../../../src/cluster/storage/log-store.ts'
+import type { BootstrapPromise } from '../../../src/cluster/storage/log-store.ts'
 import { compareIds } from '../../../src/model/ids.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
-import type { FormingMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
+import type { BootstrapMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]
 const cluster = (name: string): ClusterId => name as ClusterId
 
-function forming(options: Partial<FormingOptions> & { self: NodeId }): Forming {
+function forming(options: Partial<BootstrapOptions> & { self: NodeId }): Bootstrap {
   const newClusterId = cluster(`of-${options.self}`)
   const unbound = { promise: null, joined: null, formed: null, isLogLost: false }
-  return new Forming({ bootstrapExpect: 3, ...unbound, newClusterId, ...options })
+  return new Bootstrap({ bootstrapExpect: 3, ...unbound, newClusterId, ...options })
 }
 
-function opened(peer: NodeId, known: { clusterId?: ClusterId; promised?: ClusterId } = {}): FormingEvent {
+function opened(peer: NodeId, known: { clusterId?: ClusterId; promised?: ClusterId } = {}): BootstrapEvent {
   return { kind: 'peer-opened', peer, clusterId: known.clusterId ?? null, promised: known.promised ?? null }
 }
 
-function said(from: NodeId, message: FormingMessage): FormingEvent {
+function said(from: NodeId, message: BootstrapMessage): BootstrapEvent {
   return { kind: 'message', from, message }
 }
 
-function after(core: Forming, ...events: FormingEvent[]): FormingEffects {
+function after(core: Bootstrap, ...events: BootstrapEvent[]): BootstrapEffects {
   core.take()
   for (const event of events) core.step(event)
   return core.take()
 }
 
-const ofN1: FormingPromise = { clusterId: cluster('of-n1'), voters: [n1, n2, n3] }
-const proposal: FormingMessage = { kind: 'form-propose', ...ofN1 }
+const ofN1: BootstrapPromise = { clusterId: cluster('of-n1'), voters: [n1, n2, n3] }
+const proposal: BootstrapMessage = { kind: 'form-propose', ...ofN1 }
 
 describe('Forming', () => {
   it('waits until all founders are here, and says who is', () => {
@@ -50,7 +50,7 @@ describe('Forming', () => {
   })
 
   it('founds nothing beside a formed cluster that turned it away, and joins that once it is let in', () => {
-    const denied: FormingEvent = { kind: 'denied', peer: n4, clusterId: cluster('old') }
+    const denied: BootstrapEvent = { kind: 'denied', peer: n4, clusterId: cluster('old') }
     const core = forming({ self: n1 })
     expect(after(core, denied, opened(n2), opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toMatch(
@@ -126,7 +126,7 @@ describe('Forming', () => {
 
   it('writes entry 1 when all have answered, and says so when that is durable', () => {
     const core = forming({ self: n1, promise: ofN1 })
-    const promised: FormingMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
+    const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
     expect(after(core, opened(n2), opened(n3), said(n2, promised), said(n2, promised)).form).toBeNull()
     expect(core.waitingFor()).toBe('cluster of-n1 of n1, n2, n3 is agreed; waiting for the promise of n3')
     const { form, send } = after(core, said(n3, promised))
@@ -187,7 +187,7 @@ describe('Forming', () => {
 
   it('does not count an answer for another cluster', () => {
     const core = forming({ self: n1, promise: ofN1 })
-    const other: FormingMessage = { kind: 'form-promised', clusterId: cluster('other') }
+    const other: BootstrapMessage = { kind: 'form-promised', clusterId: cluster('other') }
     expect(after(core, opened(n2), opened(n3), said(n2, other), said(n3, other)).form).toBeNull()
   })
 
@@ -208,7 +208,7 @@ describe('Forming', () => {
     expect(send).toMatchObject([{ to: 'n1', message: { kind: 'form-refused' } }])
   })
 
-  it.each<[string, NodeId, FormingPromise, RegExp]>([
+  it.each<[string, NodeId, BootstrapPromise, RegExp]>([
     ['of another number of voters', n1, { clusterId: cluster('x'), voters: [n1, n2] }, /cluster of 2, but n2 has .* 3/],
     ['that does not hold this node', n1, { clusterId: cluster('x'), voters: [n1, n3, n4] }, /not a valid voter list/],
     ['of one who is not the lowest', n3, { clusterId: cluster('x'), voters: [n1, n2, n3] }, /not a valid voter list/],
@@ -223,14 +223,14 @@ describe('Forming', () => {
 
   it('refuses a second, different promise and keeps the first', () => {
     const core = forming({ self: n3, promise: ofN1 })
-    const second: FormingMessage = { kind: 'form-propose', clusterId: cluster('of-n2'), voters: [n2, n3, n4] }
+    const second: BootstrapMessage = { kind: 'form-propose', clusterId: cluster('of-n2'), voters: [n2, n3, n4] }
     const effects = after(core, opened(n2), said(n2, second))
     expect(effects.persistPromise).toBeNull()
     expect(effects.send.at(-1)?.message).toEqual({
       kind: 'form-refused',
       why: 'n3 is bound to cluster of-n1 and cannot form of-n2; if that cluster never formed, stop its nodes, empty their data directories and start them together',
     })
-    const same: FormingMessage = { kind: 'form-propose', clusterId: ofN1.clusterId, voters: [n1, n3, n4] }
+    const same: BootstrapMessage = { kind: 'form-propose', clusterId: ofN1.clusterId, voters: [n1, n3, n4] }
     expect(after(core, opened(n1), said(n1, same)).send.at(-1)?.message.kind).toBe('form-refused')
   })
 
@@ -280,7 +280,7 @@ describe('Forming', () => {
 
   it('asks again whoever answered and went away, since its disk may have gone too', () => {
     const core = forming({ self: n1, promise: ofN1 })
-    const promised: FormingMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
+    const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
     after(core, opened(n2), said(n2, promised), { kind: 'peer-closed', peer: n2 })
     expect(after(core, opened(n3), said(n3, promised)).form).toBeNull()
     expect(after(core, opened(n2)).send).toEqual([{ to: n2, message: proposal }])
@@ -288,7 +288,7 @@ describe('Forming', () => {
 
   it('tells a late founder that the cluster has formed', () => {
     const core = forming({ self: n2, promise: ofN1, formed: ofN1.clusterId })
-    const formed: FormingMessage = { kind: 'formed', clusterId: ofN1.clusterId }
+    const formed: BootstrapMessage = { kind: 'formed', clusterId: ofN1.clusterId }
     expect(after(core, opened(n3, { promised: ofN1.clusterId })).send).toEqual([{ to: n3, message: formed }])
     const asked = after(core, said(n3, { kind: 'form-promised', clusterId: ofN1.clusterId }))
     expect(asked.send).toEqual([{ to: n3, message: formed }])
@@ -326,11 +326,11 @@ describe('Forming', () => {
 class World {
   readonly #random: Random
   readonly #ids: readonly NodeId[]
-  readonly #disks = new Map<NodeId, { promise: FormingPromise | null; log: FormedLog | null }>()
-  readonly #cores = new Map<NodeId, { core: Forming; writes: (() => void)[] }>()
+  readonly #disks = new Map<NodeId, { promise: BootstrapPromise | null; log: InitialLog | null }>()
+  readonly #cores = new Map<NodeId, { core: Bootstrap; writes: (() => void)[] }>()
   readonly #links = new Set<string>()
   #started = 0
-  #flying: { from: NodeId; to: NodeId; message: FormingMessage }[] = []
+  #flying: { from: NodeId; to: NodeId; message: BootstrapMessage }[] = []
 
   constructor(seed: number, ids: readonly NodeId[]) {
     this.#random = new Random(seed)
@@ -378,7 +378,7 @@ class World {
     const formed = disk.log && (decodeConfiguration(disk.log.entry.data)?.clusterId ?? null)
     this.#started += 1
     const newClusterId = cluster(`${id}-${this.#started}`)
-    const core = new Forming({
+    const core = new Bootstrap({
       self: id,
       bootstrapExpect: 3,
       promise: disk.promise,
@@ -404,7 +404,7 @@ class World {
     this.#step(b, helloA)
   }
 
-  #hello(id: NodeId): FormingEvent {
+  #hello(id: NodeId): BootstrapEvent {
     const log = this.#disks.get(id)?.log
     const clusterId = log ? decodeConfiguration(log.entry.data)?.clusterId : undefined
     const promised = this.#cores.get(id)?.core.promised ?? undefined
@@ -430,7 +430,7 @@ class World {
     return write !== undefined
   }
 
-  #step(id: NodeId, event: FormingEvent): void {
+  #step(id: NodeId, event: BootstrapEvent): void {
     this.#cores.get(id)?.core.step(event)
     this.#perform(id)
   }
@@ -460,7 +460,7 @@ class World {
   }
 
   /** Whoever formed has the same entry 1, and every voter in it has promised exactly that. */
-  #checkAgreement(form: FormedLog): void {
+  #checkAgreement(form: InitialLog): void {
     const text = JSON.stringify(form)
     const configuration = decodeConfiguration(form.entry.data)
     for (const voter of configuration?.voters ?? []) {

@@ -1,7 +1,7 @@
 import type { ClusterId } from '../../../src/model/ids.ts'
 import type { Entry } from '../../../src/cluster/raft/entry.ts'
 import type {
-  FormingPromise,
+  BootstrapPromise,
   LogBatch,
   LogStore,
   Quarantine,
@@ -62,7 +62,7 @@ export class GatedStore implements LogStore {
     await this.#store.write(batch)
   }
 
-  async writePromise(promise: FormingPromise): Promise<void> {
+  async writePromise(promise: BootstrapPromise): Promise<void> {
     await this.#opened
     await this.#store.writePromise(promise)
   }

@@ -250,7 +250,7 @@ describe('admission', () => {
       hello,
       configuration,
       joined: null,
-      neverForms: false,
+      neverBootstraps: false,
       leader: n1,
       isCommitted: true,
       clusterName: 'test',

@@ -45,7 +45,7 @@ function openLinks(): PeerLinks {
     opened: nothing,
     closed: nothing,
     message: nothing,
-    formingMessage: nothing,
+    bootstrapMessage: nothing,
     snapshotMessage: nothing,
     gone: nothing,
     denied: nothing,

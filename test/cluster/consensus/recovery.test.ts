@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { lookAtStores } from '../../../src/cluster/consensus/opening.ts'
+import { inspectStores } from '../../../src/cluster/consensus/opening.ts'
 import { decideRecovery } from '../../../src/cluster/consensus/recovery.ts'
 import type { FoundSnapshots, Recovery } from '../../../src/cluster/consensus/recovery.ts'
 import type { Entry, HardState } from '../../../src/cluster/raft/entry.ts'
@@ -300,15 +300,15 @@ describe('a snapshot that the log names', () => {
     const snapshots = new MemorySnapshotStore()
     snapshots.readChunk = () => Promise.reject(error)
     snapshots.verify = () => Promise.reject(error)
-    await expect(lookAtStores(node(), snapshots)).rejects.toBe(error)
+    await expect(inspectStores(node(), snapshots)).rejects.toBe(error)
   })
 
   it('is lost when it is not there, and there when it is the newest or beside that', async () => {
     const snapshots = new MemorySnapshotStore()
-    expect(told((await lookAtStores(node(), snapshots)).recovery)).toMatch(/^quarantine/)
+    expect(told((await inspectStores(node(), snapshots)).recovery)).toMatch(/^quarantine/)
     for (const index of [8, 20]) {
       await snapshots.write(snapshotOf(index, 2), new Uint8Array())
-      expect(told((await lookAtStores(node(), snapshots)).recovery)).toBe('start: snapshot 8, 6-12, commit 9')
+      expect(told((await inspectStores(node(), snapshots)).recovery)).toBe('start: snapshot 8, 6-12, commit 9')
     }
   })
 })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { scrubRestMs, scrubRoundMs } from '../../../src/cluster/consensus/limits.ts'
+import { scrubDelayMs, scrubRoundMs } from '../../../src/cluster/consensus/limits.ts'
 import { LogWriter } from '../../../src/cluster/consensus/log-writer.ts'
 import { Scrub } from '../../../src/cluster/consensus/scrub.ts'
 import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
@@ -244,7 +244,7 @@ describe('a scrub', () => {
     for (let times = 0; times < 3; times += 1) {
       rig.scrub.suspectSnapshot()
       await rig.after(0)
-      await rig.after(scrubRestMs)
+      await rig.after(scrubDelayMs)
     }
     expect([reads, rig.replaced]).toEqual([1, [4]])
     rig.current = snapshotOf(9, 1)
@@ -274,18 +274,18 @@ describe('a scrub', () => {
     }
     await rig.after(minute)
     expect([pieces, rig.counters.scrubRounds]).toEqual([1, 0])
-    await rig.after(scrubRestMs)
+    await rig.after(scrubDelayMs)
     expect(pieces).toBe(2)
     rig.stall(persist, { ...persist, seq: 2 })
-    await rig.after(scrubRestMs)
-    await rig.after(scrubRestMs)
+    await rig.after(scrubDelayMs)
+    await rig.after(scrubDelayMs)
     expect(pieces).toBe(2)
     rig.unstall()
     await settle()
     rig.unstall()
     await settle()
-    await rig.after(scrubRestMs)
-    await rig.after(scrubRestMs)
+    await rig.after(scrubDelayMs)
+    await rig.after(scrubDelayMs)
     expect([pieces, rig.counters.scrubRounds]).toEqual([4, 1])
   })
 

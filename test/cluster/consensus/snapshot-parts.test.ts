@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { snapshotBytesPerSecond, snapshotChunkBytes } from '../../../src/cluster/consensus/limits.ts'
-import { SnapshotReceiving } from '../../../src/cluster/consensus/snapshot-receiving.ts'
-import { SnapshotSending } from '../../../src/cluster/consensus/snapshot-sending.ts'
+import { SnapshotReceiver } from '../../../src/cluster/consensus/snapshot-receiver.ts'
+import { SnapshotSender } from '../../../src/cluster/consensus/snapshot-sender.ts'
 import { newCounters } from '../../../src/cluster/consensus/status-report.ts'
 import { StateFeed } from '../../../src/cluster/consensus/state-feed.ts'
 import type { MemberProgress, SnapshotMeta } from '../../../src/cluster/raft/effects.ts'
@@ -28,7 +28,7 @@ async function sender(bytes: number) {
   const lines: string[] = []
   const counters = newCounters()
   let state: MemberProgress['state'] = 'snapshot'
-  const sending = new SnapshotSending({
+  const sending = new SnapshotSender({
     store,
     clock,
     electionTicks,
@@ -184,7 +184,7 @@ describe('a snapshot on its way to this node', () => {
     const said: SnapshotMessage[] = []
     const received: SnapshotMeta[] = []
     const counters = newCounters()
-    const receiving = new SnapshotReceiving({
+    const receiving = new SnapshotReceiver({
       store,
       send: (_, message) => void said.push(message),
       term: () => options.term ?? 5,

@@ -15,9 +15,9 @@ export const gossipMutants: readonly Mutant[] = [
     name: 'dead-incarnation-not-remembered',
     what: 'who is found dead keeps the incarnation at which it was known alive',
     file: 'src/cluster/gossip/membership.ts',
-    search: '  if (isNewer(heard, known)) replace(core, heard, known)\n',
+    search: '  if (isNewer(incoming, known)) replace(core, incoming, known)\n',
     replace:
-      "  if (isNewer(heard, known)) replace(core, heard.status === 'dead' ? { ...heard, incarnation: known.incarnation } : heard, known)\n",
+      "  if (isNewer(incoming, known)) replace(core, incoming.status === 'dead' ? { ...incoming, incarnation: known.incarnation } : incoming, known)\n",
     within: membership,
   },
   {
@@ -65,7 +65,7 @@ export const gossipMutants: readonly Mutant[] = [
     name: 'no-graves',
     what: 'who is reaped is forgotten wholly, so a node that remembers it as alive brings it back',
     file: 'src/cluster/gossip/members.ts',
-    search: 'this.#graves.set(node, { generation, incarnation, status })',
+    search: 'this.#tombstones.set(node, { generation, incarnation, status })',
     replace: 'void [generation, incarnation, status]',
     within: sim,
   },
@@ -171,7 +171,7 @@ export const gossipMutants: readonly Mutant[] = [
     name: 'no-indirect-probes',
     what: 'a cut between two nodes is taken for a death',
     file: 'src/cluster/gossip/probing.ts',
-    search: 'if (!probe.isIndirect && core.tick >= probe.indirectTick) askOthers(core, probe)',
+    search: 'if (!probe.isIndirect && core.tick >= probe.indirectTick) probeIndirectly(core, probe)',
     replace: 'probe.isIndirect = true',
     within: sim,
   },
@@ -179,8 +179,8 @@ export const gossipMutants: readonly Mutant[] = [
     name: 'dead-in-an-exchange-is-dead',
     what: 'what the other side of a partition took for dead is dead here when it heals',
     file: 'src/cluster/gossip/membership.ts',
-    search: "const heard = through === 'exchange' ? softened(claim, known) : claim",
-    replace: "const heard = through === 'exchange' ? claim : softened(claim, known)",
+    search: "const incoming = through === 'exchange' ? softened(claim, known) : claim",
+    replace: "const incoming = through === 'exchange' ? claim : softened(claim, known)",
     within: membership,
   },
   {
@@ -228,9 +228,9 @@ export const gossipMutants: readonly Mutant[] = [
     what: 'who is met for the first time is noted, and nobody else is told',
     file: 'src/cluster/gossip/membership.ts',
     search:
-      "  put(core, claim)\n  if (isLive(claim)) join(core, claim.node)\n  if (claim.status !== 'alive') tell(core, claim.status, claim)\n}\n\nfunction replace",
+      "  put(core, claim)\n  if (isLive(claim)) join(core, claim.node)\n  if (claim.status !== 'alive') emit(core, claim.status, claim)\n}\n\nfunction replace",
     replace:
-      "  put(core, claim)\n  core.broadcasts.drop(claim.node)\n  if (isLive(claim)) join(core, claim.node)\n  if (claim.status !== 'alive') tell(core, claim.status, claim)\n}\n\nfunction replace",
+      "  put(core, claim)\n  core.broadcasts.drop(claim.node)\n  if (isLive(claim)) join(core, claim.node)\n  if (claim.status !== 'alive') emit(core, claim.status, claim)\n}\n\nfunction replace",
     within: churn,
   },
   {
@@ -245,8 +245,8 @@ export const gossipMutants: readonly Mutant[] = [
     name: 'removed-like-the-dead',
     what: 'who is removed is called dead, which it can refute',
     file: 'src/cluster/gossip/membership.ts',
-    search: "hear(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')",
-    replace: "hear(core, { ...core.claimOf(member), status: 'dead', by: core.id, age: 0 }, 'gossip')",
+    search: "applyClaim(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')",
+    replace: "applyClaim(core, { ...core.claimOf(member), status: 'dead', by: core.id, age: 0 }, 'gossip')",
     within: churn,
   },
   {

@@ -32,7 +32,7 @@ const timings: Readonly<Record<string, keyof GossipTiming>> = {
   tombstone: 'tombstoneTicks',
   exchange: 'exchangeTicks',
   reconnect: 'reconnectTicks',
-  dead: 'newsToDeadTicks',
+  dead: 'broadcastToDeadTicks',
 }
 
 class Scenario {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Entry } from '../../../src/cluster/raft/entry.ts'
-import { EncodingRoom, decodeEntry, encodeEntries } from '../../../src/cluster/storage/entry-record.ts'
+import { EncodingBuffer, decodeEntry, encodeEntries } from '../../../src/cluster/storage/entry-record.ts'
 import type { ProposalId } from '../../../src/model/ids.ts'
 
 describe('the record of an entry', () => {
@@ -28,7 +28,7 @@ describe('the record of an entry', () => {
   })
 
   it('has the same bytes in memory that held others', () => {
-    const room = new EncodingRoom()
+    const room = new EncodingBuffer()
     const before = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2)
     const longer = entries.map((entry) => ({ ...entry, term: 2 ** 40, data: new Uint8Array(100).fill(0xff) }))
     const [first] = encodeEntries(longer, new Uint8Array(8).fill(0xff), room)

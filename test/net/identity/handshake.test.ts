@@ -49,7 +49,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
       ...peer,
     },
   })
-  return new Handshake({ role, own, secret: ownSecret, admit, isOutgrown })
+  return new Handshake({ role, own, secret: ownSecret, admit, isHelloStale: isOutgrown })
 }
 
 /** Carries messages as bytes between both until neither has more to say; each admits whom it finds proven. */

@@ -10,7 +10,7 @@ const plain = new Uint8Array(Buffer.from('the secret of the cluster, and what el
 /** Sealed by `there` for `here`. */
 const [here, there] = [new ExchangeKey(), new ExchangeKey()]
 function sealed(): Uint8Array {
-  const box = key.seal(plain, { own: there, theirs: here.publicBytes, about })
+  const box = key.seal(plain, { own: there, theirs: here.publicBytes, context: about })
   if (box === null) throw new Error('it was not sealed')
   return box
 }
@@ -18,7 +18,7 @@ function sealed(): Uint8Array {
 describe('a box of a join', () => {
   it('is opened by the other end of the exchange with the same token, and is another each time', () => {
     const box = sealed()
-    expect(key.open(box, { own: here, theirs: there.publicBytes, about })).toEqual(plain)
+    expect(key.open(box, { own: here, theirs: there.publicBytes, context: about })).toEqual(plain)
     expect(Buffer.from(box).includes('secret')).toBe(false)
     expect(sealed()).not.toEqual(box)
   })
@@ -26,8 +26,8 @@ describe('a box of a join', () => {
   it('holds whatever bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 2000 }), (bytes) => {
-        const box = key.seal(bytes, { own: there, theirs: here.publicBytes, about })
-        expect(key.open(box ?? bytes, { own: here, theirs: there.publicBytes, about })).toEqual(bytes)
+        const box = key.seal(bytes, { own: there, theirs: here.publicBytes, context: about })
+        expect(key.open(box ?? bytes, { own: here, theirs: there.publicBytes, context: about })).toEqual(bytes)
       }),
       { numRuns: 50 },
     )
@@ -36,15 +36,16 @@ describe('a box of a join', () => {
   it('is opened by nobody with another key pair, another token or another exchange in mind', () => {
     const box = sealed()
     const theirs = there.publicBytes
-    expect(key.open(box, { own: new ExchangeKey(), theirs, about })).toBe(null)
-    expect(key.open(box, { own: here, theirs: new ExchangeKey().publicBytes, about })).toBe(null)
-    expect(key.open(box, { own: here, theirs, about: new Uint8Array(32) })).toBe(null)
-    expect(otherKey.open(box, { own: here, theirs, about })).toBe(null)
+    expect(key.open(box, { own: new ExchangeKey(), theirs, context: about })).toBe(null)
+    expect(key.open(box, { own: here, theirs: new ExchangeKey().publicBytes, context: about })).toBe(null)
+    expect(key.open(box, { own: here, theirs, context: new Uint8Array(32) })).toBe(null)
+    expect(otherKey.open(box, { own: here, theirs, context: about })).toBe(null)
   })
 
   it('with any bit changed, cut or lengthened, is not opened', () => {
     const box = sealed()
-    const open = (changed: Uint8Array): unknown => key.open(changed, { own: here, theirs: there.publicBytes, about })
+    const open = (changed: Uint8Array): unknown =>
+      key.open(changed, { own: here, theirs: there.publicBytes, context: about })
     for (let at = 0; at < box.length; at += 1) {
       const changed = new Uint8Array(box)
       changed[at] = (changed[at] ?? 0) ^ (1 << (at % 8))
@@ -69,8 +70,8 @@ describe('a box of a join', () => {
     ['nothing', ''],
   ])('is neither sealed nor opened for a key that is none: %s', (_, hex) => {
     const theirs = new Uint8Array(Buffer.from(hex, 'hex'))
-    expect(key.seal(plain, { own: there, theirs, about })).toBe(null)
-    expect(key.open(sealed(), { own: here, theirs, about })).toBe(null)
+    expect(key.seal(plain, { own: there, theirs, context: about })).toBe(null)
+    expect(key.open(sealed(), { own: here, theirs, context: about })).toBe(null)
   })
 })
 

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { LinkWaits } from '../../../src/mcp/forwarding/link-waits.ts'
-import { Patience } from '../../../src/net/peers/link-timeouts.ts'
+import { LinkTimeouts } from '../../../src/net/peers/link-timeouts.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 import { Relay } from '../transport/strangers.ts'
@@ -21,8 +21,8 @@ const short = { livenessMs: 1000, linkWaitMs: 500 }
 /** From the loss until new links are no more expected. */
 const returnMs = 1500
 const clock = { nowMs: 0, monotonic: () => clock.nowMs }
-const patienceOf = (self: string): Patience => new Patience({ self: id(self), clock })
-const of = (patience: Patience, node: string) => ({
+const patienceOf = (self: string): LinkTimeouts => new LinkTimeouts({ self: id(self), clock })
+const of = (patience: LinkTimeouts, node: string) => ({
   livenessMs: patience.livenessMs(id(node)),
   linkWaitMs: patience.linkWaitMs(id(node)),
 })
@@ -30,37 +30,37 @@ const of = (patience: Patience, node: string) => ({
 describe('a peer', () => {
   it('is waited for shortly while consensus has lost its lanes to it, and no longer', () => {
     const patience = patienceOf('a')
-    patience.follow(members('a b c'), ids('b c'))
+    patience.update(members('a b c'), ids('b c'))
     expect([of(patience, 'b'), of(patience, 'c')]).toEqual([long, long])
-    patience.follow(members('a b c'), ids('c'))
+    patience.update(members('a b c'), ids('c'))
     expect([of(patience, 'b'), of(patience, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, long])
     clock.nowMs += returnMs - 1
     // Said again, as it is each second.
-    patience.follow(members('a b c'), ids('c'))
+    patience.update(members('a b c'), ids('c'))
     expect(of(patience, 'b').linkWaitMs).toBe(2000)
     clock.nowMs += 1
     expect([of(patience, 'b'), of(patience, 'c')]).toEqual([short, long])
-    patience.follow(members('a b c'), ids('b c'))
+    patience.update(members('a b c'), ids('b c'))
     expect(of(patience, 'b')).toEqual(long)
   })
 
   it('is waited for as long as ever where nothing is known of it: before its lanes, and when it is no member', () => {
     const patience = patienceOf('a')
-    patience.follow(null, ids('b'))
-    patience.follow(members('a b c'), [])
+    patience.update(null, ids('b'))
+    patience.update(members('a b c'), [])
     expect([of(patience, 'b'), of(patience, 'x')]).toEqual([long, long])
-    patience.follow(members('a b c'), ids('b'))
-    patience.follow(members('a c'), [])
+    patience.update(members('a b c'), ids('b'))
+    patience.update(members('a c'), [])
     expect(of(patience, 'b')).toEqual(long)
-    patience.follow(members('a b c'), [])
+    patience.update(members('a b c'), [])
     expect(of(patience, 'b')).toEqual(long)
   })
 
   it('counts if it or this node votes, now or until a change is over', () => {
     const learner = patienceOf('l')
-    for (const reached of ['a m o', '']) learner.follow(members('a', 'l m', 'o'), ids(reached))
+    for (const reached of ['a m o', '']) learner.update(members('a', 'l m', 'o'), ids(reached))
     const voter = patienceOf('a')
-    for (const reached of ['l', '']) voter.follow(members('a', 'l'), ids(reached))
+    for (const reached of ['l', '']) voter.update(members('a', 'l'), ids(reached))
     clock.nowMs += returnMs
     expect(['a', 'm', 'o'].map((node) => of(learner, node))).toEqual([short, long, short])
     expect(of(voter, 'l')).toEqual(short)
@@ -128,14 +128,14 @@ describe('a wait for a link', () => {
     { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 2000 },
   ])('is over in time where its node $how', async ({ lostForMs, returnsMs, overMs }) => {
     const clock = new ManualClock()
-    const patience = new Patience({ self: id('a'), clock })
+    const patience = new LinkTimeouts({ self: id('a'), clock })
     const waits = new LinkWaits({ clock, linkWaitMs: (node) => patience.linkWaitMs(node) })
-    for (const reached of ['b', '']) patience.follow(members('a b'), ids(reached))
+    for (const reached of ['b', '']) patience.update(members('a b'), ids(reached))
     clock.advance(lostForMs)
     let isOver = false
     const wait = waits.wait(id('b'), null).then(() => (isOver = true))
     clock.advance(returnsMs ?? 0)
-    if (returnsMs !== null) patience.follow(members('a b'), ids('b'))
+    if (returnsMs !== null) patience.update(members('a b'), ids('b'))
     clock.advance(overMs - (returnsMs ?? 0) - 1)
     await Promise.resolve()
     expect(isOver).toBe(false)

@@ -63,7 +63,7 @@ export class RawPeer extends RawClient {
       own,
       secret: options.secret ?? testSecret,
       admit: () => null,
-      isOutgrown: () => false,
+      isHelloStale: () => false,
     })
   }
 

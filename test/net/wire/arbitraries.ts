@@ -16,7 +16,7 @@ import type {
 } from '../../../src/model/ids.ts'
 import { errorCodes, OperatingError } from '../../../src/model/operating-error.ts'
 import type { CallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
-import type { FormingMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
+import type { BootstrapMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
 import { snapshotBytesMax } from '../../../src/net/wire/limits.ts'
 import type { QueueMessage } from '../../../src/mcp/forwarding/notification-codec.ts'
 import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
@@ -148,7 +148,7 @@ export const snapshotMessage: fc.Arbitrary<SnapshotMessage> = fc.oneof(
   fc.record({ kind: fc.constant('snapshot-refuse' as const), transfer, why: text }),
 )
 
-export const formingMessage: fc.Arbitrary<FormingMessage> = fc.oneof(
+export const formingMessage: fc.Arbitrary<BootstrapMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('form-propose' as const),
     clusterId,

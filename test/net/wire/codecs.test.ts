@@ -5,9 +5,9 @@ import type { Message } from '../../../src/cluster/raft/messages.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 import { decodeCallMessage, encodeCallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
-import { decodeFormingMessage, encodeFormingMessage } from '../../../src/cluster/consensus/bootstrap-codec.ts'
+import { decodeBootstrapMessage, encodeBootstrapMessage } from '../../../src/cluster/consensus/bootstrap-codec.ts'
 import { decodeFrame, encodeFrame, frameHeaderBytes, nextSeq } from '../../../src/net/wire/frame.ts'
-import { frameTypes, isFormingFrame, isSnapshotFrame } from '../../../src/net/wire/frame-types.ts'
+import { frameTypes, isBootstrapFrame, isSnapshotFrame } from '../../../src/net/wire/frame-types.ts'
 import { decodeGossipMessage, encodeGossipMessage } from '../../../src/cluster/gossip-driver/gossip-codec.ts'
 import { decodeHandoffMessage, encodeHandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
 import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
@@ -48,8 +48,8 @@ const families: Record<
   },
   forming: {
     any: formingMessage,
-    encode: (message) => encodeFormingMessage(message as never),
-    decode: decodeFormingMessage,
+    encode: (message) => encodeBootstrapMessage(message as never),
+    decode: decodeBootstrapMessage,
   },
   snapshot: {
     any: snapshotMessage,
@@ -157,7 +157,7 @@ describe('the frame', () => {
     expect(new Set(numbers).size).toBe(numbers.length)
     expect(
       Object.entries(frameTypes)
-        .filter(([, type]) => isFormingFrame(type))
+        .filter(([, type]) => isBootstrapFrame(type))
         .map(([kind]) => kind),
     ).toEqual(['form-propose', 'form-promised', 'form-refused', 'formed'])
     const snapshots = Object.entries(frameTypes).filter(([, type]) => isSnapshotFrame(type))
@@ -370,7 +370,7 @@ describe('a forming proposal', () => {
     ['a voter that is no id', ['n 1']],
   ])('with %s is malformed', (_, voters) => {
     const payload = pack(['0-0', voters])
-    expect(decodeFormingMessage(frameTypes['form-propose'], payload)).toHaveProperty('malformed')
+    expect(decodeBootstrapMessage(frameTypes['form-propose'], payload)).toHaveProperty('malformed')
   })
 })
 

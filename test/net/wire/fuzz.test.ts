@@ -9,8 +9,8 @@ import { decodeHandoffMessage, encodeHandoffMessage } from '../../../src/mcp/for
 import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
 import { decodeControlMessage, encodeControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
 import type { SessionControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
-import { decodeFormingMessage, encodeFormingMessage } from '../../../src/cluster/consensus/bootstrap-codec.ts'
-import type { FormingMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
+import { decodeBootstrapMessage, encodeBootstrapMessage } from '../../../src/cluster/consensus/bootstrap-codec.ts'
+import type { BootstrapMessage } from '../../../src/cluster/consensus/bootstrap-messages.ts'
 import { decodeFrame, encodeFrame } from '../../../src/net/wire/frame.ts'
 import type { Malformed } from '../../../src/net/wire/frame.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
@@ -96,9 +96,9 @@ const families: Record<string, Family> = {
     encode: (message: Message) => encodeMessage(message),
   },
   forming: {
-    samples: sampled(formingMessage, encodeFormingMessage),
-    decode: decodeFormingMessage,
-    encode: (message: FormingMessage) => encodeFormingMessage(message),
+    samples: sampled(formingMessage, encodeBootstrapMessage),
+    decode: decodeBootstrapMessage,
+    encode: (message: BootstrapMessage) => encodeBootstrapMessage(message),
   },
   snapshot: {
     samples: sampled(snapshotMessage, encodeSnapshotMessage),

@@ -24,7 +24,7 @@ export const joiningMutants: readonly Mutant[] = [
     name: 'dead-for-a-moment-is-dead',
     what: 'a voter is removed or replaced as soon as it is silent',
     file: 'src/cluster/autopilot/autopilot.ts',
-    search: 'return this.#isGone(node) && this.#of(node).deadMs >= this.#options.deadVoterMs',
+    search: 'return this.#isGone(node) && this.#healthOf(node).deadMs >= this.#options.deadVoterMs',
     replace: 'return this.#isGone(node)',
     within: joining,
   },

@@ -4,7 +4,7 @@ import path from 'node:path'
 import type { Addresses } from '../../../model/addresses.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
-import { lookAtStores } from '../../../cluster/consensus/opening.ts'
+import { inspectStores } from '../../../cluster/consensus/opening.ts'
 import { decodeConfiguration } from '../../../cluster/raft/configuration.ts'
 import type { Configuration } from '../../../cluster/raft/configuration.ts'
 import type { Entry } from '../../../cluster/raft/entry.ts'
@@ -46,7 +46,7 @@ export class Survivor {
     const snapshots = new SnapshotFileStore(likeness)
     try {
       const stored = await store.open({ nodeId: null })
-      const { recovery, damaged } = await lookAtStores(stored, snapshots)
+      const { recovery, damaged } = await inspectStores(stored, snapshots)
       const from = recovery.kind === 'start' ? recovery.recovered : recovery.begin
       const state = await replay(from, snapshots)
       const facts = factsOf(stored, {

@@ -79,7 +79,7 @@ export class AutopilotDriver {
 
   #rest(): void {
     if (this.#verdict === null) return
-    this.#core.rest()
+    this.#core.reset()
     this.#verdict = null
     this.#told = new Set()
   }

@@ -159,7 +159,7 @@ export class Joins {
     const { code } = error
     const host = from.slice(0, from.lastIndexOf(':'))
     // By code, of which there are few: a message holds what the stranger has chosen.
-    if (proven !== null || this.#reports.isNews(`${host} ${code}`, code)) {
+    if (proven !== null || this.#reports.isNew(`${host} ${code}`, code)) {
       this.#options.log.warn('join-refused', { code, address: from, node, error })
     }
     return answered(httpStatus[code], refuseJoiner(error, proven))

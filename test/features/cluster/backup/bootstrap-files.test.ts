@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, readFile, readdir, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { formedIn } from '../../../../src/cluster/consensus/first-entry.ts'
+import { initialConfiguration } from '../../../../src/cluster/consensus/first-entry.ts'
 import { decideRecovery } from '../../../../src/cluster/consensus/recovery.ts'
 import { refuseUnfinished } from '../../../../src/features/cluster/membership/data-dir.ts'
 import { finishFounding, foundCluster, revisionGap } from '../../../../src/features/cluster/backup/bootstrap-files.ts'
@@ -94,7 +94,7 @@ describe('a founded data directory', () => {
     expect(stored.hardState).toEqual({ term: 5, vote: null, commit: founded.index, isRecovering: false })
     expect(stored.snapshot).toMatchObject({ index: founded.index, term: 5, time: 1000 })
     expect(recovery).toMatchObject({ kind: 'start', lost: null })
-    expect(formedIn(stored)).toMatchObject({ clusterId, voters, learners: [] })
+    expect(initialConfiguration(stored)).toMatchObject({ clusterId, voters, learners: [] })
     expect(await readdir(dataDir())).not.toContain('founding')
   })
 

@@ -6,11 +6,11 @@ import type { Records } from './records.ts'
  * Deletes the keys of compacted entries in the background, and reclaims their disk space. Those keys are never written
  * again, so the order of these batches does not matter.
  */
-export class LeftBehind {
+export class LogCleaner {
   readonly #records: Records
   readonly #failed: (error: unknown) => void
   readonly #work: (() => Promise<void>)[] = []
-  #underWay: Promise<void> | null = null
+  #running: Promise<void> | null = null
   /** Entry bytes written since space was last reclaimed. */
   #writtenBytes = 0
   #isEnding = false
@@ -25,17 +25,17 @@ export class LeftBehind {
   }
 
   /** Deletes the entries in [from, to]. */
-  leave(from: Index, to: Index): void {
+  deleteRange(from: Index, to: Index): void {
     if (from > to) return
     this.#begin(async () => {
       for (let at = from; at <= to && !this.#isEnding; at += keysPerBatch)
         await this.#delete(entryKeys(at, Math.min(to, at + keysPerBatch - 1)))
-      await this.#giveBack(to)
+      await this.#reclaim(to)
     })
   }
 
   /** Deletes any entries below the index that an earlier process left behind. */
-  leaveUnknown(firstIndex: Index): void {
+  deleteBelow(firstIndex: Index): void {
     this.#begin(async () => {
       const rows = this.#records.iterate(entryKey(0), entryKey(firstIndex))
       try {
@@ -56,19 +56,19 @@ export class LeftBehind {
   }
 
   /** Resolves when no work is in progress. */
-  async atRest(): Promise<void> {
-    await this.#underWay
+  async idle(): Promise<void> {
+    await this.#running
   }
 
   /** Starts no further work, and resolves when the current work has finished. */
   async end(): Promise<void> {
     this.#isEnding = true
-    await this.#underWay
+    await this.#running
   }
 
   #begin(work: () => Promise<void>): void {
     this.#work.push(work)
-    this.#underWay ??= this.#run()
+    this.#running ??= this.#run()
   }
 
   async #run(): Promise<void> {
@@ -79,7 +79,7 @@ export class LeftBehind {
       this.#failed(error)
     }
     // Cleared in the same turn as the last queue check, so that later work starts a new run.
-    this.#underWay = null
+    this.#running = null
   }
 
   async #delete(keys: Iterable<Uint8Array>): Promise<void> {
@@ -89,8 +89,8 @@ export class LeftBehind {
   }
 
   /** LevelDB keeps deleted entries until it happens to compact their files. */
-  async #giveBack(to: Index): Promise<void> {
-    if (this.#writtenBytes < giveBackBytes || this.#isEnding) return
+  async #reclaim(to: Index): Promise<void> {
+    if (this.#writtenBytes < reclaimBytes || this.#isEnding) return
     this.#writtenBytes = 0
     await this.#records.compact(entryKey(0), entryKey(to + 1))
   }
@@ -99,7 +99,7 @@ export class LeftBehind {
 const keysPerBatch = 1000
 
 /** Entry bytes written after which a forced compaction is worthwhile. */
-const giveBackBytes = 4 * 1024 * 1024
+const reclaimBytes = 4 * 1024 * 1024
 
 /** Reuses one buffer, so each key is valid only until the next. */
 function* entryKeys(from: Index, to: Index): Generator<Uint8Array> {

@@ -3,7 +3,7 @@ import type { ClusterId, NodeId } from '../../model/ids.ts'
 import type { LoadedLog } from './log-loading.ts'
 import { isDamage, sameBytes } from './log-record.ts'
 import type { Damage, Head, Meta } from './log-record.ts'
-import type { FormingPromise } from './log-store.ts'
+import type { BootstrapPromise } from './log-store.ts'
 import type { VoteRecord } from './vote-record.ts'
 
 /**
@@ -55,7 +55,7 @@ export function knownIdentity(
   return {
     nodeId: ids.size === 1 ? nodeId : null,
     generation: Math.max(meta?.generation ?? 0, vote?.generation ?? 0),
-    promise: latest<FormingPromise>(meta?.promise, vote?.promise),
+    promise: latest<BootstrapPromise>(meta?.promise, vote?.promise),
     joined: latest<ClusterId>(meta?.joined, vote?.joined),
   }
 }
@@ -67,14 +67,14 @@ function latest<Value>(a: Value | null | undefined, b: Value | null | undefined)
 
 /** For a corrupt log: the highest term that either copy knows, and its vote if known. */
 export function knownHardState(log: LoadedLog, vote: VoteRecord | null): HardState {
-  const said = log.head?.hardState
-  const term = Math.max(said?.term ?? 0, vote?.term ?? 0, log.entries.at(-1)?.term ?? 0, log.snapshot?.term ?? 0)
+  const stored = log.head?.hardState
+  const term = Math.max(stored?.term ?? 0, vote?.term ?? 0, log.entries.at(-1)?.term ?? 0, log.snapshot?.term ?? 0)
   return {
     term,
-    vote: (said?.term === term ? said.vote : null) ?? (vote?.term === term ? vote.vote : null),
+    vote: (stored?.term === term ? stored.vote : null) ?? (vote?.term === term ? vote.vote : null),
     // The head record's commit index may not apply to the entries that survived.
     commit: log.snapshot?.index ?? 0,
-    isRecovering: (said?.isRecovering ?? false) || (vote?.isRecovering ?? false),
+    isRecovering: (stored?.isRecovering ?? false) || (vote?.isRecovering ?? false),
   }
 }
 

@@ -6,8 +6,8 @@ import { sameBytes } from './log-record.ts'
  * The term and chain hash of each log entry, in 16 bytes of memory per entry. They provide the hash for the next entry,
  * the anchor after a compaction, and the values that a scrub expects on disk.
  */
-export class LogPlaces {
-  #bytes = new Uint8Array(64 * placeBytes)
+export class LogIndex {
+  #bytes = new Uint8Array(64 * slotBytes)
   #view = new DataView(this.#bytes.buffer)
   /** The slot of the first entry in `#bytes`. */
   #from = 0
@@ -35,11 +35,11 @@ export class LogPlaces {
 
   /** The hash is the 8 bytes at `hashAt`. */
   append(term: Term, bytes: Uint8Array, hashAt = 0): void {
-    if ((this.#from + this.#count + 1) * placeBytes > this.#bytes.length) this.#makeRoom()
-    const at = (this.#from + this.#count) * placeBytes
+    if ((this.#from + this.#count + 1) * slotBytes > this.#bytes.length) this.#makeRoom()
+    const at = (this.#from + this.#count) * slotBytes
     this.#view.setFloat64(at, term)
     // Cheaper than creating a view and copying it.
-    for (let place = 0; place < 8; place += 1) this.#bytes[at + 8 + place] = bytes[hashAt + place] ?? 0
+    for (let offset = 0; offset < 8; offset += 1) this.#bytes[at + 8 + offset] = bytes[hashAt + offset] ?? 0
     this.#count += 1
   }
 
@@ -65,23 +65,23 @@ export class LogPlaces {
   hash(index: Index): Uint8Array {
     if (index === this.#firstIndex - 1) return this.#anchor
     const at = this.#at(index)
-    return this.#bytes.slice(at + 8, at + placeBytes)
+    return this.#bytes.slice(at + 8, at + slotBytes)
   }
 
   isHash(index: Index, hash: Uint8Array): boolean {
     const at = this.#at(index)
-    return sameBytes(this.#bytes.subarray(at + 8, at + placeBytes), hash)
+    return sameBytes(this.#bytes.subarray(at + 8, at + slotBytes), hash)
   }
 
   #at(index: Index): number {
     assert(index >= this.#firstIndex && index <= this.lastIndex, () => `no entry ${index} in the log`)
-    return (this.#from + index - this.#firstIndex) * placeBytes
+    return (this.#from + index - this.#firstIndex) * slotBytes
   }
 
   #makeRoom(): void {
-    const used = this.#bytes.subarray(this.#from * placeBytes, (this.#from + this.#count) * placeBytes)
+    const used = this.#bytes.subarray(this.#from * slotBytes, (this.#from + this.#count) * slotBytes)
     const bytes =
-      this.#count * 2 > this.#bytes.length / placeBytes ? new Uint8Array(this.#bytes.length * 2) : this.#bytes
+      this.#count * 2 > this.#bytes.length / slotBytes ? new Uint8Array(this.#bytes.length * 2) : this.#bytes
     bytes.set(used)
     this.#bytes = bytes
     this.#view = new DataView(bytes.buffer)
@@ -89,4 +89,4 @@ export class LogPlaces {
   }
 }
 
-const placeBytes = 16
+const slotBytes = 16

@@ -13,15 +13,15 @@ import { snapshotBytesPerSecond, snapshotChunkBytes, snapshotFailTimeouts, snaps
  * After a lost response or a broken connection the offer is repeated, and the receiver replies with its offset. A
  * transfer that stalls for too long is reported to Raft as failed.
  */
-export class SnapshotSending {
-  readonly #options: SnapshotSendingOptions
+export class SnapshotSender {
+  readonly #options: SnapshotSenderOptions
   readonly #outbound = new Map<NodeId, Outbound>()
   #transfers = 0
   #ticks = 0
   /** Monotonic time at which the rate limit allows the next chunk. */
   #freeAtMs = -Infinity
 
-  constructor(options: SnapshotSendingOptions) {
+  constructor(options: SnapshotSenderOptions) {
     this.#options = options
   }
 
@@ -39,8 +39,8 @@ export class SnapshotSending {
       size: 0,
       transfer: 0,
       state: 'offered',
-      movedAtTick: this.#ticks,
-      saidAtTick: this.#ticks,
+      progressAtTick: this.#ticks,
+      messageAtTick: this.#ticks,
       timer: null,
     }
     this.#outbound.set(peer, outbound)
@@ -54,15 +54,15 @@ export class SnapshotSending {
   received(peer: NodeId, message: Exclude<SnapshotMessage, { kind: 'snapshot-offer' | 'snapshot-chunk' }>): void {
     const outbound = this.#outbound.get(peer)
     if (outbound === undefined || outbound.transfer !== message.transfer || outbound.state === 'failed') return
-    outbound.saidAtTick = this.#ticks
+    outbound.messageAtTick = this.#ticks
     switch (message.kind) {
       case 'snapshot-resume':
         if (outbound.state !== 'offered' || message.offset >= outbound.size) return undefined
-        outbound.movedAtTick = this.#ticks
+        outbound.progressAtTick = this.#ticks
         return this.#sendChunk(outbound, message.offset)
       case 'snapshot-end':
         outbound.state = 'delivered'
-        outbound.movedAtTick = this.#ticks
+        outbound.progressAtTick = this.#ticks
         this.#options.counters.snapshotsSent += 1
         this.#options.counters.snapshotBytesSent += outbound.size
         this.#options.log('info', 'snapshot-sent', { peer, index: outbound.snapshot.index, bytes: outbound.size })
@@ -84,15 +84,15 @@ export class SnapshotSending {
     for (const outbound of this.#outbound.values()) {
       const { peer, snapshot, state } = outbound
       if (progressOf(peer)?.state !== 'snapshot') this.#drop(peer)
-      else if (state === 'failed' && this.#ticks - outbound.movedAtTick > electionTicks) {
+      else if (state === 'failed' && this.#ticks - outbound.progressAtTick > electionTicks) {
         this.#drop(peer)
         failed(peer)
-      } else if (state !== 'failed' && this.#ticks - outbound.movedAtTick > snapshotFailTimeouts * electionTicks)
+      } else if (state !== 'failed' && this.#ticks - outbound.progressAtTick > snapshotFailTimeouts * electionTicks)
         this.#fail(
           outbound,
           `the transfer of snapshot ${snapshot.index} stalled for ${snapshotFailTimeouts} election timeouts`,
         )
-      else if (state === 'offered' && this.#ticks - outbound.saidAtTick > snapshotOfferTimeouts * electionTicks)
+      else if (state === 'offered' && this.#ticks - outbound.messageAtTick > snapshotOfferTimeouts * electionTicks)
         this.#offerAgain(outbound)
     }
   }
@@ -109,7 +109,7 @@ export class SnapshotSending {
   #offer(outbound: Outbound): void {
     const { peer, term, snapshot, size } = outbound
     outbound.transfer = this.#transfers += 1
-    outbound.saidAtTick = this.#ticks
+    outbound.messageAtTick = this.#ticks
     this.#options.send(peer, { kind: 'snapshot-offer', transfer: outbound.transfer, term, snapshot, size })
   }
 
@@ -128,7 +128,7 @@ export class SnapshotSending {
         if (!this.#isCurrent(outbound)) return
         // If the chunk is lost, the receiver's response to the next offer restores the offset.
         outbound.state = 'offered'
-        outbound.saidAtTick = this.#ticks
+        outbound.messageAtTick = this.#ticks
         send(peer, { kind: 'snapshot-chunk', transfer, offset, bytes })
       })
     })
@@ -147,7 +147,7 @@ export class SnapshotSending {
     const { peer, snapshot } = outbound
     outbound.timer?.cancel()
     outbound.state = 'failed'
-    outbound.movedAtTick = this.#ticks
+    outbound.progressAtTick = this.#ticks
     this.#options.log('warn', 'snapshot-not-sent', { peer, index: snapshot.index, why })
   }
 
@@ -161,7 +161,7 @@ export class SnapshotSending {
   }
 }
 
-export type SnapshotSendingOptions = {
+export type SnapshotSenderOptions = {
   readonly store: SnapshotStore
   readonly clock: Clock
   readonly electionTicks: number
@@ -184,7 +184,7 @@ type Outbound = {
   /** `offered` awaits the receiver, and `delivered` awaits Raft. `failed` is about to be reported to Raft. */
   state: 'offered' | 'reading' | 'delivered' | 'failed'
   /** Ticks of the last progress, and of the last message in either direction. */
-  movedAtTick: number
-  saidAtTick: number
+  progressAtTick: number
+  messageAtTick: number
   timer: Timer | null
 }

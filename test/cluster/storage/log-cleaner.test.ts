@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { LeftBehind } from '../../../src/cluster/storage/left-behind.ts'
+import { LogCleaner } from '../../../src/cluster/storage/log-cleaner.ts'
 import { indexOfKey } from '../../../src/cluster/storage/log-record.ts'
 import type { Records } from '../../../src/cluster/storage/records.ts'
 
@@ -13,10 +13,10 @@ it('keys that are left while the deletion of others just ends are deleted too', 
         write: async () => undefined,
       }),
     }
-    const leftBehind = new LeftBehind(records as Records, (error) => expect(error).toBe(null))
-    leftBehind.leave(1, 1)
+    const leftBehind = new LogCleaner(records as Records, (error) => expect(error).toBe(null))
+    leftBehind.deleteRange(1, 1)
     for (let turn = 0; turn < turns; turn += 1) await Promise.resolve()
-    leftBehind.leave(2, 2)
+    leftBehind.deleteRange(2, 2)
     await new Promise((resume) => setImmediate(resume))
     expect(deleted, `after ${turns} turns`).toEqual([1, 2])
   }

@@ -11,14 +11,14 @@ import type { MutableCounters } from './status-report.ts'
  * the whole snapshot is durable. A new offer replaces the transfer in progress, and discards a different partial
  * snapshot.
  */
-export class SnapshotReceiving {
-  readonly #options: SnapshotReceivingOptions
+export class SnapshotReceiver {
+  readonly #options: SnapshotReceiverOptions
   #inbound: Inbound | null = null
   /** An offer that arrived while the store was busy. */
   #next: { readonly from: NodeId; readonly offer: Offer } | null = null
-  #atWork: Promise<void> | undefined
+  #busy: Promise<void> | undefined
 
-  constructor(options: SnapshotReceivingOptions) {
+  constructor(options: SnapshotReceiverOptions) {
     this.#options = options
   }
 
@@ -26,7 +26,7 @@ export class SnapshotReceiving {
     const { send, term } = this.#options
     if (offer.term < term()) {
       send(from, { kind: 'snapshot-refuse', transfer: offer.transfer, why: `term ${offer.term} is over` })
-    } else if (this.#atWork !== undefined) {
+    } else if (this.#busy !== undefined) {
       this.#next = { from, offer }
     } else {
       this.#begin(from, offer)
@@ -36,12 +36,12 @@ export class SnapshotReceiving {
   chunk(from: NodeId, { transfer, offset, bytes }: SnapshotMessage & { kind: 'snapshot-chunk' }): void {
     const inbound = this.#inbound
     const isAwaited = inbound?.from === from && inbound.offer.transfer === transfer && inbound.offset === offset
-    if (!isAwaited || this.#atWork !== undefined) return
+    if (!isAwaited || this.#busy !== undefined) return
     const { store, send, counters, log } = this.#options
     const { snapshot, size } = inbound.offer
     this.#work(async () => {
       const answer = await store.receive(snapshot, { offset, size, bytes })
-      if (answer === 'more') return this.#ask(inbound, offset + bytes.length)
+      if (answer === 'more') return this.#requestChunk(inbound, offset + bytes.length)
       if (answer === 'done') {
         counters.snapshotsReceived += 1
         counters.snapshotBytesReceived += size
@@ -55,7 +55,7 @@ export class SnapshotReceiving {
 
   async end(): Promise<void> {
     this.#next = null
-    await this.#atWork
+    await this.#busy
   }
 
   #begin(from: NodeId, offer: Offer): void {
@@ -67,14 +67,14 @@ export class SnapshotReceiving {
       const { transfer, snapshot, size } = offer
       const offset = await store.receivedOffset(snapshot, size)
       if (offset >= size) return this.#complete(inbound)
-      if (hasRoomFor(size - offset)) return this.#ask(inbound, offset)
+      if (hasRoomFor(size - offset)) return this.#requestChunk(inbound, offset)
       this.#inbound = null
       const why = `not enough disk space for the remaining ${size - offset} bytes`
       return send(from, { kind: 'snapshot-refuse', transfer, why })
     })
   }
 
-  #ask(inbound: Inbound, offset: number): void {
+  #requestChunk(inbound: Inbound, offset: number): void {
     const { from, offer } = inbound
     inbound.offset = offset
     this.#options.send(from, { kind: 'snapshot-resume', transfer: offer.transfer, offset })
@@ -91,9 +91,9 @@ export class SnapshotReceiving {
   }
 
   #work(work: () => Promise<void>): void {
-    this.#atWork = work().then(
+    this.#busy = work().then(
       () => {
-        this.#atWork = undefined
+        this.#busy = undefined
         const next = this.#next
         this.#next = null
         if (next !== null) this.offered(next.from, next.offer)
@@ -103,7 +103,7 @@ export class SnapshotReceiving {
   }
 }
 
-export type SnapshotReceivingOptions = {
+export type SnapshotReceiverOptions = {
   readonly store: SnapshotStore
   readonly send: (to: NodeId, message: SnapshotMessage) => void
   readonly term: () => Term

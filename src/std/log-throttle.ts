@@ -1,7 +1,7 @@
 import type { Clock } from './clock.ts'
 
 /** Limits a frequent log event to one line per second, and counts the occurrences in between. */
-export class Paced {
+export class LogThrottle {
   readonly #clock: Pick<Clock, 'monotonic'>
   #quietUntilMs = -Infinity
   #unlogged = 0
