@@ -1,6 +1,8 @@
 import type { CallId, NodeId } from '../../model/ids.ts'
 
-/** Ids of the calls that begin on this node: unique in the cluster as long as a generation is never used twice. */
+/**
+ * Generates ids for the calls that start on this node. They are unique in the cluster unless a generation is reused.
+ */
 export function makeCallIds(node: NodeId, generation: number): () => CallId {
   let counter = 0
   return () => {

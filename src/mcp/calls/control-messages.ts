@@ -3,7 +3,7 @@ import type { NodeId, SessionId } from '../../model/ids.ts'
 import type { ControlMessage, ControlSink } from './call.ts'
 import { nodeOfServerRequest } from './server-request-ids.ts'
 
-/** What clients of this node say goes to the node that it concerns: a question's own, or every node when none is known. */
+/** Routes control messages from this node's clients. Those with a server request id go to its node, the rest to all. */
 export class ControlRouter implements ControlSink {
   readonly #options: ControlRouterOptions
 
@@ -26,19 +26,19 @@ export class ControlRouter implements ControlSink {
 
 export type ControlRouterOptions = {
   readonly self: NodeId
-  /** What is said to this node. */
+  /** Handles the messages for this node. */
   readonly here: ControlSink
   readonly links: ControlLinks
 }
 
-/** The other nodes. What is said while the link to one is broken arrives when there is a new one, if that is soon. */
+/** Sends control messages to peers. If a link is down, they are delivered when it reconnects, provided that is soon. */
 export type ControlLinks = {
   sendControl(node: NodeId, session: SessionId, message: ControlMessage): void
-  /** To each that there is a link to, or was lately. */
+  /** Sends to every peer that is connected or was recently. */
   broadcastControl(session: SessionId, message: ControlMessage): void
 }
 
-/** What clients of any node say to this one: a cancellation ends the calls that it means, the rest is for the upstreams. */
+/** Handles the control messages for this node. Cancellations go to the calls, and everything else to the upstreams. */
 export class LocalControl implements ControlSink {
   readonly #options: LocalControlOptions
 
@@ -53,7 +53,7 @@ export class LocalControl implements ControlSink {
 }
 
 export type LocalControlOptions = {
-  /** Those that this node performs, those that it has others perform, and those that wait for that. */
+  /** The calls that this node executes, has forwarded, or has not routed yet. */
   readonly calls: readonly CancellableCalls[]
   readonly upstreams: ControlSink
 }

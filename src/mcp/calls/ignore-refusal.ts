@@ -1,6 +1,6 @@
 import { OperatingError } from '../../model/operating-error.ts'
 
-/** For whoever goes on without what was refused: only a failure that is no refusal, and so a bug, rejects. */
+/** For best-effort steps. Swallows an OperatingError, and rethrows any other error, since that is a bug. */
 export async function ignoreRefusal(attempt: Promise<unknown>): Promise<void> {
   try {
     await attempt

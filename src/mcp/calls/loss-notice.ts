@@ -1,8 +1,8 @@
 import { toJsonText } from '../../std/json-text.ts'
 
 /**
- * Stands where messages of a server to a client were that are not kept any more, so that no gap is silent: a log message,
- * which every client can take or pass over, and which harms no answer.
+ * Replaces server messages that were dropped, so that no gap is silent. It is a log message, which every client can
+ * handle or ignore and which cannot affect a response.
  */
 export const lossNotice = toJsonText({
   jsonrpc: '2.0',

@@ -5,23 +5,23 @@ import type { QueuedNotification, QueuePosition } from './call.ts'
 import { lossNotice } from './loss-notice.ts'
 
 /**
- * What the servers on this node say to sessions outside of any call, a box for each session: kept, bounded, until its client
- * is known to have it, or for a while. A box has one reading at a time, and the latest one that a client began is it. Each
- * mail is handed to a reading once, in order; whoever opens the box at a position misses nothing behind it that is still kept,
- * and is told where something is not.
+ * Per-session queues of the messages that this node's servers send outside calls. A message is retained, within limits,
+ * until the client is known to have it or it expires. A queue has one reader at a time: the one that the client opened
+ * last. A reader gets each message once, in order. One that opens at a position gets every retained message after it,
+ * and a loss notice if any were dropped.
  */
 export class NotificationQueues {
   readonly #options: NotificationQueuesOptions
   readonly #limits: QueueLimits
-  /** Of sessions that have mail or are read. */
-  readonly #queues = new Map<SessionId, Box>()
-  /** All mail of all boxes, oldest first. */
-  readonly #letters = new Set<Letter>()
-  /** By session, in place of the last mail that is kept no more and that its client is not known to have; the oldest first. */
+  /** The queues that have entries or a reader. */
+  readonly #queues = new Map<SessionId, Queue>()
+  /** The entries of all queues, oldest first. */
+  readonly #entries = new Set<Entry>()
+  /** For each session, a loss notice in place of its last dropped, unacknowledged message. Oldest first. */
   readonly #losses = new Map<SessionId, QueuedNotification>()
   #bytes = 0
   #lost = 0
-  /** No box that is gone went beyond it: a new one goes on behind, so that a position never means another mail. */
+  /** The highest `seq` of any deleted queue. New queues continue from it, so that a position is never reused. */
   #lastSeq = 0
   #expiry: Timer | null = null
 
@@ -30,62 +30,62 @@ export class NotificationQueues {
     this.#limits = { ...queueDefaults, ...options.limits }
   }
 
-  /** Gauges, but `lost`: mail that nobody had read when it expired or had to make room. */
+  /** All are gauges except `lost`, which counts the messages that expired or were evicted unread. */
   get counters(): QueueCounters {
-    return { queues: this.#queues.size, notifications: this.#letters.size, bytes: this.#bytes, lost: this.#lost }
+    return { queues: this.#queues.size, notifications: this.#entries.size, bytes: this.#bytes, lost: this.#lost }
   }
 
   put(session: SessionId, { server, message }: { readonly server: ServerName; readonly message: JsonText }): void {
-    const box = this.#boxOf(session)
-    box.lastSeq += 1
-    const bytes = message.length + mailBytes
+    const queue = this.#queueOf(session)
+    queue.lastSeq += 1
+    const bytes = message.length + entryOverheadBytes
     const putAtMs = this.#options.clock.monotonic()
-    const notification = { seq: box.lastSeq, server, message: detachJson(message) }
-    const letter: Letter = { box, notification, bytes, putAtMs }
-    box.letters.push(letter)
-    box.bytes += bytes
-    this.#letters.add(letter)
+    const notification = { seq: queue.lastSeq, server, message: detachJson(message) }
+    const entry: Entry = { queue, notification, bytes, putAtMs }
+    queue.entries.push(entry)
+    queue.bytes += bytes
+    this.#entries.add(entry)
     this.#bytes += bytes
-    this.#handOff(box, letter.notification)
-    this.#keepWithinLimits(box)
+    this.#deliver(queue, entry.notification)
+    this.#keepWithinLimits(queue)
     this.#expireLater()
   }
 
-  /** Closing what is displaced or closed does nothing. */
+  /** The returned function does nothing if the reader was already displaced or closed. */
   open(opening: QueueOpening, reader: QueueReader): CloseQueue {
-    const box = this.#boxOf(opening.session)
-    if (box.reader !== null && opening.isAgain) {
+    const queue = this.#queueOf(opening.session)
+    if (queue.reader !== null && opening.isAgain) {
       reader.displaced()
       return () => undefined
     }
-    const before = box.reader
-    box.reader = reader
+    const before = queue.reader
+    queue.reader = reader
     before?.displaced()
-    const from = this.#startOf(box, opening)
+    const from = this.#startOf(queue, opening)
     reader.at({ epoch: this.#options.epoch, seq: from })
     const loss = this.#losses.get(opening.session)
-    if (loss !== undefined && loss.seq > from && opening.position !== null) this.#handOff(box, loss)
-    for (const { notification } of box.letters.filter((letter) => letter.notification.seq > from)) {
-      if (box.reader !== reader) break
-      this.#handOff(box, notification)
+    if (loss !== undefined && loss.seq > from && opening.position !== null) this.#deliver(queue, loss)
+    for (const { notification } of queue.entries.filter((entry) => entry.notification.seq > from)) {
+      if (queue.reader !== reader) break
+      this.#deliver(queue, notification)
     }
     return (arrived) => {
-      if (box.reader !== reader) return
-      box.reader = null
-      // What was handed out and was still on its way has been read by nobody.
-      if (arrived !== undefined) box.readSeq = Math.min(box.readSeq, arrived)
-      this.#closeIfEmpty(box)
+      if (queue.reader !== reader) return
+      queue.reader = null
+      // Messages that were sent but had not arrived count as unread.
+      if (arrived !== undefined) queue.readSeq = Math.min(queue.readSeq, arrived)
+      this.#closeIfEmpty(queue)
     }
   }
 
   sessionsEnded(ids: readonly SessionId[]): void {
     for (const id of ids) {
       this.#losses.delete(id)
-      const box = this.#queues.get(id)
-      if (box === undefined) continue
-      box.reader = null
-      this.#dropUpTo(box, box.lastSeq)
-      this.#closeIfEmpty(box)
+      const queue = this.#queues.get(id)
+      if (queue === undefined) continue
+      queue.reader = null
+      this.#dropUpTo(queue, queue.lastSeq)
+      this.#closeIfEmpty(queue)
     }
   }
 
@@ -93,95 +93,95 @@ export class NotificationQueues {
     this.#expiry?.cancel()
     this.#expiry = null
     this.#queues.clear()
-    this.#letters.clear()
+    this.#entries.clear()
     this.#losses.clear()
     this.#bytes = 0
   }
 
-  /** What the client is known to have is kept no more; a reading that goes on only knows what came to it. */
-  #startOf(box: Box, { position, isFresh, isAgain }: QueueOpening): number {
+  /** Returns the starting `seq` and drops what the client acknowledges. A reconnect says nothing about the client. */
+  #startOf(queue: Queue, { position, isFresh, isAgain }: QueueOpening): number {
     if (position === null) {
-      if (isFresh) box.freshSeq = box.readSeq
-      return box.freshSeq
+      if (isFresh) queue.freshSeq = queue.readSeq
+      return queue.freshSeq
     }
-    const oldest = box.letters[0]?.notification.seq ?? box.lastSeq + 1
+    const oldest = queue.entries[0]?.notification.seq ?? queue.lastSeq + 1
     if (position.epoch !== this.#options.epoch) return oldest - 1
-    const from = Math.min(position.seq, box.lastSeq)
-    box.readSeq = Math.max(box.readSeq, from)
-    if (!isAgain) this.#dropUpTo(box, from)
+    const from = Math.min(position.seq, queue.lastSeq)
+    queue.readSeq = Math.max(queue.readSeq, from)
+    if (!isAgain) this.#dropUpTo(queue, from)
     return from
   }
 
-  #handOff(box: Box, notification: QueuedNotification): void {
-    if (box.reader === null) return
-    if (box.reader.onNotification(notification)) box.readSeq = Math.max(box.readSeq, notification.seq)
-    else box.reader = null
+  #deliver(queue: Queue, notification: QueuedNotification): void {
+    if (queue.reader === null) return
+    if (queue.reader.onNotification(notification)) queue.readSeq = Math.max(queue.readSeq, notification.seq)
+    else queue.reader = null
   }
 
-  /** One mail alone may be as long as it is: it waits for an answer perhaps. */
-  #keepWithinLimits(box: Box): void {
+  /** A single message may exceed the queue's byte limit, because it may be a request that awaits a response. */
+  #keepWithinLimits(queue: Queue): void {
     const { queueLengthMax, queueBytesMax, bytesMax } = this.#limits
-    while (box.letters.length > queueLengthMax || (box.bytes > queueBytesMax && box.letters.length > 1)) {
-      const [oldest] = box.letters
+    while (queue.entries.length > queueLengthMax || (queue.bytes > queueBytesMax && queue.entries.length > 1)) {
+      const [oldest] = queue.entries
       if (oldest === undefined) break
       this.#lose(oldest)
     }
-    for (const oldest of this.#letters) {
+    for (const oldest of this.#entries) {
       if (this.#bytes <= bytesMax) break
       this.#lose(oldest)
     }
   }
 
-  #lose(letter: Letter): void {
-    const { box, notification } = letter
-    if (notification.seq > box.readSeq) this.#lost += 1
-    this.#losses.delete(box.session)
-    this.#losses.set(box.session, { ...notification, message: lossNotice })
+  #lose(entry: Entry): void {
+    const { queue, notification } = entry
+    if (notification.seq > queue.readSeq) this.#lost += 1
+    this.#losses.delete(queue.session)
+    this.#losses.set(queue.session, { ...notification, message: lossNotice })
     const [oldest] = this.#losses.keys()
     if (oldest !== undefined && this.#losses.size > this.#limits.lossesMax) this.#losses.delete(oldest)
-    this.#drop(letter)
-    this.#closeIfEmpty(letter.box)
+    this.#drop(entry)
+    this.#closeIfEmpty(entry.queue)
   }
 
-  #dropUpTo(box: Box, seq: number): void {
-    for (let [oldest] = box.letters; oldest !== undefined && oldest.notification.seq <= seq; [oldest] = box.letters)
+  #dropUpTo(queue: Queue, seq: number): void {
+    for (let [oldest] = queue.entries; oldest !== undefined && oldest.notification.seq <= seq; [oldest] = queue.entries)
       this.#drop(oldest)
   }
 
-  /** Of one box the oldest only. */
-  #drop(letter: Letter): void {
-    letter.box.letters.shift()
-    letter.box.bytes -= letter.bytes
-    this.#letters.delete(letter)
-    this.#bytes -= letter.bytes
+  /** The entry must be the oldest of its queue. */
+  #drop(entry: Entry): void {
+    entry.queue.entries.shift()
+    entry.queue.bytes -= entry.bytes
+    this.#entries.delete(entry)
+    this.#bytes -= entry.bytes
   }
 
-  #boxOf(session: SessionId): Box {
+  #queueOf(session: SessionId): Queue {
     const known = this.#queues.get(session)
     if (known !== undefined) return known
     const lastSeq = this.#lastSeq
-    const box: Box = { session, letters: [], bytes: 0, lastSeq, readSeq: lastSeq, freshSeq: lastSeq, reader: null }
-    this.#queues.set(session, box)
-    return box
+    const queue: Queue = { session, entries: [], bytes: 0, lastSeq, readSeq: lastSeq, freshSeq: lastSeq, reader: null }
+    this.#queues.set(session, queue)
+    return queue
   }
 
-  #closeIfEmpty(box: Box): void {
-    if (box.reader !== null || box.letters.length > 0 || this.#queues.get(box.session) !== box) return
-    this.#queues.delete(box.session)
-    this.#lastSeq = Math.max(this.#lastSeq, box.lastSeq)
+  #closeIfEmpty(queue: Queue): void {
+    if (queue.reader !== null || queue.entries.length > 0 || this.#queues.get(queue.session) !== queue) return
+    this.#queues.delete(queue.session)
+    this.#lastSeq = Math.max(this.#lastSeq, queue.lastSeq)
   }
 
-  /** One timer for all, for the mail that is due first. */
+  /** One timer serves all queues. It is set for the oldest entry. */
   #expireLater(): void {
-    const [oldest] = this.#letters
+    const [oldest] = this.#entries
     if (this.#expiry !== null || oldest === undefined) return
     const { clock } = this.#options
     const leftMs = oldest.putAtMs + this.#limits.keptMs - clock.monotonic()
     this.#expiry = clock.after(Math.max(expiryStepMs, leftMs), () => {
       this.#expiry = null
-      for (const letter of this.#letters) {
-        if (letter.putAtMs + this.#limits.keptMs > clock.monotonic()) break
-        this.#lose(letter)
+      for (const entry of this.#entries) {
+        if (entry.putAtMs + this.#limits.keptMs > clock.monotonic()) break
+        this.#lose(entry)
       }
       this.#expireLater()
     })
@@ -190,46 +190,46 @@ export class NotificationQueues {
 
 export type QueueOpening = {
   readonly session: SessionId
-  /** Null: the client was not told one yet. */
+  /** Null if the client has no position for this node yet. */
   readonly position: QueuePosition | null
   /**
-   * Without a position: the client begins anew, with what nobody has read yet. Else it has got nothing of this box since it
-   * began anew, whatever was handed to its streams.
+   * Applies without a position. If true, the client starts afresh with the unread messages. If false, it has received
+   * nothing from this queue since its last fresh start, whatever was sent to its streams.
    */
   readonly isFresh: boolean
-  /** A reading that was open goes on after its link was away: one that has begun since stays, and this one is displaced. */
+  /** Whether an existing reader reconnects after a link failure. It is displaced if another one has opened since. */
   readonly isAgain: boolean
 }
 
-/** `arrived`: up to which mail it has come to the reading, when not all that was handed out has. */
+/** `arrived` is the `seq` of the last message that reached the reader, if that may differ from the last one sent. */
 export type CloseQueue = (arrived?: number) => void
 
-/** Whoever reads a box, on this node or over a link. */
+/** A reader of one queue, on this node or on a peer. */
 export type QueueReader = {
-  /** From where on mail comes, before the first. */
+  /** Reports the starting position, before the first message. */
   at(position: QueuePosition): void
-  /** False: it can take no more now. It is forgotten then, and opens again. */
+  /** Returns false if the reader cannot accept more. It is then detached and must reopen the queue. */
   onNotification(notification: QueuedNotification): boolean
-  /** Another reading has the box now. */
+  /** Another reader has taken over the queue. */
   displaced(): void
 }
 
 export type NotificationQueuesOptions = {
-  /** This life of the process: its generation. */
+  /** This node's generation. */
   readonly epoch: number
   readonly clock: Pick<Clock, 'monotonic' | 'after'>
   readonly limits?: Partial<QueueLimits>
 }
 
 export type QueueLimits = {
-  /** Of one session; beyond, its oldest mail is lost. */
+  /** Limits of one session's queue. Beyond them, its oldest message is dropped. */
   readonly queueLengthMax: number
   readonly queueBytesMax: number
-  /** Of all sessions; beyond, the oldest of all is lost. */
+  /** The limit of all queues together. Beyond it, the oldest message overall is dropped. */
   readonly bytesMax: number
-  /** Mail is kept so long, read or not. */
+  /** How long a message is retained, whether or not it was read. */
   readonly keptMs: number
-  /** Sessions of which is known that mail was lost; beyond, the one whose loss is the oldest is not told of it. */
+  /** Maximum sessions with a recorded loss. Beyond it, the oldest loss is forgotten and never reported. */
   readonly lossesMax: number
 }
 
@@ -250,28 +250,28 @@ export type QueueCounters = {
   readonly lost: number
 }
 
-type Box = {
+type Queue = {
   readonly session: SessionId
-  /** By seq, without a gap. */
-  readonly letters: Letter[]
+  /** Sorted by `seq`, without gaps. */
+  readonly entries: Entry[]
   bytes: number
-  /** Of the newest mail. */
+  /** The `seq` of the newest message. */
   lastSeq: number
-  /** Up to it all has been handed to a reading. */
+  /** All messages up to this one have been sent to a reader. */
   readSeq: number
-  /** Where the client began anew. */
+  /** The position of the client's last fresh start. */
   freshSeq: number
   reader: QueueReader | null
 }
 
-type Letter = {
-  readonly box: Box
+type Entry = {
+  readonly queue: Queue
   readonly notification: QueuedNotification
   readonly bytes: number
   readonly putAtMs: number
 }
 
-/** What a mail costs beside its text, roughly. */
-const mailBytes = 200
-/** What expires within it expires together. */
+/** The approximate overhead of an entry beyond its text. */
+const entryOverheadBytes = 200
+/** Expirations are batched at this granularity. */
 const expiryStepMs = 1000

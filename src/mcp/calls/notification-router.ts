@@ -3,9 +3,9 @@ import type { QueuedNotification, QueuePosition, NotificationReader, Notificatio
 import type { QueueReader, NotificationQueues, QueueOpening } from './notification-queues.ts'
 
 /**
- * The mail of all nodes for the sessions whose stream is on this one: reads the boxes of this node and of every node that
- * there is a link to, opens them again where it stood when a link comes back, and ends when another stream of the session
- * takes over, here too: the box tells it so.
+ * Collects notifications from all nodes for the sessions whose stream is on this one. It reads the local queue and the
+ * queue on every connected peer, and reopens a peer's at its last position after a reconnect. Reading ends when a queue
+ * reports that another stream of the session, on any node, has taken over.
  */
 export class NotificationRouter implements NotificationSource {
   readonly #options: NotificationRouterOptions
@@ -16,12 +16,12 @@ export class NotificationRouter implements NotificationSource {
     this.#options = options
   }
 
-  /** A gauge. */
+  /** The number of open readers. */
   get size(): number {
     return this.#readings.size
   }
 
-  /** Nothing is told before this has returned. */
+  /** No callback fires before this returns. */
   read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void {
     this.#lastNumber += 1
     const reading: Reading = {
@@ -32,19 +32,19 @@ export class NotificationRouter implements NotificationSource {
       hasPositions: positions.size > 0,
       opened: new Set(),
       isOpen: false,
-      closeHere: () => undefined,
+      closeLocal: () => undefined,
     }
     this.#readings.set(reading.number, reading)
     queueMicrotask(() => this.#open(reading))
     return () => this.#end(reading)
   }
 
-  /** There is a link to the node now. */
+  /** Reopens the node's queues after its link has opened. */
   linked(node: NodeId): void {
     for (const reading of this.#readings.values()) if (reading.isOpen) this.#openAt(node, reading, true)
   }
 
-  /** What comes from the node's boxes, each under the number of its reading; of readings that are over it is ignored. */
+  /** This and the following methods take a queue's events by reader number. Events for closed readers are ignored. */
   opened(node: NodeId, number: number, position: QueuePosition): void {
     const reading = this.#readings.get(number)
     reading?.positions.set(node, position)
@@ -61,7 +61,7 @@ export class NotificationRouter implements NotificationSource {
     reading?.reader.onNotification(node, epoch, notification)
   }
 
-  /** The node could not send all and has closed the box. */
+  /** The node could not send everything and has detached the reader, so reopen its queue. */
   behind(node: NodeId, number: number): void {
     const reading = this.#readings.get(number)
     if (reading !== undefined) this.#openAt(node, reading, true)
@@ -78,7 +78,7 @@ export class NotificationRouter implements NotificationSource {
     reading.isOpen = true
     const { number } = reading
     let epoch = 0
-    const box: QueueReader = {
+    const queueReader: QueueReader = {
       at: (position) => {
         epoch = position.epoch
         this.opened(self, number, position)
@@ -89,7 +89,7 @@ export class NotificationRouter implements NotificationSource {
       },
       displaced: () => this.displaced(number),
     }
-    reading.closeHere = notificationQueues.open(openingOf(self, reading, false), box)
+    reading.closeLocal = notificationQueues.open(openingOf(self, reading, false), queueReader)
     for (const node of links.nodes()) this.#openAt(node, reading, false)
   }
 
@@ -105,7 +105,7 @@ export class NotificationRouter implements NotificationSource {
 
   #end(reading: Reading): void {
     if (!this.#readings.delete(reading.number)) return
-    reading.closeHere()
+    reading.closeLocal()
     const { links } = this.#options
     for (const node of links.nodes()) links.close(node, reading.number, reading.positions.get(node)?.seq ?? null)
   }
@@ -117,29 +117,29 @@ export type NotificationRouterOptions = {
   readonly links: QueueLinks
 }
 
-/** The boxes of other nodes. What comes of them is told to the mailroom. */
+/** Access to the queues on peers. Their events go to the `NotificationRouter`. */
 export type QueueLinks = {
-  /** To which there is a link now. */
+  /** The connected peers. */
   nodes(): Iterable<NodeId>
   open(node: NodeId, reading: number, opening: QueueOpening): void
-  /** `arrived`: up to which of its mail has come; null: none, nor from where on it would. */
+  /** `arrived` is the `seq` of the last message received, or null if not even the starting position arrived. */
   close(node: NodeId, reading: number, arrived: number | null): void
 }
 
-/** One stream of a client; as many as the gateway has streams. */
+/** The read state of one client stream. The gateway's stream limits bound their number. */
 type Reading = {
   readonly number: number
   readonly session: SessionId
   readonly reader: NotificationReader
-  /** Up to where mail has come, by node. */
+  /** How far each node's queue has been received. */
   readonly positions: Map<NodeId, QueuePosition>
-  /** Its client came with an event id. */
+  /** Whether the client resumed from an event id. */
   readonly hasPositions: boolean
-  /** Nodes whose boxes it has asked for. */
+  /** The peers whose queues have been requested. */
   readonly opened: Set<NodeId>
-  /** The boxes of this node and of those that were linked then have been asked for. */
+  /** Whether the local queue and those of the then connected peers have been requested. */
   isOpen: boolean
-  closeHere: () => void
+  closeLocal: () => void
 }
 
 function openingOf(

@@ -8,13 +8,13 @@ import { lossNotice } from './loss-notice.ts'
 import { sessionEndedError } from './session-end.ts'
 
 /**
- * One call on the node that performs it, with what has arisen of it: tells its caller, if it has one, and repeats to one
- * that comes later what that one has missed. Which calls are kept, how much of them and for how long is decided by its owner.
+ * One call on its executing node, with its events and outcome. It forwards them to the attached caller, and replays
+ * missed ones to a caller that attaches later. Its owner decides what is retained and for how long.
  */
 export class ResumableCall implements CallListener {
   readonly id: CallId
   readonly origin: CallOrigin
-  /** Of the monotonic clock. */
+  /** Monotonic time. */
   readonly startedAtMs: number
   readonly #owner: ResumableCallOwner
   readonly #cancelled = new LightSignal()
@@ -23,7 +23,7 @@ export class ResumableCall implements CallListener {
   #droppedSeq = 0
   #eventBytes = 0
   #attached: Attached | null = null
-  /** Null: nothing has come yet, or it has ended: all that performed it, and its params, would be kept with it. */
+  /** Null before the first event and after the end, when it would keep the upstream request and its params alive. */
   #flow: Flow | null = null
   #wasLeft = false
   #outcome: Outcome | null = null
@@ -35,7 +35,7 @@ export class ResumableCall implements CallListener {
     this.#owner = owner
   }
 
-  /** For whoever performs it. */
+  /** The signal to pass to the upstream. */
   get cancelled(): Signal {
     return this.#cancelled
   }
@@ -48,22 +48,22 @@ export class ResumableCall implements CallListener {
     return this.#attached !== null
   }
 
-  /** A client may know its id from an event, or has said that it may come back. */
-  get mayBeAskedFor(): boolean {
+  /** Whether a client may resume the call, because it may know an event id or has detached. */
+  get mayBeResumed(): boolean {
     return this.origin.isKept || this.#wasLeft || this.#lastSeq > 0
   }
 
-  /** Of its events that are kept: characters, each counted as a byte, and what each message costs besides. */
+  /** The size of the retained events: one byte per character, plus a fixed overhead each. */
   get eventBytes(): number {
     return this.#eventBytes
   }
 
-  /** With its outcome. */
+  /** The size of the retained events and the outcome. */
   get bytes(): number {
     return this.#eventBytes + (this.#outcome === null ? 0 : bytesOf(textOf(this.#outcome)))
   }
 
-  /** Seq of the newest event that is kept no more; 0: all are. */
+  /** The `seq` of the newest dropped event, or 0 if none was dropped. */
   get droppedSeq(): number {
     return this.#droppedSeq
   }
@@ -72,7 +72,7 @@ export class ResumableCall implements CallListener {
     return this.#flow
   }
 
-  /** From the server. */
+  /** Records a server message and forwards it to the attached caller. */
   onEvent(message: JsonText, flow: Flow): void {
     if (this.#outcome !== null) return
     this.#flow = flow
@@ -84,7 +84,7 @@ export class ResumableCall implements CallListener {
     this.#attached?.onEvent(event)
   }
 
-  /** The caller takes the call over: hears what is kept behind `after`, and where not all is, and then what comes. */
+  /** Replaces the attached caller. Replays the events after `after`, preceded by a loss notice if some were dropped. */
   attach(caller: Caller, after: number): Promise<Outcome> {
     this.#settle({ kind: 'left' })
     return new Promise((resolve, reject) => {
@@ -94,7 +94,7 @@ export class ResumableCall implements CallListener {
       if (after < this.#droppedSeq && this.#attached === attached)
         attached.onEvent({ seq: this.#droppedSeq, message: lossNotice })
       for (const event of this.#events.slice(indexAfter(this.#events, after))) {
-        // Who can take no more leaves while it is told.
+        // A slow caller may detach during the replay.
         if (this.#attached !== attached) return
         attached.onEvent(event)
       }
@@ -102,24 +102,24 @@ export class ResumableCall implements CallListener {
     })
   }
 
-  /** The first outcome counts. */
+  /** Only the first outcome counts. */
   end(outcome: Outcome): void {
     if (this.#outcome !== null) return
     this.#outcome = outcome
-    // The owner first: what it does not keep is over before its caller acts on that.
+    // Tell the owner first, so that a call it does not retain is gone before the caller acts on the outcome.
     this.#owner.ended(this, outcome)
     this.#settle(outcome)
     this.#flow = null
   }
 
-  /** Its outcome is there for who comes later, without the text that it was cut from. */
+  /** Copies the outcome for retention, so that it does not keep the text that it was sliced from alive. */
   keep(): void {
     const outcome = this.#outcome
     if (outcome?.kind === 'result') this.#outcome = { ...outcome, result: detachJson(outcome.result) }
     else if (outcome?.kind === 'error') this.#outcome = { ...outcome, error: detachJson(outcome.error) }
   }
 
-  /** Whoever performs it has failed by accident, which is its caller's to report. */
+  /** Ends the call after an internal error. The attached caller reports it, and without one it is thrown. */
   fail(error: unknown): void {
     const attached = this.#attached
     this.#attached = null
@@ -128,15 +128,15 @@ export class ResumableCall implements CallListener {
     attached.fail(error)
   }
 
-  /** `params`: what its client said. */
+  /** `params` are those of the client's cancellation. */
   cancel(params: JsonText | null = null): void {
     this.end({ kind: 'cancelled' })
-    // Of one that had ended before, too, its caller wants to hear no more.
+    // Detach the caller even if the call had already ended.
     this.#settle({ kind: 'cancelled' })
     this.#cancelled.abort(params)
   }
 
-  /** Nobody can come back for it. */
+  /** Ends the call because its session has ended and nobody can resume it. */
   endWithSession(): void {
     this.end({ kind: 'unknown', error: sessionEndedError })
     this.#cancelled.abort()
@@ -148,7 +148,7 @@ export class ResumableCall implements CallListener {
     if (this.#outcome === null) this.#owner.left(this)
   }
 
-  /** Forgets its oldest event; answers how many bytes that gave. 0: there is none. */
+  /** Drops the oldest event. Returns the bytes freed, or 0 if there was none. */
   dropOldest(): number {
     const oldest = this.#events.shift()
     if (oldest === undefined) return 0
@@ -168,11 +168,11 @@ export class ResumableCall implements CallListener {
 export type ResumableCallOwner = {
   grew(call: ResumableCall, bytes: number): void
   ended(call: ResumableCall, outcome: Outcome): void
-  /** Its caller has gone while it is in work. */
+  /** The caller detached while the call was in flight. */
   left(call: ResumableCall): void
 }
 
-/** A caller for as long as it waits. What it holds goes on when it is gone: the call does not wait for who may not come back. */
+/** An attached caller. Its hold on the flow is released when it detaches, because it may never return. */
 class Attached implements Flow {
   readonly caller: Caller
   readonly #call: ResumableCall
@@ -230,7 +230,7 @@ class Attached implements Flow {
   readonly #leave = (): void => this.#call.leave()
 }
 
-/** What a message costs beside its text, roughly: many small ones must not pass for nothing. */
+/** The approximate overhead of a message beyond its text, so that many small ones count too. */
 const messageBytes = 100
 
 function bytesOf(message: string): number {
@@ -243,7 +243,7 @@ function textOf(outcome: Outcome): string {
   return 'error' in outcome ? (outcome.error.said ?? outcome.error.message) : ''
 }
 
-/** Of the first event behind `after`; they are in order and without a gap. */
+/** The index of the first event after `after`. Events are sorted and have no gaps. */
 function indexAfter(events: readonly CallEvent[], after: number): number {
   const [first] = events
   return first === undefined ? 0 : Math.max(0, after - first.seq + 1)

@@ -9,18 +9,19 @@ import { ResumableCall } from './resumable-call.ts'
 import type { ResumableCallOwner } from './resumable-call.ts'
 
 /**
- * The calls that this node performs on its own upstreams, here or for other nodes: what arises of a call with an origin is
- * numbered and kept, so that the call outlives its caller, and whoever comes back for it misses nothing and hears nothing
- * twice. A call that ends soon, without events and with its caller, leaves nothing behind. Never routes.
+ * The calls that this node executes on its upstreams, for its own clients or for peers. The events and outcome of a
+ * session's call are numbered and retained, so the call outlives its caller, and a resuming client gets each event
+ * exactly once. A quick call without events leaves nothing behind if its caller stayed attached. This class never
+ * routes.
  */
 export class ResumableCalls implements Calls, Resumable {
   readonly #options: ResumableCallsOptions
   readonly #limits: ResumableCallsLimits
-  /** Those with an origin; as many as the upstreams take. */
+  /** Only calls with an origin. The upstreams' limits bound their number. */
   readonly #inFlight = new ChurningMap<CallId, ResumableCall>()
-  /** Calls in work that nobody waits for, by session, the one left first before the others. */
+  /** Calls in flight without a caller, by session, in the order in which they were left. */
   readonly #unattended = new Map<SessionId, Set<ResumableCall>>()
-  /** Ended ones, least recently used first. */
+  /** Retained ended calls, least recently used first. */
   readonly #ended = new Map<CallId, Ended>()
   readonly #counters = { resumed: 0, givenUp: 0, eventsLost: 0 }
   #bytes = 0
@@ -31,7 +32,7 @@ export class ResumableCalls implements Calls, Resumable {
     this.#limits = { ...resumableCallsDefaults, ...options.limits }
   }
 
-  /** `inFlight`, `unattended`, `ended`, `bytes` are gauges. */
+  /** `inFlight`, `unattended`, `ended` and `bytes` are gauges. */
   get counters(): ResumableCallsCounters {
     const unattended = this.#allUnattended().length
     return {
@@ -57,44 +58,44 @@ export class ResumableCalls implements Calls, Resumable {
     }
     const earlierAttempt = this.#ended.get(id)
     if (earlierAttempt !== undefined) this.#forget(earlierAttempt.call)
-    const kept = new ResumableCall({ id, origin, startedAtMs: clock.monotonic() }, this.#owner)
-    this.#inFlight.set(id, kept)
-    const outcome = kept.attach(caller, 0)
-    if (!kept.isEnded)
-      void upstreams.call(call, kept, kept.cancelled).then(
-        (each) => kept.end(each),
-        (error: unknown) => kept.fail(error),
+    const resumable = new ResumableCall({ id, origin, startedAtMs: clock.monotonic() }, this.#owner)
+    this.#inFlight.set(id, resumable)
+    const outcome = resumable.attach(caller, 0)
+    if (!resumable.isEnded)
+      void upstreams.call(call, resumable, resumable.cancelled).then(
+        (each) => resumable.end(each),
+        (error: unknown) => resumable.fail(error),
       )
     return outcome
   }
 
   resume(ref: CallRef, caller: Caller): Promise<Outcome> {
-    const kept = this.#inFlight.get(ref.id) ?? this.#ended.get(ref.id)?.call
-    if (kept === undefined || kept.origin.session !== ref.session) {
+    const resumable = this.#inFlight.get(ref.id) ?? this.#ended.get(ref.id)?.call
+    if (resumable === undefined || resumable.origin.session !== ref.session) {
       const message = `call ${ref.id} can no longer be resumed on node ${this.#options.node}; it may have completed`
       return Promise.resolve({ kind: 'unknown', error: new OperatingError('outcome-unknown', message) })
     }
     this.#counters.resumed += 1
-    this.#counters.eventsLost += Math.max(0, kept.droppedSeq - ref.after)
-    this.#attend(kept)
-    if (this.#ended.delete(kept.id)) this.#ended.set(kept.id, { call: kept, usedAtMs: this.#options.clock.monotonic() })
-    return kept.attach(caller, ref.after)
+    this.#counters.eventsLost += Math.max(0, resumable.droppedSeq - ref.after)
+    this.#attend(resumable)
+    if (this.#ended.delete(resumable.id)) this.#ended.set(resumable.id, { call: resumable, usedAtMs: this.#options.clock.monotonic() })
+    return resumable.attach(caller, ref.after)
   }
 
-  /** The client does not want that request any more, on whichever node it says so. */
+  /** Cancels the calls of a request. The client may have sent its cancellation to any node. */
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
     for (const call of this.#inFlight.values())
       if (call.origin.session === session && call.origin.requestId === requestId) call.cancel(params)
   }
 
-  /** Nobody can ask for theirs any more. */
+  /** Ends and forgets the calls of these sessions, which nobody can resume. */
   sessionsEnded(ids: readonly SessionId[]): void {
     const ended = new Set(ids)
     for (const call of this.#inFlight.values()) if (ended.has(call.origin.session)) call.endWithSession()
     for (const { call } of this.#ended.values()) if (ended.has(call.origin.session)) this.#forget(call)
   }
 
-  /** Ends the calls in work that nobody waits for. */
+  /** Cancels the calls in flight that have no caller. */
   abandon(): void {
     for (const call of this.#allUnattended()) call.cancel()
   }
@@ -133,7 +134,7 @@ export class ResumableCalls implements Calls, Resumable {
       this.#inFlight.delete(call.id)
       this.#attend(call)
       this.#bytes -= call.eventBytes
-      if (!this.#isToBeKept(call, outcome)) return
+      if (!this.#shouldRetain(call, outcome)) return
       call.keep()
       this.#bytes += call.bytes
       this.#ended.set(call.id, { call, usedAtMs: this.#options.clock.monotonic() })
@@ -142,11 +143,11 @@ export class ResumableCalls implements Calls, Resumable {
     },
   }
 
-  /** What did no work is told to the caller that waits, which goes elsewhere with it. */
-  #isToBeKept(call: ResumableCall, { kind }: Outcome): boolean {
+  /** A call that did no work is not retained if its caller is attached, because that caller retries elsewhere. */
+  #shouldRetain(call: ResumableCall, { kind }: Outcome): boolean {
     if (kind === 'cancelled') return false
     if (call.hasCaller && (kind === 'not-sent' || kind === 'rejected')) return false
-    return call.mayBeAskedFor || this.#options.clock.monotonic() - call.startedAtMs >= this.#limits.keepAfterMs
+    return call.mayBeResumed || this.#options.clock.monotonic() - call.startedAtMs >= this.#limits.keepAfterMs
   }
 
   #attend(call: ResumableCall): void {
@@ -171,7 +172,7 @@ export class ResumableCalls implements Calls, Resumable {
     if (this.#ended.delete(call.id)) this.#bytes -= call.bytes
   }
 
-  /** One timer for all, for the one that is due first. */
+  /** One timer serves all calls. It is set for the least recently used one. */
   #expireLater(): void {
     const [first] = this.#ended.values()
     if (this.#expiry !== null || first === undefined) return
@@ -191,34 +192,36 @@ export class ResumableCalls implements Calls, Resumable {
 type Ended = { readonly call: ResumableCall; readonly usedAtMs: number }
 
 export type ResumableCallsOptions = {
-  /** This one. */
+  /** This node's id. */
   readonly node: NodeId
   readonly upstreams: Upstreams
   readonly clock: Pick<Clock, 'monotonic' | 'after'>
   readonly log: Log
-  /** Told when a call in work is without a caller, and when it is so no more. */
+  /** `begin` is called when a call in flight loses its caller, and `end` when it is resumed or ends. */
   readonly unattended?: { begin(): void; end(): void }
   readonly limits?: Partial<ResumableCallsLimits>
 }
 
 export type ResumableCallsLimits = {
   /**
-   * Calls in work of one session that nobody waits for. Each goes on to its end; beyond, the one that was left first is
-   * cancelled, so that who begins calls and goes away does not take a server from the others.
+   * Maximum calls in flight without a caller, per session. Beyond it, the one left first is cancelled, so that a client
+   * cannot monopolize a server by starting calls and disconnecting.
    */
   readonly sessionUnattendedMax: number
   /**
-   * The outcome of a call that took longer is kept although no event arose: its client may have been given event ids. Well below
-   * the time after which a gateway does that, since the call came there first.
+   * The outcome of a call that takes this long is retained even without events, because its client may have been given
+   * an event id. It must be well below the gateway's `streamAfterMs`, whose timer starts earlier.
    */
   readonly keepAfterMs: number
-  /** An ended call is kept so long after it was last asked for. */
+  /** How long an ended call is retained after its last use. */
   readonly keptMs: number
-  /** Ended calls that are kept; beyond, the least recently used is forgotten. */
+  /** Maximum retained ended calls. Beyond it, the least recently used is dropped. */
   readonly endedMax: number
-  /** Of all calls together: beyond, ended ones are forgotten, and then a call's own oldest events. */
+  /**
+   * The limit of all calls together. Beyond it, ended calls are dropped first, then the growing call's oldest events.
+   */
   readonly bytesMax: number
-  /** Of the events of one call in work: beyond, its oldest are forgotten, and whoever resumes before them is told that. */
+  /** The limit of one call's events. Beyond it, the oldest are dropped, and a client that missed them gets a notice. */
   readonly callBytesMax: number
 }
 
@@ -239,11 +242,11 @@ export type ResumableCallsCounters = {
   readonly ended: number
   readonly bytes: number
   readonly resumed: number
-  /** Cancelled, because their session had left too many. */
+  /** Calls cancelled because their session exceeded `sessionUnattendedMax`. */
   readonly givenUp: number
-  /** That a caller who came back had missed, and which were kept no more. */
+  /** Events that a resuming caller had missed and that were no longer retained. */
   readonly eventsLost: number
 }
 
-/** What expires within it expires together. */
+/** Expirations are batched at this granularity. */
 const expiryStepMs = 1000

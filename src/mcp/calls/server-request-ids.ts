@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto'
 import { isNodeId, type NodeId, type ServerRequestId } from '../../model/ids.ts'
 
 /**
- * Ids of the questions that servers on this node ask clients. They name the node, so that an answer finds its way from
- * wherever it is given, and nobody can guess one: whoever answers has been asked.
+ * Generates ids for server-initiated requests. An id names this node, so any node can route the response here. It is
+ * unguessable, so only a client that received the request can respond.
  */
 export function makeServerRequestIds(node: NodeId, generation: number): () => ServerRequestId {
   let counter = 0
@@ -13,12 +13,12 @@ export function makeServerRequestIds(node: NodeId, generation: number): () => Se
   }
 }
 
-/** Undefined: no id of a question. */
+/** Returns undefined if the text is not such an id. */
 export function nodeOfServerRequest(id: string): NodeId | undefined {
-  const node = questionPattern.exec(id)?.[1]
+  const node = idPattern.exec(id)?.[1]
   return node !== undefined && isNodeId(node) ? node : undefined
 }
 
 const randomBytesLength = 12
-/** A node's id may have dots in it, what follows it has none. */
-const questionPattern = /^q\.([^\s]{1,64})\.\d{1,16}\.\d{1,16}\.[\w-]{16}$/
+/** A node id may contain dots, but the fields after it do not. */
+const idPattern = /^q\.([^\s]{1,64})\.\d{1,16}\.\d{1,16}\.[\w-]{16}$/

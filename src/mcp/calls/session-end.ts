@@ -1,8 +1,8 @@
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
- * What becomes of the calls in work of a session that ends. They are cancelled, but not by who waits for them: an answer has to
- * say so, since a client that gets none waits for it until its own time-out.
+ * The error for calls in flight when their session ends. Their caller did not cancel them, so it needs a response, or
+ * it would wait until its own timeout.
  */
 export const sessionEndedError = new OperatingError(
   'outcome-unknown',

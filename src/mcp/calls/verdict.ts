@@ -29,7 +29,7 @@ export function verdictOf(call: Call, outcome: Outcome, durationMs: number, conf
   }
 }
 
-/** The call has used up a timeout that was shorter than the operator's. */
+/** Whether the call has used up a timeout that was shorter than the operator's. */
 export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, configuredMs: number): boolean {
   return timeoutMs !== null && timeoutMs < configuredMs && durationMs >= timeoutMs - timerSlackMs
 }

@@ -12,30 +12,32 @@ import { isDuration, isIndex, isText, pack, unpack } from '../../net/wire/pack.t
 import type { PackedValue } from '../../net/wire/pack.ts'
 
 /**
- * Forwarded calls as bytes. JSON travels as the text it is and is not parsed again: the sender is a node that has proven
- * the secret, its edge has parsed the text, and the frame's checksum says that it is still the same.
+ * The frames of forwarded calls. JSON travels as text and is not parsed again: the sender is an authenticated node
+ * whose gateway has validated it, and the frame checksum protects it in transit.
  */
 export type CallMessage =
   | { readonly kind: 'call-start'; readonly call: Call }
-  /** What follows of it comes under `id`, which the asking node made for this question alone. */
+  /** The remaining frames of the call use `id`, which the sender generated for this resumption. */
   | { readonly kind: 'call-resume'; readonly id: CallId; readonly ref: CallRef }
   | { readonly kind: 'call-event'; readonly id: CallId; readonly event: CallEvent }
-  /** Events wait that could not be sent: nothing more comes until the call is resumed, which may be done under the same id. */
+  /** Events could not be sent. Nothing more follows until the call is resumed, possibly under the same id. */
   | { readonly kind: 'call-behind'; readonly id: CallId }
-  /** So many characters of its events' messages have been taken since it was asked for under `id`: see `callWindowChars`. */
+  /**
+   * Acknowledges the event characters consumed since the call was started or resumed as `id`. See `callWindowChars`.
+   */
   | { readonly kind: 'call-read'; readonly id: CallId; readonly chars: number }
-  /** The last of its call. */
+  /** The last frame of a call. */
   | { readonly kind: 'call-end'; readonly id: CallId; readonly outcome: Outcome }
-  /** `params`: what the client said; null: nothing. */
+  /** `params` are those of the client's cancellation, or null. */
   | { readonly kind: 'call-cancel'; readonly id: CallId; readonly params: JsonText | null }
-  /** The caller has gone and may come back. */
+  /** The caller has detached and may resume. */
   | { readonly kind: 'call-leave'; readonly id: CallId }
 
 export function encodeCallMessage(message: CallMessage): { type: number; payload: Uint8Array } {
   return { type: frameTypes[message.kind], payload: pack(fieldsOf(message)) }
 }
 
-/** `id`: of which call, if that at least can be read. */
+/** `id` is the call's id, if at least that could be decoded. */
 export type UnreadableCall = Malformed & { readonly id: CallId | null }
 
 export function decodeCallMessage(type: number, payload: Uint8Array): CallMessage | UnreadableCall {
@@ -51,7 +53,7 @@ function fieldsOf(message: CallMessage): readonly PackedValue[] {
   switch (message.kind) {
     case 'call-start': {
       const { id, server, method, params, timeoutMs, origin, ...extensions } = message.call
-      const { session, requestId, isKept, isContinued } = origin ?? nobody
+      const { session, requestId, isKept, isContinued } = origin ?? noOrigin
       const fields = [id, server, method, params, timeoutMs, session, requestId, isKept, isContinued]
       return Object.keys(extensions).length === 0 ? fields : [...fields, [JSON.stringify(extensions)]]
     }
@@ -99,7 +101,7 @@ function messageOf(type: number, id: CallId, fields: readonly unknown[]): CallMe
       return outcome && { kind: 'call-end', id, outcome }
     }
     case frameTypes['call-cancel']:
-      // A node of the version before says nothing of it.
+      // Older nodes omit the params.
       return { kind: 'call-cancel', id, params: typeof a === 'string' ? asJsonText(a) : null }
     case frameTypes['call-read']:
       return isIndex(a) ? { kind: 'call-read', id, chars: a } : null
@@ -112,12 +114,12 @@ function messageOf(type: number, id: CallId, fields: readonly unknown[]): CallMe
   }
 }
 
-/** Undefined: malformed. */
+/** Returns undefined if the fields are malformed. */
 function originOf([session, requestId, isKept, isContinued]: readonly unknown[]): CallOrigin | null | undefined {
   if (session === null) return null
   if (typeof session !== 'string' || !isSessionId(session)) return undefined
   if (typeof requestId !== 'string' || typeof isKept !== 'boolean') return undefined
-  // A node of the version before says nothing of the last.
+  // Older nodes omit `isContinued`.
   return { session, requestId: asJsonText(requestId), isKept, isContinued: isContinued === true }
 }
 
@@ -132,7 +134,7 @@ function extensionsOf(field: unknown): Partial<Call> | null {
   }
 }
 
-const nobody = { session: null, requestId: null, isKept: false, isContinued: false }
+const noOrigin = { session: null, requestId: null, isKept: false, isContinued: false }
 
 function outcomeFields(outcome: Outcome): readonly PackedValue[] {
   switch (outcome.kind) {

@@ -9,7 +9,7 @@ import { frameTypes } from '../../net/wire/frame-types.ts'
 import { isText, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
 
-/** What a client says that is no request, as bytes: `[session, kind, ...fields]`. JSON travels as the text it is. */
+/** A control message is encoded as `[session, kind, ...fields]`. JSON travels as text. */
 export type SessionControlMessage = { readonly session: SessionId; readonly message: ControlMessage }
 
 export function encodeControlMessage({ session, message }: SessionControlMessage): {
@@ -24,7 +24,7 @@ export function decodeControlMessage(type: number, payload: Uint8Array): Session
   const fields = unpack(payload)
   if ('malformed' in fields) return fields
   const [session, kind, ...rest] = fields
-  const message = wordOf(kind, rest)
+  const message = messageOf(kind, rest)
   if (message === null || typeof session !== 'string' || !isSessionId(session))
     return { malformed: 'client control message: bad fields' }
   return { session, message }
@@ -47,7 +47,7 @@ function fieldsOf(message: ControlMessage): readonly PackedValue[] {
   }
 }
 
-function wordOf(kind: unknown, [a, b, c]: readonly unknown[]): ControlMessage | null {
+function messageOf(kind: unknown, [a, b, c]: readonly unknown[]): ControlMessage | null {
   switch (kind) {
     case 'answer':
       return isServerRequestId(a) && typeof b === 'string' ? { kind, serverRequestId: a, result: asJsonText(b) } : null

@@ -6,11 +6,11 @@ import type { Malformed } from '../../net/wire/frame.ts'
 import { frameTypes } from '../../net/wire/frame-types.ts'
 import { isIndex, pack, unpack } from '../../net/wire/pack.ts'
 
-/** A client's message on its way to the node of its stream, and that node's answer, as bytes: by the number of the asking node. */
+/** The frames of a handoff and its response, matched by a number that the sender assigns. */
 export type HandoffMessage =
-  /** `message`: the client's bytes, a view of the payload when read. */
+  /** `message` holds the client's bytes. After decoding, it is a view of the payload. */
   | { readonly kind: 'hand'; readonly number: number; readonly session: SessionId; readonly message: Uint8Array }
-  /** Null: the node takes no messages now. */
+  /** A null `answer` means that the node does not accept handoffs at the moment. */
   | { readonly kind: 'handed'; readonly number: number; readonly answer: HandoffResponse | null }
 
 export function encodeHandoffMessage(message: HandoffMessage): { type: number; payload: Uint8Array } {
@@ -42,6 +42,6 @@ function messageOf(type: number, number: number, [a, b, c]: readonly unknown[]):
   return { kind: 'handed', number, answer: { status: a, retryAfterS: b, body } }
 }
 
-/** Of final answers in HTTP. */
+/** The range of final HTTP statuses. */
 const statusMin = 200
 const statusMax = 599

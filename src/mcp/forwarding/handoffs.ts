@@ -8,17 +8,17 @@ import type { LaneSender } from '../../net/peers/lane-sender.ts'
 import type { LinkWaits } from './link-waits.ts'
 
 /**
- * Clients' messages between nodes: hands those of this node's clients to the nodes of their streams, and waits for each
- * answer no longer than the link stands; has those that peers hand over taken here, and answers each once.
+ * Handoffs between nodes. An outbound handoff goes to the node that holds the client's stream, and fails if the link
+ * closes before the response arrives. An inbound one goes to the local handler and gets exactly one response.
  */
 export class PeerHandoffs implements LinkedHandoffs {
   readonly #options: PeerHandoffsOptions
-  /** At most `handsMax`. */
+  /** Outbound handoffs that await a response. At most `handoffsMax`. */
   readonly #waiting = new Map<number, Waiting>()
   #lastNumber = 0
-  /** Of peers, not answered yet and to be answered. */
-  readonly #taken = new Set<{ readonly peer: NodeId }>()
-  #take: HandoffHandler | null = null
+  /** Inbound handoffs that still need a response. */
+  readonly #inbound = new Set<{ readonly peer: NodeId }>()
+  #handler: HandoffHandler | null = null
 
   constructor(options: PeerHandoffsOptions) {
     this.#options = options
@@ -32,26 +32,26 @@ export class PeerHandoffs implements LinkedHandoffs {
   async handOff(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandoffResponse> {
     await this.waitForLink(node)
     const { sender, clock } = this.#options
-    if (this.#waiting.size >= handsMax)
-      throw new OperatingError('overloaded', `${handsMax} messages are already queued for other nodes`, soonAgain)
+    if (this.#waiting.size >= handoffsMax)
+      throw new OperatingError('overloaded', `${handoffsMax} messages are already queued for other nodes`, retrySoon)
     const number = (this.#lastNumber += 1)
     const frame = encodeHandoffMessage({ kind: 'hand', number, session, message })
     if (frame.payload.length > sender.payloadBytesMax || !sender.sendWithin(node, frame)) throw unreachable(node)
     return new Promise((resolve, reject) => {
-      const timer = clock.after(handMs, () => this.#end(number)?.reject(unknown(node)))
+      const timer = clock.after(handoffTimeoutMs, () => this.#end(number)?.reject(unknown(node)))
       this.#waiting.set(number, { node, timer, resolve, reject })
     })
   }
 
-  onHandoff(take: HandoffHandler): () => void {
-    this.#take = take
+  onHandoff(handler: HandoffHandler): () => void {
+    this.#handler = handler
     return () => {
-      if (this.#take === take) this.#take = null
+      if (this.#handler === handler) this.#handler = null
     }
   }
 
   receive(peer: NodeId, message: HandoffMessage): void {
-    if (message.kind === 'hand') return this.#takeFrom(peer, message)
+    if (message.kind === 'hand') return this.#accept(peer, message)
     const { number, answer } = message
     if (this.#waiting.get(number)?.node !== peer) return
     const waiting = this.#end(number)
@@ -59,21 +59,21 @@ export class PeerHandoffs implements LinkedHandoffs {
     else waiting?.resolve(answer)
   }
 
-  /** Nobody knows what has become of what was on its way; nor waits for an answer, whose number may be another's on the next link. */
+  /** Outbound handoffs end as unknown. Inbound ones get no response, since the next link may reuse their numbers. */
   peerClosed(peer: NodeId): void {
     for (const [number, { node }] of this.#waiting) if (node === peer) this.#end(number)?.reject(unknown(peer))
-    for (const taken of this.#taken) if (taken.peer === peer) this.#taken.delete(taken)
+    for (const handoff of this.#inbound) if (handoff.peer === peer) this.#inbound.delete(handoff)
   }
 
-  #takeFrom(peer: NodeId, { number, session, message }: HandoffMessage & { readonly kind: 'hand' }): void {
-    const taken = { peer }
-    this.#taken.add(taken)
+  #accept(peer: NodeId, { number, session, message }: HandoffMessage & { readonly kind: 'hand' }): void {
+    const handoff = { peer }
+    this.#inbound.add(handoff)
     const answer = (of: HandoffResponse | null): void => {
-      if (this.#taken.delete(taken))
+      if (this.#inbound.delete(handoff))
         this.#options.sender.send(peer, encodeHandoffMessage({ kind: 'handed', number, answer: of }))
     }
-    if (this.#take === null) answer(null)
-    else void this.#take(session, message).then(answer)
+    if (this.#handler === null) answer(null)
+    else void this.#handler(session, message).then(answer)
   }
 
   #end(number: number): Waiting | undefined {
@@ -102,13 +102,13 @@ type Waiting = {
   reject(error: OperatingError): void
 }
 
-const handsMax = 4096
-/** Longer than a session takes to begin, without a majority too. */
-const handMs = 10_000
-const soonAgain = { retry: 'after', retryAfterMs: 1000 } as const
+const handoffsMax = 4096
+/** Longer than opening a session can take, even without a quorum. */
+const handoffTimeoutMs = 10_000
+const retrySoon = { retry: 'after', retryAfterMs: 1000 } as const
 
 function unreachable(node: NodeId): OperatingError {
-  return new OperatingError('server-unavailable', `node ${node}, which holds the stream, is unavailable`, soonAgain)
+  return new OperatingError('server-unavailable', `node ${node}, which holds the stream, is unavailable`, retrySoon)
 }
 
 function unknown(node: NodeId): OperatingError {

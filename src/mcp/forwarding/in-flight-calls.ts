@@ -1,7 +1,7 @@
 import { ChurningMap } from '../../std/churning-map.ts'
 import type { CallId } from '../../model/ids.ts'
 
-/** The calls under way with one peer in one direction, and whether one more may be, by number and by the bytes they came in. */
+/** The calls in flight with one peer in one direction, limited by count and by the size of their start frames. */
 export class InFlightCalls<T> {
   readonly #limits: CallLimits
   readonly #calls = new ChurningMap<CallId, { readonly call: T; readonly bytes: number }>()
@@ -33,7 +33,9 @@ export class InFlightCalls<T> {
     return [...this.#calls.values()].map(({ call }) => call)
   }
 
-  /** Which limit one more call of so many bytes would pass; null: none. One alone always may be. */
+  /**
+   * Describes the limit that another call of this size would exceed, or returns null. A lone call may have any size.
+   */
   limitReached(bytes: number): string | null {
     const { callsPerPeerMax, callBytesPerPeerMax } = this.#limits
     if (this.#calls.size >= callsPerPeerMax) return `${callsPerPeerMax} calls`
@@ -43,9 +45,9 @@ export class InFlightCalls<T> {
   }
 }
 
-/** In each direction: of calls to one peer, and of calls of one peer. */
+/** The limits apply per peer and per direction. */
 export type CallLimits = {
   readonly callsPerPeerMax: number
-  /** Of the frames that started the calls under way: their params stay in memory until they end. */
+  /** The total size of the calls' start frames, because their params stay in memory until they end. */
   readonly callBytesPerPeerMax: number
 }

@@ -14,9 +14,9 @@ import type { CallLimits } from './in-flight-calls.ts'
 import type { LaneSender } from '../../net/peers/lane-sender.ts'
 
 /**
- * Calls that this node performs for peers. Every question is answered once while its link stands. A link that breaks cancels
- * what nobody can come back for, and leaves the rest. When events come faster than a peer takes them, it is told once that
- * it is behind, and resumes the call where it stands; so nothing is missed and little waits.
+ * The calls that this node executes for peers. Each request gets exactly one outcome while its link is open. When a
+ * link breaks, resumable calls continue and the others are cancelled. A peer that consumes events too slowly is told
+ * once that it is behind and resumes from its position, so no event is missed and little is queued.
  */
 export class InboundCalls {
   readonly #options: InboundCallsOptions
@@ -33,9 +33,9 @@ export class InboundCalls {
 
   start(peer: NodeId, call: Call, bytes: number): boolean {
     const { id, method, server, origin } = call
-    if (this.#underWay(peer).get(id) !== undefined) return false
+    if (this.#inFlight(peer).get(id) !== undefined) return false
     const what = `${method} on ${server}`
-    const limit = this.#underWay(peer).limitReached(bytes)
+    const limit = this.#inFlight(peer).limitReached(bytes)
     if (limit !== null) {
       const message = `${what}: ${limit} from one node are already in flight`
       const error = new OperatingError('overloaded', message, { retry: 'elsewhere' })
@@ -48,7 +48,7 @@ export class InboundCalls {
   }
 
   resume(peer: NodeId, { id, ref }: { id: CallId; ref: CallRef }, bytes: number): boolean {
-    const served = this.#underWay(peer)
+    const served = this.#inFlight(peer)
     if (served.get(id)?.isBehind === false) return false
     served.delete(id)
     const what = `call ${ref.id}`
@@ -57,12 +57,12 @@ export class InboundCalls {
       this.#end(peer, { id, what }, unknown(`${what}: ${limit} from one node are already in flight`))
       return true
     }
-    const asked = { id, what, ref: { id: ref.id, session: ref.session }, bytes }
-    this.#perform(peer, asked, (caller) => this.#options.serve.resume(ref, caller))
+    const request = { id, what, ref: { id: ref.id, session: ref.session }, bytes }
+    this.#perform(peer, request, (caller) => this.#options.serve.resume(ref, caller))
     return true
   }
 
-  /** False: there is no such call, as after its end. */
+  /** Returns false if the call is unknown, for example because it has ended. */
   cancel(peer: NodeId, id: CallId, params: JsonText | null): boolean {
     const served = this.#served.get(peer)
     const each = served?.get(id)
@@ -76,7 +76,7 @@ export class InboundCalls {
     return true
   }
 
-  /** The peer has taken so many characters of the call's messages. */
+  /** Records the peer's acknowledgement of `chars` event characters. */
   read(peer: NodeId, id: CallId, chars: number): boolean {
     const each = this.#served.get(peer)?.get(id)
     if (each === undefined) return false
@@ -92,11 +92,11 @@ export class InboundCalls {
     const each = served?.get(id)
     if (each === undefined) return false
     served?.delete(id)
-    goneFrom(each)
+    detachPeer(each)
     return true
   }
 
-  /** Else its peer would wait for what never began. */
+  /** Fails a call that could not be decoded. Otherwise the peer would wait for a call that never started. */
   refuseUnreadable(peer: NodeId, id: CallId, kind: 'rejected' | 'unknown'): void {
     if (this.#served.get(peer)?.get(id) !== undefined) return
     const error = new OperatingError('bad-request', `call ${id}: the receiving node cannot decode it`)
@@ -106,10 +106,10 @@ export class InboundCalls {
   peerClosed(peer: NodeId): void {
     const served = this.#served.get(peer)
     this.#served.delete(peer)
-    for (const each of served?.all() ?? []) goneFrom(each)
+    for (const each of served?.all() ?? []) detachPeer(each)
   }
 
-  /** Ends what this node performs for its peers: they are told that the outcome is unknown. */
+  /** Ends the calls that this node executes for peers with an unknown outcome. */
   abandon(why: OperatingError): void {
     for (const [peer, served] of this.#served) {
       for (const [id, each] of served.entries()) {
@@ -124,9 +124,9 @@ export class InboundCalls {
     }
   }
 
-  #perform(peer: NodeId, asked: Question, begin: (caller: Caller) => Promise<Outcome>): void {
-    const served = this.#underWay(peer)
-    const { id, ref, bytes } = asked
+  #perform(peer: NodeId, request: InboundRequest, begin: (caller: Caller) => Promise<Outcome>): void {
+    const served = this.#inFlight(peer)
+    const { id, ref, bytes } = request
     const each: Served = {
       ref,
       cancelled: new LightSignal(),
@@ -147,15 +147,15 @@ export class InboundCalls {
       cancelled: each.cancelled,
       left: each.left,
     }
-    void this.#outcomeOf(asked, () => begin(caller)).then((outcome) => {
+    void this.#outcomeOf(request, () => begin(caller)).then((outcome) => {
       if (served.get(id) === each && !each.isBehind) served.delete(id)
       if (each.isSilent) return
       each.isSilent = true
-      this.#end(peer, asked, outcome)
+      this.#end(peer, request, outcome)
     })
   }
 
-  async #outcomeOf({ id, what }: Pick<Question, 'id' | 'what'>, begin: () => Promise<Outcome>): Promise<Outcome> {
+  async #outcomeOf({ id, what }: Pick<InboundRequest, 'id' | 'what'>, begin: () => Promise<Outcome>): Promise<Outcome> {
     try {
       return await begin()
     } catch (error) {
@@ -190,7 +190,7 @@ export class InboundCalls {
     each.left.abort()
   }
 
-  /** Holds what a peer does not take as fast as it comes. */
+  /** Pauses the flow when the unacknowledged events exceed the window. */
   #pace(each: Served, flow: Flow): void {
     const isWithin = each.sentChars - each.readChars <= callWindowChars
     if (isWithin || each.held !== null) return
@@ -198,7 +198,7 @@ export class InboundCalls {
     flow.hold()
   }
 
-  /** Nobody listens to it at the moment: whoever cancels it has to come back for it first. */
+  /** A call that is behind has no caller attached, so cancelling it requires resuming it first. */
   #cancelBehind({ ref }: Served, params: JsonText | null): void {
     if (ref === null) return
     const cancelled = new LightSignal()
@@ -207,8 +207,8 @@ export class InboundCalls {
     void this.#options.serve.resume({ ...ref, after: Number.MAX_SAFE_INTEGER }, caller)
   }
 
-  /** The outcome always leaves while the link stands; one that can not is replaced by one that says so. */
-  #end(peer: NodeId, { id, what }: Pick<Question, 'id' | 'what'>, outcome: Outcome): void {
+  /** Always sends an outcome while the link is open. One that does not fit is replaced with an error that says so. */
+  #end(peer: NodeId, { id, what }: Pick<InboundRequest, 'id' | 'what'>, outcome: Outcome): void {
     const { sender, outboxBytesMax, log } = this.#options
     if (!sender.isOpen(peer)) return
     const frame = encodeCallMessage({ kind: 'call-end', id, outcome })
@@ -223,7 +223,7 @@ export class InboundCalls {
     sender.send(peer, encodeCallMessage({ kind: 'call-end', id, outcome: told } satisfies CallMessage))
   }
 
-  #underWay(node: NodeId): InFlightCalls<Served> {
+  #inFlight(node: NodeId): InFlightCalls<Served> {
     const known = this.#served.get(node)
     if (known !== undefined) return known
     const made = new InFlightCalls<Served>(this.#options)
@@ -232,47 +232,47 @@ export class InboundCalls {
   }
 }
 
-/** Performs peers' calls here; given by calls/serve. It never routes further: `rejected` with `not-here` instead. */
+/** Executes peers' calls on this node. It never forwards them again, and rejects with `not-here` instead. */
 export type ServeCalls = Calls & Resumable
 
 export type InboundCallsOptions = CallLimits & {
   readonly sender: LaneSender
   readonly serve: ServeCalls
   readonly log: Log
-  /** What may wait for one peer: an outcome beyond it becomes `unknown`. */
+  /** Maximum bytes queued for one peer. An outcome that does not fit becomes `unknown`. */
   readonly outboxBytesMax: number
 }
 
-/** Events too large for a frame, or of calls that can not be resumed. */
+/** See `CallsLaneCounters`. */
 export type InboundCallsCounters = { eventsDropped: number; peersBehind: number }
 
-type Question = {
-  /** Of its frames. */
+type InboundRequest = {
+  /** The id in the call's frames. */
   readonly id: CallId
   readonly what: string
   readonly ref: Omit<CallRef, 'after'> | null
   readonly bytes: number
 }
 
-/** A call that this node performs for a peer. */
+/** A call that this node executes for a peer. */
 type Served = {
-  /** Null: nobody can come back for it. */
+  /** Null if the call cannot be resumed. */
   readonly ref: Omit<CallRef, 'after'> | null
   readonly cancelled: LightSignal
   readonly left: LightSignal | null
-  /** Nothing may be sent for it any more. */
+  /** Whether no more frames may be sent for the call. */
   isSilent: boolean
-  /** The peer has been told that it has to resume it. */
+  /** Whether the peer has been told to resume the call. */
   isBehind: boolean
-  /** Of the messages of its events; what is between them is on the way. */
+  /** Event characters sent and acknowledged. The difference is in transit. */
   sentChars: number
   readChars: number
-  /** Until the peer has taken more; null: nothing is. */
+  /** The flow that is paused until the peer acknowledges more, or null. */
   held: Flow | null
 }
 
-/** Its peer is there no more. */
-function goneFrom(each: Served): void {
+/** Detaches the peer from the call, or cancels the call if it cannot be resumed. */
+function detachPeer(each: Served): void {
   each.isSilent = true
   if (each.left === null) each.cancelled.abort()
   else each.left.abort()

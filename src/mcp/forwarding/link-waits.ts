@@ -3,8 +3,8 @@ import type { Clock, Timer } from '../../std/clock.ts'
 import type { NodeId } from '../../model/ids.ts'
 
 /**
- * Those that wait for the link to a node to come, because a call of theirs is there: not long, as the node may be dead. Time is
- * counted in beats, and the limit asked for at each, so that after a pause of this process what came meanwhile is seen first.
+ * Bounded waits for the link to a node, which may be dead. Time is counted in ticks, and the limit is reevaluated on
+ * each. After a pause of this process, pending I/O is therefore handled before a wait can time out.
  */
 export class LinkWaits {
   readonly #options: LinkWaitsOptions
@@ -15,7 +15,7 @@ export class LinkWaits {
     this.#options = options
   }
 
-  /** The link to the peer is there. */
+  /** Ends the waits for this peer. */
   opened(peer: NodeId): void {
     const waits = this.#waits.get(peer)
     this.#waits.delete(peer)
@@ -27,8 +27,8 @@ export class LinkWaits {
     for (const node of this.#waits.keys()) this.opened(node)
   }
 
-  /** Until the link is there, the time is over, the caller has gone, if there is one, or nobody waits any more. */
-  wait(node: NodeId, caller: Gone | null, limitMs = () => this.#options.linkWaitMs(node)): Promise<void> {
+  /** Resolves when the link opens, the limit expires, the caller cancels or detaches, or `stop` is called. */
+  wait(node: NodeId, caller: CallerSignals | null, limitMs = () => this.#options.linkWaitMs(node)): Promise<void> {
     const { cancelled, left } = caller ?? { cancelled: null, left: null }
     if (this.#isStopped || cancelled?.aborted === true || left?.aborted === true) return Promise.resolve()
     return new Promise((resolve) => {
@@ -43,28 +43,28 @@ export class LinkWaits {
       }
       let waitedMs = 0
       let timer: Timer | null = null
-      const beat = (): void => {
-        const ms = Math.min(beatMs, limitMs() - waitedMs)
+      const tick = (): void => {
+        const ms = Math.min(tickMs, limitMs() - waitedMs)
         if (ms <= 0) return end()
         timer = this.#options.clock.after(ms, () => {
           waitedMs += ms
-          beat()
+          tick()
         })
       }
       cancelled?.addEventListener('abort', end)
       left?.addEventListener('abort', end)
       this.#waits.set(node, waits.add(end))
-      beat()
+      tick()
     })
   }
 }
 
-type Gone = Pick<Caller, 'cancelled' | 'left'>
+type CallerSignals = Pick<Caller, 'cancelled' | 'left'>
 
 export type LinkWaitsOptions = {
   readonly clock: Pick<Clock, 'after'>
-  /** Beyond it the outcome is unknown; as much as is known of the node now. */
+  /** The current limit, given what is known about the node. After it, a call's outcome is unknown. */
   readonly linkWaitMs: (node: NodeId) => number
 }
 
-const beatMs = 100
+const tickMs = 100

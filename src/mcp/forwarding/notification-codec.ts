@@ -9,11 +9,11 @@ import { isIndex, pack, unpack } from '../../net/wire/pack.ts'
 import type { PackedValue } from '../../net/wire/pack.ts'
 
 /**
- * Mail on its way from the node that keeps it to the node that has the client's stream, as bytes. `reading` is the number
- * that the reading node gave it, the first field of each.
+ * The frames between the node that holds a notification queue and the node that holds the client's stream. The first
+ * field of each is `reading`, the reader number that the stream's node assigned.
  */
 export type QueueMessage =
-  /** Fields as in calls/mailboxes. */
+  /** The fields are those of `QueueOpening`. */
   | {
       readonly kind: 'mail-open'
       readonly reading: number
@@ -22,7 +22,7 @@ export type QueueMessage =
       readonly isFresh: boolean
       readonly isAgain: boolean
     }
-  /** The answer to `mail-open`, before any mail: from where on it comes. */
+  /** The response to `mail-open`. It gives the starting position and precedes all notifications. */
   | { readonly kind: 'mail-opened'; readonly reading: number; readonly position: QueuePosition }
   | {
       readonly kind: 'mail'
@@ -30,11 +30,11 @@ export type QueueMessage =
       readonly epoch: number
       readonly notification: QueuedNotification
     }
-  /** Mail waits that could not be sent: nothing more comes until it is opened again. */
+  /** Notifications could not be sent. Nothing more follows until the queue is reopened. */
   | { readonly kind: 'mail-behind'; readonly reading: number }
-  /** Another reading of the session has taken its place. */
+  /** Another reader of the session has taken over. */
   | { readonly kind: 'mail-displaced'; readonly reading: number }
-  /** `arrived`: up to which mail; null: nothing was told. */
+  /** `arrived` is the `seq` of the last notification received, or null if no position arrived. */
   | { readonly kind: 'mail-close'; readonly reading: number; readonly arrived: number | null }
 
 export function encodeQueueMessage(message: QueueMessage): { type: number; payload: Uint8Array } {

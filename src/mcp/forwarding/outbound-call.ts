@@ -4,19 +4,19 @@ import type { JsonText } from '../../std/json-text.ts'
 import type { CallId, NodeId } from '../../model/ids.ts'
 import { callWindowChars } from '../../net/wire/limits.ts'
 
-/** A call that a peer performs for this node, from this node's question on until its caller has an outcome. */
+/** A call forwarded to a peer, from its first frame until the caller has an outcome. */
 export class OutboundCall implements Flow {
   readonly node: NodeId
   readonly request: CallRequest
   readonly caller: Caller
   readonly #owner: OutboundCallOwner
   readonly #resolve: (outcome: Outcome) => void
-  #heardSeq: number
+  #receivedSeq: number
   #isSettled = false
   #isHeld = false
-  /** Characters of messages since it was asked for last, and how many of them its node knows to be taken. */
-  #heardChars = 0
-  #saidChars = 0
+  /** Event characters received since the last start or resume, and how many of them were acknowledged. */
+  #receivedChars = 0
+  #ackedChars = 0
 
   constructor(
     { node, request, caller }: Pick<OutboundCall, 'node' | 'request' | 'caller'>,
@@ -28,19 +28,19 @@ export class OutboundCall implements Flow {
     this.caller = caller
     this.#owner = owner
     this.#resolve = resolve
-    this.#heardSeq = request.after
+    this.#receivedSeq = request.after
   }
 
   get isSettled(): boolean {
     return this.#isSettled
   }
 
-  /** What is left of it at its node; null: nobody can come back for it. */
+  /** The reference for resuming the call at its current position, or null if it cannot be resumed. */
   get rest(): CallRef | null {
-    return this.request.ref && { ...this.request.ref, after: this.#heardSeq }
+    return this.request.ref && { ...this.request.ref, after: this.#receivedSeq }
   }
 
-  /** Follows what becomes of its caller. */
+  /** Subscribes to the caller's signals. */
   watch(): void {
     const { cancelled, left } = this.caller
     if (left?.aborted === true) return this.#leave()
@@ -49,10 +49,10 @@ export class OutboundCall implements Flow {
   }
 
   onEvent(event: CallEvent): void {
-    this.#heardSeq = event.seq
-    this.#heardChars += event.message.length
+    this.#receivedSeq = event.seq
+    this.#receivedChars += event.message.length
     this.caller.onEvent(event, this)
-    this.#sayRead()
+    this.#acknowledge()
   }
 
   hold(): void {
@@ -61,16 +61,16 @@ export class OutboundCall implements Flow {
 
   release(): void {
     this.#isHeld = false
-    this.#sayRead()
+    this.#acknowledge()
   }
 
-  /** Its node has been asked for the rest, under the same id. */
-  askedAgain(): void {
-    this.#heardChars = 0
-    this.#saidChars = 0
+  /** Resets the flow control window after the call was resumed under the same id. */
+  resetWindow(): void {
+    this.#receivedChars = 0
+    this.#ackedChars = 0
   }
 
-  /** `params`: what its client said; null: nothing. */
+  /** `params` are those of the client's cancellation, or null. */
   cancel(params: JsonText | null): void {
     this.#owner.cancelled(this, params)
     this.settle({ kind: 'cancelled' })
@@ -84,10 +84,10 @@ export class OutboundCall implements Flow {
     this.#resolve(outcome)
   }
 
-  #sayRead(): void {
-    if (this.#isHeld || this.#isSettled || this.#heardChars - this.#saidChars < callWindowChars / 2) return
-    this.#saidChars = this.#heardChars
-    this.#owner.read(this, this.#heardChars)
+  #acknowledge(): void {
+    if (this.#isHeld || this.#isSettled || this.#receivedChars - this.#ackedChars < callWindowChars / 2) return
+    this.#ackedChars = this.#receivedChars
+    this.#owner.read(this, this.#receivedChars)
   }
 
   readonly #cancel = (): void => this.cancel(cancellationOf(this.caller.cancelled))
@@ -99,21 +99,21 @@ export class OutboundCall implements Flow {
 }
 
 export type CallRequest = {
-  /** Of its frames. */
+  /** The id in the call's frames. */
   readonly id: CallId
   readonly what: string
-  /** Null: it can not be resumed. */
+  /** Null if the call cannot be resumed. */
   readonly ref: Omit<CallRef, 'after'> | null
-  /** Null: of a call that is resumed, which its own node finds by it. */
+  /** Null without a session, and for a resumed call, whose executing node matches cancellations itself. */
   readonly requestId: JsonText | null
   readonly after: number
 }
 
 export type OutboundCallOwner = {
-  /** Its caller does not want it any more. */
+  /** The caller cancelled the call. */
   cancelled(call: OutboundCall, params: JsonText | null): void
   left(call: OutboundCall): void
-  /** Its caller has taken so much of it, and takes more. */
+  /** The caller has consumed `chars` event characters and is ready for more. */
   read(call: OutboundCall, chars: number): void
   settled(call: OutboundCall): void
 }

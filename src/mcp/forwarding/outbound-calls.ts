@@ -13,19 +13,19 @@ import { LinkWaits } from './link-waits.ts'
 import type { LinkWaitsOptions } from './link-waits.ts'
 
 /**
- * Calls that peers perform for this node. A call is started once; its events arrive in order, each once, and before its
- * outcome; nothing follows the outcome. What provably did not leave is `not-sent`. A call whose link breaks is resumed when the
- * link is there again soon, if it can be; else its outcome is `unknown`. One that is cancelled meanwhile is cancelled there
- * when the link is there again. Never starts a call twice and never routes.
+ * The calls that this node forwards to peers. A call is started at most once. Its events arrive exactly once, in order,
+ * and before its outcome. A call that provably never left is `not-sent`. If the link breaks, a resumable call continues
+ * when it reconnects soon enough, and any other ends as `unknown`. A cancellation during the outage is delivered after
+ * the reconnect. This class never routes.
  */
 export class OutboundCalls implements Peers {
   readonly #options: OutboundCallsOptions
-  readonly #asked = new Map<NodeId, InFlightCalls<OutboundCall>>()
-  /** Those that wait for the link to their node. */
-  readonly #away = new Set<OutboundCall>()
+  readonly #byPeer = new Map<NodeId, InFlightCalls<OutboundCall>>()
+  /** Calls that wait for their link to reconnect. */
+  readonly #disconnected = new Set<OutboundCall>()
   readonly #links: LinkWaits
   #resumed = 0
-  /** Cancellations that wait for a link: at most `lateCancelsMax`. */
+  /** The number of cancellations that wait for a link. At most `lateCancelsMax`. */
   #lateCancels = 0
 
   constructor(options: OutboundCallsOptions) {
@@ -37,52 +37,52 @@ export class OutboundCalls implements Peers {
     if (caller.cancelled.aborted) return Promise.resolve({ kind: 'cancelled' })
     const { id, method, server, origin } = call
     const request: CallRequest = { id, what: `${method} on ${server}`, ref: null, requestId: null, after: 0 }
-    const asking =
+    const sent =
       origin === null ? request : { ...request, ref: { id, session: origin.session }, requestId: origin.requestId }
     const frame = encodeCallMessage({ kind: 'call-start', call })
-    const refused = this.#refusal(node, asking, frame)
+    const refused = this.#refusal(node, sent, frame)
     if (refused !== null) return Promise.resolve({ kind: 'not-sent', error: refused })
-    return this.#ask(node, asking, { caller, bytes: frame.payload.length })
+    return this.#track(node, sent, { caller, bytes: frame.payload.length })
   }
 
-  /** Of a call that may have been done nothing says that it was not: what can not be asked for is `unknown`. */
+  /** The call may have been executed, so a failure to resume it is `unknown` and never `not-sent`. */
   async resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome> {
     if (!this.#options.sender.isOpen(node)) await this.#links.wait(node, caller)
     if (caller.cancelled.aborted) return { kind: 'cancelled' }
     if (caller.left?.aborted === true) return { kind: 'left' }
     const id = this.#nextResumption()
     const { session, after } = ref
-    const asking: CallRequest = { id, what: `call ${ref.id}`, ref: { id: ref.id, session }, requestId: null, after }
+    const sent: CallRequest = { id, what: `call ${ref.id}`, ref: { id: ref.id, session }, requestId: null, after }
     const frame = encodeCallMessage({ kind: 'call-resume', id, ref })
-    const refused = this.#refusal(node, asking, frame)
-    if (refused === null) return this.#ask(node, asking, { caller, bytes: frame.payload.length })
-    return unknown(`${asking.what} may have run, but node ${node} is unreachable`, refused)
+    const refused = this.#refusal(node, sent, frame)
+    if (refused === null) return this.#track(node, sent, { caller, bytes: frame.payload.length })
+    return unknown(`${sent.what} may have run, but node ${node} is unreachable`, refused)
   }
 
-  /** The client does not want that request any more, on whichever node it says so. */
+  /** Cancels the calls of a request. The client may have sent its cancellation to any node. */
   cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
-    const all = [...this.#away, ...[...this.#asked.values()].flatMap((asked) => asked.all())]
+    const all = [...this.#disconnected, ...[...this.#byPeer.values()].flatMap((outbound) => outbound.all())]
     for (const each of all)
       if (each.request.requestId === requestId && each.request.ref?.session === session) each.cancel(params)
   }
 
-  /** False: nobody waits for that. */
+  /** Returns false if nobody waits for the call. */
   receive(peer: NodeId, message: CallMessage & { kind: 'call-event' | 'call-behind' | 'call-end' }): boolean {
-    const asked = this.#asked.get(peer)?.get(message.id)
-    if (asked === undefined) return false
-    if (message.kind === 'call-end') asked.settle(message.outcome)
-    else if (message.kind === 'call-event') asked.onEvent(message.event)
-    else if (asked.rest !== null) {
-      this.#options.sender.send(peer, encodeCallMessage({ kind: 'call-resume', id: message.id, ref: asked.rest }))
-      asked.askedAgain()
+    const outbound = this.#byPeer.get(peer)?.get(message.id)
+    if (outbound === undefined) return false
+    if (message.kind === 'call-end') outbound.settle(message.outcome)
+    else if (message.kind === 'call-event') outbound.onEvent(message.event)
+    else if (outbound.rest !== null) {
+      this.#options.sender.send(peer, encodeCallMessage({ kind: 'call-resume', id: message.id, ref: outbound.rest }))
+      outbound.resetWindow()
     }
     return true
   }
 
-  /** The call is over, but how can not be read: waiting longer would tell nothing more. */
+  /** Ends a call whose outcome could not be decoded. No further frame will arrive for it. */
   endUnreadable(peer: NodeId, id: CallId): void {
-    const asked = this.#asked.get(peer)?.get(id)
-    asked?.settle(unknown(`${asked.request.what}: cannot decode the response from node ${peer}`))
+    const outbound = this.#byPeer.get(peer)?.get(id)
+    outbound?.settle(unknown(`${outbound.request.what}: cannot decode the response from node ${peer}`))
   }
 
   peerOpened(peer: NodeId): void {
@@ -90,35 +90,35 @@ export class OutboundCalls implements Peers {
   }
 
   peerClosed(peer: NodeId): void {
-    const asked = this.#asked.get(peer)
-    this.#asked.delete(peer)
-    for (const each of asked?.all() ?? []) void this.#goOn(peer, each)
+    const outbound = this.#byPeer.get(peer)
+    this.#byPeer.delete(peer)
+    for (const each of outbound?.all() ?? []) void this.#resumeAfterDisconnect(peer, each)
   }
 
-  /** Nobody waits for a link any more. */
+  /** Ends all waits for links. */
   stop(): void {
     this.#links.stop()
   }
 
-  /** The link broke while the call was there. */
-  async #goOn(node: NodeId, each: OutboundCall): Promise<void> {
+  /** Resumes a call whose link broke, or ends it as `unknown`. */
+  async #resumeAfterDisconnect(node: NodeId, each: OutboundCall): Promise<void> {
     const { request, caller } = each
     const { id, what, ref } = request
     const broke = `${what}: the link to node ${node} broke while the call was in flight`
     if (ref === null) return each.settle(unknown(broke))
-    this.#away.add(each)
+    this.#disconnected.add(each)
     await this.#links.wait(node, caller)
-    this.#away.delete(each)
+    this.#disconnected.delete(each)
     const { rest, isSettled } = each
     if (isSettled || rest === null) return undefined
     const frame = encodeCallMessage({ kind: 'call-resume', id, ref: rest })
     const refused = this.#refusal(node, request, frame)
     if (refused !== null) return each.settle(unknown(broke, refused))
-    each.askedAgain()
-    return this.#underWay(node).add(id, each, frame.payload.length)
+    each.resetWindow()
+    return this.#inFlight(node).add(id, each, frame.payload.length)
   }
 
-  /** What goes on at the node without its caller ends as soon as the link is there again. */
+  /** Cancels a detached call on its node as soon as the link reconnects. */
   async #cancelLater(node: NodeId, ref: CallRef, params: JsonText | null): Promise<void> {
     if (this.#lateCancels >= lateCancelsMax) return
     this.#lateCancels += 1
@@ -130,13 +130,13 @@ export class OutboundCalls implements Peers {
     sender.send(node, encodeCallMessage({ kind: 'call-cancel', id, params }))
   }
 
-  /** A name of its own, as frames of the one that is taken over may still be on their way. */
+  /** A resumption needs its own id, because frames for the previous caller may still be in transit. */
   #nextResumption(): CallId {
     this.#resumed += 1
     return `resume.${this.#resumed}` as CallId
   }
 
-  /** Null: the question has left this node. */
+  /** Sends the frame. Returns null on success, and otherwise the reason why it was not sent. */
   #refusal(node: NodeId, { id, what }: CallRequest, frame: EncodedFrame): OperatingError | null {
     const { sender } = this.#options
     const doing = `cannot send ${what} to node ${node}`
@@ -144,12 +144,12 @@ export class OutboundCalls implements Peers {
     if (!sender.isOpen(node)) {
       return new OperatingError('server-unavailable', `${doing}: not connected`, { retry: 'elsewhere' })
     }
-    const asked = this.#asked.get(node)
-    const limit = asked?.limitReached(length) ?? null
+    const outbound = this.#byPeer.get(node)
+    const limit = outbound?.limitReached(length) ?? null
     if (limit !== null) {
       return new OperatingError('overloaded', `${doing}: ${limit} are already in flight`, { retry: 'elsewhere' })
     }
-    if (asked?.get(id) !== undefined) return new OperatingError('internal', `${doing}: call ${id} is already in flight`)
+    if (outbound?.get(id) !== undefined) return new OperatingError('internal', `${doing}: call ${id} is already in flight`)
     if (length > sender.payloadBytesMax) {
       const message = `${doing}: ${length} bytes exceed the frame limit of ${sender.payloadBytesMax}`
       return new OperatingError('too-large', message)
@@ -158,10 +158,10 @@ export class OutboundCalls implements Peers {
     return new OperatingError('overloaded', `${doing}: the send buffer is full`, { retry: 'elsewhere' })
   }
 
-  #ask(node: NodeId, request: CallRequest, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
+  #track(node: NodeId, request: CallRequest, { caller, bytes }: { caller: Caller; bytes: number }): Promise<Outcome> {
     return new Promise((resolve) => {
       const each = new OutboundCall({ node, request, caller }, this.#owner, resolve)
-      this.#underWay(node).add(request.id, each, bytes)
+      this.#inFlight(node).add(request.id, each, bytes)
       each.watch()
     })
   }
@@ -170,30 +170,30 @@ export class OutboundCalls implements Peers {
     cancelled: (each, params) => {
       const { sender } = this.#options
       const { node, request, rest } = each
-      if (sender.isOpen(node) && !this.#away.has(each))
+      if (sender.isOpen(node) && !this.#disconnected.has(each))
         sender.send(node, encodeCallMessage({ kind: 'call-cancel', id: request.id, params }))
       else if (rest !== null) void this.#cancelLater(node, rest, params)
     },
     left: ({ node, request: { id } }) => this.#options.sender.send(node, encodeCallMessage({ kind: 'call-leave', id })),
     read: ({ node, request: { id } }, chars) =>
       this.#options.sender.send(node, encodeCallMessage({ kind: 'call-read', id, chars })),
-    settled: ({ node, request: { id } }) => this.#asked.get(node)?.delete(id),
+    settled: ({ node, request: { id } }) => this.#byPeer.get(node)?.delete(id),
   }
 
-  #underWay(node: NodeId): InFlightCalls<OutboundCall> {
-    const known = this.#asked.get(node)
+  #inFlight(node: NodeId): InFlightCalls<OutboundCall> {
+    const known = this.#byPeer.get(node)
     if (known !== undefined) return known
     const made = new InFlightCalls<OutboundCall>(this.#options)
-    this.#asked.set(node, made)
+    this.#byPeer.set(node, made)
     return made
   }
 }
 
 export type OutboundCallsOptions = CallLimits & LinkWaitsOptions & { readonly sender: LaneSender }
 
-/** Beyond it, a call that was cancelled goes on to its end. */
+/** Beyond this, a cancellation is dropped and its call runs to completion. */
 const lateCancelsMax = 1024
-/** So long a cancellation waits for the link. */
+/** How long a cancellation waits for the link. */
 const lateCancelMs = 60_000
 
 function unknown(message: string, cause?: OperatingError): Outcome {

@@ -10,9 +10,9 @@ import { gossipLane } from '../../cluster/gossip-driver/gossip-links.ts'
 import { callsLane } from '../../net/peers/lane-sender.ts'
 
 /**
- * The main thread's links to the other nodes: keeps dialling the lane `calls` of the addresses of the configuration and of
- * the member directory, hands frames to the calls and to gossip, which dials its lane itself, and tells who comes and goes.
- * Who belongs to the cluster is not decided here.
+ * The main thread's links to other nodes. It keeps dialling the `calls` lane at the configured addresses and those in
+ * the member directory, passes frames to the calls lane or to gossip, and reports connects and disconnects. Gossip
+ * dials its own lane. Cluster membership is not decided here.
  */
 export class PeerLinks {
   readonly #options: PeerLinksOptions
@@ -25,7 +25,7 @@ export class PeerLinks {
     this.#join = new Set(options.join)
   }
 
-  /** Listens and starts to dial; resolves to the bound address. Error: `listen-failed`. */
+  /** Starts listening and dialling, and resolves with the bound address. Rejects with `listen-failed`. */
   async open(events: PeerLinksEvents): Promise<Address> {
     const { transport, calls, log } = this.#options
     const bound = await transport.open({
@@ -64,7 +64,7 @@ export class PeerLinks {
     return bound
   }
 
-  /** The peer addresses of all members. An address that is listed no more is not dialled again; its link stays. */
+  /** Sets the peer addresses of all members. A removed address is no longer redialled, but its link stays open. */
   setDirectory(addresses: readonly string[]): void {
     const before = this.#directory
     this.#directory = new Set(addresses)
@@ -75,7 +75,7 @@ export class PeerLinks {
     }
   }
 
-  /** Whether a call to the node could leave now. */
+  /** Whether a call could be sent to the node now. */
   reachable(node: NodeId): boolean {
     return this.#options.transport.isOpen(node, callsLane)
   }
@@ -88,7 +88,7 @@ export class PeerLinks {
 }
 
 export type PeerLinksOptions = {
-  /** With the lanes of the peer listener (wire/limits, peerLanes). */
+  /** Must carry the lanes of the peer listener (`peerLanes` in `net/wire/limits.ts`). */
   readonly transport: Transport
   readonly calls: CallsLane
   /** HOST:PORT of peer listeners, from the configuration. */
@@ -98,16 +98,16 @@ export type PeerLinksOptions = {
 
 export type PeerLinksEvents = {
   readonly gossip: Pick<GossipDriver, 'opened' | 'closed' | 'frame' | 'gone'>
-  /** The lane `calls`, as `closed` too. `hello.addresses.raft` is what consensus wants to know. */
+  /** This and `closed` refer to the `calls` lane. Consensus needs `hello.addresses.raft`. */
   opened(hello: PeerHello): void
   closed(node: NodeId): void
-  /** The peer has proven the secret but speaks no common version of the wire. */
+  /** The peer is authenticated but shares no wire version with this node. */
   incompatible(peer: NodeId, error: OperatingError): void
-  /** This node must not go on: another live process has its id, or it came back without its data. */
+  /** This node must stop: another live process has its id, or it restarted without its data. */
   failed(error: OperatingError): void
 }
 
-/** What to do about a refusal, for the log. */
+/** The advice logged with each kind of refusal. */
 const advice: Partial<Record<ErrorCode, string>> = {
   'wrong-secret': 'give every node the same cluster.secret',
   'wrong-cluster': 'check cluster.name and cluster.join; a data directory belongs to one cluster only',

@@ -4,14 +4,14 @@ import type { NodeId } from '../../model/ids.ts'
 import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
 
 /**
- * What clients say for nodes to which there is no link: it waits for the next one, in the order in which it was said, for a
- * minute. A node that returns as another process gets nothing of it.
+ * Holds control messages for disconnected peers, in order, for up to a minute. A peer that returns with a different
+ * generation gets none of them.
  */
 export class PendingControlMessages {
   readonly #options: PendingControlMessagesOptions
-  /** The nodes to which a link was lost lately, with the generation of the process that it led to. */
+  /** Recently disconnected peers and their generations. */
   readonly #lost: FadingMap<NodeId, number>
-  /** In the order of their coming. */
+  /** In arrival order. */
   #pending: PendingMessage[] = []
   #bytes = 0
 
@@ -20,7 +20,7 @@ export class PendingControlMessages {
     this.#lost = new FadingMap({ clock: options.clock, max: nodesMax, keptMs })
   }
 
-  /** Those that may return. */
+  /** The peers that may reconnect. */
   nodes(): readonly NodeId[] {
     return [...this.#lost.entries()].map(([node]) => node)
   }
@@ -29,7 +29,7 @@ export class PendingControlMessages {
     this.#lost.set(node, generation)
   }
 
-  /** `generation`: of the process that it is for, where its link is not lost yet but closes. */
+  /** Pass the peer's `generation` if its link is closing but has not been reported as lost yet. */
   add(node: NodeId, frame: EncodedFrame, generation = this.#lost.get(node) ?? null): void {
     const untilMs = this.#options.clock.monotonic() + keptMs
     this.#pending.push({ node, generation, frame, untilMs })
@@ -37,7 +37,7 @@ export class PendingControlMessages {
     while (this.#pending.length > messagesMax || this.#bytes > bytesMax) this.#drop(this.#pending.shift())
   }
 
-  /** There is a link to the node again: what was said for that process of it. */
+  /** Returns the frames for a reconnected peer. Drops those that have expired or were for another generation. */
   returned(node: NodeId, generation: number): readonly EncodedFrame[] {
     const nowMs = this.#options.clock.monotonic()
     const isFor = (message: PendingMessage): boolean =>
@@ -61,19 +61,19 @@ export class PendingControlMessages {
 
 export type PendingControlMessagesOptions = {
   readonly clock: Pick<Clock, 'monotonic'>
-  /** It will never arrive. */
+  /** Called for a frame that will never be delivered. */
   dropped(node: NodeId, frame: EncodedFrame): void
 }
 
 type PendingMessage = {
   readonly node: NodeId
-  /** Of the process that it is for; null: there was no link to the node yet. */
+  /** The target's generation, or null if there has been no link to the node. */
   readonly generation: number | null
   readonly frame: EncodedFrame
   readonly untilMs: number
 }
 
-/** Of all nodes together; beyond them, the oldest is dropped. */
+/** Limits for all peers together. Beyond them, the oldest message is dropped. */
 const messagesMax = 1024
 const bytesMax = 4 * 1024 * 1024
 const keptMs = 60_000

@@ -6,7 +6,7 @@ import { emptyObject, metaKeys, objectAt, withEnvelope, withMeta } from '../../p
 import { ownId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { LinkFailure, RequestTransport } from '../connection/link.ts'
 
-/** The requests that a link makes by itself to a modern server: discovery and listen streams. */
+/** The requests that a link itself sends to a modern server: discovery and listen streams. */
 export class InternalRequests {
   readonly #transport: RequestTransport
   readonly #clientInfo: JsonText

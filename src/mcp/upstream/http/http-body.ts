@@ -40,7 +40,7 @@ function jsonBody({ bytesMax, message }: BodyOptions): Body {
   }
 }
 
-/** Without the byte order mark that some servers begin it with. */
+/** Strips the byte order mark that some servers send. */
 export function textOf(body: Pieces): string {
   const text = body.take().toString('utf8')
   return text.startsWith('\uFEFF') ? text.slice(1) : text
@@ -53,10 +53,10 @@ function eventBody({ bytesMax, message, other, id: identify, retry }: BodyOption
     maxBufferSize: bytesMax,
     onRetry: retry,
     onEvent: ({ event, data, id }) => {
-      // The parser bounds only what it has to hold: an event within one chunk is none of it.
+      // The parser limits only what it buffers, which excludes an event that fits in one chunk.
       if (data.length > bytesMax) isTooLong = true
       else if (event !== undefined && event !== 'message') other(event, data)
-      // The event that only carries an id to resume from has no data.
+      // A priming event has only an id and no data.
       else if (data !== '') message(data)
       if (id !== undefined && id !== '' && !isTooLong) identify(id)
     },

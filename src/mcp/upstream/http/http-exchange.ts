@@ -11,9 +11,9 @@ import { describeError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 
 /**
- * One HTTP request and its answer, read as the messages in it: one JSON body, or the events of a stream. Says exactly once
- * how it ended, and whether any byte of the request can have left this node. What a broken stream can be resumed from is
- * kept; doing so is left to others.
+ * One HTTP request and its response, read as JSON-RPC messages from a JSON body or an event stream. The exchange
+ * reports its end exactly once, including whether any byte of the request may have been sent. It records the last event
+ * id, but resuming is up to its owner.
  */
 export type ExchangeRequest = {
   readonly target: ExchangeTarget
@@ -40,10 +40,10 @@ export type HttpRefusal = {
 }
 
 export type ExchangeEvents = {
-  /** The head of a 2xx answer is here. */
+  /** The headers of a 2xx response have arrived. */
   accepted(headers: IncomingHttpHeaders): void
   message(text: string): void
-  /** An event of another kind than `message`. */
+  /** An SSE event whose type is not `message`. */
   other?(kind: string, data: string): void
   ended(end: ExchangeEnd): void
 }
@@ -51,7 +51,7 @@ export type ExchangeEvents = {
 export type ExchangeEnd =
   | { readonly kind: 'done' }
   | HttpRefusal
-  /** One clause without secrets. */
+  /** `reason` is one clause, without secrets. */
   | { readonly kind: 'not-sent' | 'broken' | 'too-large'; readonly reason: string }
 
 type Controller = Parameters<NonNullable<Dispatcher.DispatchHandler['onRequestStart']>>[0]
@@ -78,7 +78,7 @@ export class HttpExchange {
     this.#events = events
   }
 
-  /** Bytes of it may have left; before that it can still be taken back. */
+  /** Whether any byte may have been sent. Until then, the request can be withdrawn. */
   get isSent(): boolean {
     return this.#controller !== null
   }
@@ -91,17 +91,17 @@ export class HttpExchange {
     return this.#status
   }
 
-  /** Nothing more comes; where its body is one message, it is told now. */
+  /** Whether the response has been received completely. For a JSON body, this is set just before its message fires. */
   get isWhole(): boolean {
     return this.#isWhole
   }
 
-  /** Of the last event that had an id: what the stream can be resumed from. */
+  /** The id from which the stream can be resumed. */
   get lastEventId(): string | null {
     return this.#lastEventId
   }
 
-  /** The server's own word about when to come back. */
+  /** The reconnection delay from the stream's `retry` field. */
   get retryMs(): number | null {
     return this.#retryMs
   }
@@ -195,15 +195,15 @@ export class HttpExchange {
     else this.#end({ kind: 'not-sent', reason: `the proxy returned HTTP status ${proxyStatus}` })
   }
 
-  /** Reads no more of the answer until told otherwise, but for what has come already. */
+  /** Pauses or resumes reading the response. Data that has already arrived is still delivered. */
   setHeld(isHeld: boolean): void {
     this.#isHeld = isHeld
     if (isHeld) this.#controller?.pause()
-    // Not within the turn of another answer: undici has one parser for all.
+    // Never resume from within another response's callback, because undici shares one parser.
     else queueMicrotask(() => this.#isHeld || this.#controller?.resume())
   }
 
-  /** Closes our side. No event follows. */
+  /** Closes the exchange. No event follows. */
   abort(): void {
     this.#hasEnded = true
     this.#decompressor?.destroy()
@@ -302,7 +302,7 @@ function proxyStatusOf({ message }: Error): string | undefined {
   return /^Proxy [\w ]+ \((\d{3})\)/.exec(message)?.[1]
 }
 
-/** The cause by its code: messages of network errors name addresses, and those may hold credentials. */
+/** Uses the error code, because network error messages quote addresses, which may hold credentials. */
 function nameOf(error: Error): string {
   const code = (error as NodeJS.ErrnoException).code
   return typeof code === 'string' ? code : error.name

@@ -14,9 +14,9 @@ import { firstValue } from './http-body.ts'
 import { confirmsLostSession, isErrorFor, suggestsLostSession, wasRejectedUnread } from './http-session-loss.ts'
 
 /**
- * One Streamable HTTP session: every message is a POST of its own, every request has a stream of its own, and one GET
- * stream brings what belongs to no request. A stream that ends without its answer fails its request at once, unless the
- * server said from what it can be resumed. Configured headers and URLs are never logged.
+ * One Streamable HTTP session. Each message is a POST, each request has its own response stream, and one GET stream
+ * carries messages that belong to no request. If a stream ends without a response, its request fails immediately,
+ * unless the server sent an event id to resume from. Configured headers and URLs are never logged.
  */
 const sessionIdPattern = /^[\x20-\x7e]{1,1024}$/
 
@@ -26,7 +26,7 @@ export class HttpLink implements Link {
   readonly #server: HttpServer
   readonly #events: LinkEvents
   readonly #requests = new ChurningMap<number, HttpRequest>()
-  /** All that is no awaited request, with what its end settles. */
+  /** Exchanges other than awaited requests, each with the callback that releases its waiter. */
   readonly #others = new Map<HttpExchange | HttpRequest, () => void>()
   /** Answered requests whose stream is still open. */
   readonly #lingering = new Map<number, Timer>()
@@ -38,7 +38,7 @@ export class HttpLink implements Link {
   #protocolVersion: string | null = null
   #cancels = 0
   #hasListened = false
-  /** What the GET stream can be resumed from. */
+  /** The event id from which the GET stream can be resumed. */
   #heardId: string | null = null
   #hasEnded = false
   #isForgotten = false
@@ -116,7 +116,7 @@ export class HttpLink implements Link {
       this.#others.delete(request)
       request.abort()
     }
-    // Requests and cancels travel on different connections: the cancel must not overtake its request.
+    // A request and its cancellation use different connections, and the cancellation must not arrive first.
     if (request.hasHead) void cancel()
     else this.#after(this.#options.limits.cancelDelayMs, () => void cancel())
     return 'sent'
@@ -131,7 +131,7 @@ export class HttpLink implements Link {
     if (request === undefined) return
     request.answered()
     if (request.isWhole) return this.#forget(id)
-    // Servers close the stream after the answer; one that does not is not waited for.
+    // Servers should close the stream after the response. Abort it if they do not.
     const timer = this.#options.clock.after(this.#options.limits.lingerMs, () => {
       request.abort()
       this.#forget(id)
@@ -159,7 +159,7 @@ export class HttpLink implements Link {
       {
         accepted: () => {
           openedAt = clock.monotonic()
-          // Not all that give ids keep what is behind them.
+          // Not every server that sends event ids replays missed events.
           if (this.#hasListened) this.#events.missed()
           this.#hasListened = true
           settle()
@@ -171,7 +171,7 @@ export class HttpLink implements Link {
         ended: (end) => {
           this.#others.delete(exchange)
           settle()
-          // Some servers end it as soon as it is there, every time.
+          // Reset only after a long-lived stream, because some servers always close it immediately.
           if (clock.monotonic() - openedAt >= limits.restartDelayMaxMs) this.#listenBackoff.reset()
           this.#heardId = end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
           this.#listenAgain(end, { retryMs: exchange.retryMs, wasResumed: after !== null })
@@ -211,9 +211,9 @@ export class HttpLink implements Link {
       return
     }
     if (end.kind === 'refused') {
-      // Servers without such a stream may say 404 to every GET.
+      // Servers without a GET stream may return 404 for every GET.
       if (this.#isDoubtful(end)) void this.#checkSession()
-      // 405 and the like: the server has no such stream, unless it only could not go on with the one before.
+      // A status such as 405 means that there is no GET stream, unless only the resumption was refused.
       this.#lacksStream = !isPassing(end.status) && !wasResumed
       if (this.#lacksStream) return
     }
@@ -222,7 +222,7 @@ export class HttpLink implements Link {
     this.#after(asked || this.#listenBackoff.next(), () => void this.listen())
   }
 
-  /** One message that nobody waits for an answer to; ends in any case within its time (null). */
+  /** Sends a message that has no JSON-RPC response. Resolves with null on timeout or close. */
   #perform(request: { method: 'POST' | 'DELETE'; body?: string; timeoutMs?: number }): Promise<ExchangeEnd | null> {
     return new Promise((resolve) => {
       const settle = (end: ExchangeEnd | null): void => {
@@ -250,7 +250,7 @@ export class HttpLink implements Link {
 
   #exchange({ method, body, after, pool }: Message, events: ExchangeEvents): HttpExchange {
     const headers: Record<string, string> = {}
-    // In UTF-8, as event streams are; a header's characters are bytes.
+    // Event ids are UTF-8, but header strings are sent as one byte per character.
     if (after !== undefined) headers['last-event-id'] = Buffer.from(after).toString('latin1')
     if (this.#sessionId !== null) headers['mcp-session-id'] = this.#sessionId
     if (this.#protocolVersion !== null) headers['mcp-protocol-version'] = this.#protocolVersion
@@ -330,8 +330,7 @@ export class HttpLink implements Link {
       this.#end(sessionLost)
       return { kind: 'session-lost' }
     }
-    // A 5xx may come after the work, from the server or from what stands before it; so may a redirect that does not ask
-    // for the same request again.
+    // A 5xx from the server or a proxy may follow execution. So may a redirect that does not ask to repeat the request.
     if ((end.status >= 400 && end.status < 500) || end.status === 307 || end.status === 308)
       return this.#server.refusal(end)
     return unknownOutcome(this.#options.server.name, `answered with ${describeStatus(end.status)}`)
@@ -369,7 +368,7 @@ export class HttpLink implements Link {
 type Message = {
   readonly method: 'POST' | 'GET' | 'DELETE'
   readonly body?: string
-  /** The id of the event behind which a stream goes on. */
+  /** The id of the event after which the stream resumes. */
   readonly after?: string
   readonly pool?: 'calls' | 'streams'
 }
@@ -379,7 +378,7 @@ function whyNot(end: ExchangeEnd): string {
   return `could not be resumed (${end.kind === 'refused' ? `HTTP status ${end.status}` : end.reason})`
 }
 
-/** Its id is no number, so that it is none of a request. */
+/** A string id cannot collide with the numeric ids of requests. */
 const sessionCheck = `{"jsonrpc":"2.0","id":"session-check","method":"ping"}`
 
 const sessionLost: LinkEnd = { kind: 'session-lost', reason: 'no longer recognizes the session' }

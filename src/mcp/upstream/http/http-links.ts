@@ -6,7 +6,7 @@ import type { LinkSource } from '../connection/link.ts'
 import { SseLink } from './sse-link.ts'
 import { ModernHttpTransport } from '../eras/http-transport.ts'
 
-/** Links to one server over HTTP: of the transport that its configuration names, or that is found out with the first. */
+/** Opens links to an HTTP server, using the configured transport or the one that the first link detects. */
 export function httpLinks(options: HttpServerOptions): LinkSource {
   const { transport } = options.link
   const inference: Inference = { isSse: false }

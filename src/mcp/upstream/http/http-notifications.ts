@@ -4,23 +4,23 @@ import { isPassing } from './http-request.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
 /**
- * What is said to one HTTP server that it does not answer, each a POST of its own, so many at once. Notifications beyond are
- * dropped. Answers to what the server asked never are, since it waits for them: they wait for their turn and are tried
- * again, and a link that can not deliver them ends.
+ * Posts notifications and responses to one HTTP server with limited concurrency. Excess notifications are dropped.
+ * Responses never are, because the server waits for them: they are queued and retried, and the link ends if they cannot
+ * be delivered.
  */
 export type HttpNotificationsOptions = {
   readonly limits: UpstreamLimits
   readonly log: Log
-  /** Null: it did not end in time. */
+  /** Resolves with null on timeout. */
   readonly post: (text: string) => Promise<ExchangeEnd | null>
   readonly pause: (ms: number) => Promise<void>
-  /** The link is of no use to who asks. One clause. */
+  /** Ends the link, because a response cannot be delivered. `reason` is one clause. */
   readonly failed: (reason: string) => void
 }
 
 export class HttpNotifications {
   readonly #options: HttpNotificationsOptions
-  /** Answers. */
+  /** Queued responses. */
   #waiting: string[] = []
   #waitingBytes = 0
   #underWay = 0
@@ -78,13 +78,13 @@ export class HttpNotifications {
         this.#lost('did not receive the response to its request')
         break
       }
-      // A server that has it already does not know it any more: nothing is done twice.
+      // Retrying is safe: a server that already got the response no longer has the request pending.
       await pause(limits.resumeDelayMs)
     }
     this.#freed()
   }
 
-  /** Said here, too: a link that takes no calls any more does not end again. */
+  /** Also logs the loss, because a link that has already ended would not report it. */
   #lost(reason: string): void {
     this.#options.log.warn('upstream-answer-lost', { reason })
     this.#options.failed(reason)
@@ -101,6 +101,6 @@ export class HttpNotifications {
 
 function fateOf(end: ExchangeEnd | null): 'taken' | 'refused' | 'lost' {
   if (end?.kind === 'refused') return isPassing(end.status) ? 'lost' : 'refused'
-  // What a server says to an answer is not read, but only a server that took it says anything.
+  // The response body is ignored. Even an oversized one proves that the server accepted the message.
   return end?.kind === 'done' || end?.kind === 'too-large' ? 'taken' : 'lost'
 }

@@ -3,11 +3,11 @@ import type { ExchangeEnd, ExchangeEvents, HttpExchange } from './http-exchange.
 import type { UpstreamLimits } from '../limits.ts'
 
 /**
- * One request over Streamable HTTP, until its answer or its end: its POST, and, where the server gave events of it ids, the
- * streams that go on behind the last of them. A stream without ids that ends is the end at once.
+ * One request over Streamable HTTP: its POST, and the GET requests that resume its stream if the server sent event ids.
+ * A stream that ends without any id ends the request immediately.
  */
 export type HttpRequestOptions = {
-  /** The POST (null), or the GET that goes on behind an event; not started. */
+  /** Creates, but does not start, the POST (`after` is null) or the GET that resumes after an event. */
   exchange(after: string | null, events: ExchangeEvents): HttpExchange
   readonly clock: Clock
   readonly limits: UpstreamLimits
@@ -15,11 +15,11 @@ export type HttpRequestOptions = {
 
 export type HttpRequestEvents = {
   message(text: string): void
-  /** Once. */
+  /** Called once. */
   ended(end: RequestEnd): void
 }
 
-/** `not-resumed`: the request was taken and its stream ended too early; why no other stream brings the rest. */
+/** `not-resumed`: the server accepted the request, but its stream ended early. `why` says why resuming failed. */
 export type RequestEnd = ExchangeEnd | { readonly kind: 'not-resumed'; readonly why: ExchangeEnd }
 
 export class HttpRequest {
@@ -28,7 +28,7 @@ export class HttpRequest {
   #exchange: HttpExchange
   #lastEventId: string | null = null
   #retryMs: number | null = null
-  /** In a row, without a stream. */
+  /** Consecutive attempts that did not yield a stream. */
   #failures = 0
   #timer: Timer | null = null
   #isHeard = true
@@ -43,17 +43,17 @@ export class HttpRequest {
     this.#exchange = this.#open(null)
   }
 
-  /** Bytes of it may have left; before that it can still be taken back. */
+  /** Whether any byte may have been sent. Until then, the request can be withdrawn. */
   get isSent(): boolean {
     return this.#isResumed || this.#exchange.isSent
   }
 
-  /** The server has taken it. */
+  /** Whether the server has sent response headers. */
   get hasHead(): boolean {
     return this.#isResumed || this.#exchange.hasHead
   }
 
-  /** Its end follows in the same turn. */
+  /** Whether the response is complete, so that `ended` fires in the same turn. */
   get isWhole(): boolean {
     return this.#exchange.isWhole
   }
@@ -76,20 +76,20 @@ export class HttpRequest {
     this.#exchange.setHeld(isHeld)
   }
 
-  /** It has its answer: what its stream still says is heard, but nothing is resumed. */
+  /** Marks the request as answered. Its stream is still read, but no longer resumed. */
   answered(): void {
     this.#isAnswered = true
     this.#isWanted = false
   }
 
-  /** It was given up: neither. What is held goes on, as its server may have to end that before it takes the cancel. */
+  /** Stops delivering and resuming. Unpauses the stream, which the server may need to finish before it cancels. */
   ignore(): void {
     this.#isWanted = false
     this.#isHeard = false
     this.setHeld(false)
   }
 
-  /** As `ignore`, and closes our side. No event follows. */
+  /** Like `ignore`, but also closes the exchange. No event follows. */
   abort(): void {
     this.ignore()
     this.#timer?.cancel()
@@ -117,7 +117,7 @@ export class HttpRequest {
     const delayMs = Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, this.#retryMs ?? resumeDelayMs))
     this.#isResumed = true
     this.#timer = this.#options.clock.after(delayMs, () => {
-      // A waiting cancel still needs the request to be there, but not its stream.
+      // A pending cancellation still needs the request, but not its stream.
       if (!this.#isWanted) return
       this.#exchange = this.#open(this.#lastEventId)
       this.#exchange.setHeld(this.#isHeld)
@@ -126,12 +126,12 @@ export class HttpRequest {
   }
 }
 
-/** A message that is too large would be the next one again. Of refusals some are over later. */
+/** Resuming after an oversized message would only replay it. Transient statuses can be retried. */
 function isFinal(end: ExchangeEnd): boolean {
   return end.kind === 'too-large' || (end.kind === 'refused' && !isPassing(end.status))
 }
 
-/** Whether a refusal with that status may be over later. */
+/** Whether a request that failed with this status may succeed later. */
 export function isPassing(status: number): boolean {
   return status >= 500 || [408, 409, 425, 429].includes(status)
 }

@@ -18,8 +18,8 @@ import { differsBySlash, redirectTarget, type Redirect } from './http-redirect.t
 import type { TokenSource } from './token-source.ts'
 
 /**
- * How one server is reached over HTTP, by all links to it: its pools of connections and its configured headers, which are
- * never logged. Streams that stay open have a pool of their own, so that they take no call's place.
+ * The HTTP client that all links to one server share: its connection pools and its configured headers, which are never
+ * logged. Long-lived streams have a separate pool, so that they cannot starve calls.
  */
 export type HttpServerOptions = {
   readonly server: ConfiguredServer
@@ -39,7 +39,7 @@ export type HttpRequestHead = {
   readonly method: 'POST' | 'GET' | 'DELETE'
   readonly body: string | null
   readonly headers: Readonly<Record<string, string>>
-  /** Path and query, where it is not the configured URL's. */
+  /** Overrides the path and query of the configured URL. */
   readonly path?: string
   readonly pool: PoolName
   readonly cookies: SessionCookies
@@ -170,10 +170,10 @@ export function describeStatus(status: number): string {
   return `HTTP status ${status}${status < 400 ? ' (redirect not followed; set "url" to the final address)' : ''}`
 }
 
-/** Streams beside those of single sessions: the shared one, and those of links that are being replaced. */
+/** Streams besides the per-session ones: the shared stream, and those of links that are being replaced. */
 const sparesMax = 16
 
-/** What this side of the protocol says itself, or leaves to the HTTP client. */
+/** Headers that the transport or the HTTP client sets. Configured values for them are ignored. */
 const ownHeaders = new Set([
   'accept',
   'connection',

@@ -4,25 +4,24 @@ import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.
 import { SseLink } from './sse-link.ts'
 
 /**
- * A session with a server of which nobody knows whether it speaks Streamable HTTP or HTTP+SSE: initialize is posted, and
- * where that is refused as by a server that has no such thing, an event stream is asked for. What is found out is kept for
- * the links that follow, until it proves wrong.
+ * Detects whether a server speaks Streamable HTTP or HTTP+SSE. The link posts `initialize` and falls back to an event
+ * stream if the status is typical of an SSE server. Later links reuse the result until it proves wrong.
  */
 export type Inference = { isSse: boolean }
 
 export type InferredLinkOptions = HttpServerOptions & { readonly http: HttpServer; readonly inference: Inference }
 
-/** How servers of the older transport refuse a POST to their URL. */
+/** The statuses with which HTTP+SSE servers reject a POST to their URL. */
 const refusals: readonly (number | undefined)[] = [400, 404, 405]
 
 export class InferredLink implements Link {
   readonly #options: InferredLinkOptions
   readonly #events: LinkEvents
   #link: Link
-  /** Of the first request, until the handshake is done. */
+  /** The first request, retained until the handshake completes. */
   #initialize: { readonly id: number; readonly text: string } | null = null
   #isSettled = false
-  /** How the POST was refused, when the event stream is tried. */
+  /** The rejection of the POST. Set once the event stream is being tried. */
   #refusal: Refusal | null = null
 
   constructor(options: InferredLinkOptions, events: LinkEvents) {
@@ -87,7 +86,7 @@ export class InferredLink implements Link {
       message: (text, requestId) => this.#events.message(text, requestId),
       failed: (id, failure) => {
         if (this.#isOther(id, failure)) this.#trySse(failure)
-        // Who had something to say to the first may well speak Streamable HTTP.
+        // A server that answered the POST with a JSON-RPC error probably speaks Streamable HTTP.
         else
           this.#events.failed(id, !this.#isSettled && this.#refusal?.error.said !== undefined ? this.#refusal : failure)
       },
@@ -107,7 +106,7 @@ export class InferredLink implements Link {
   #trySse(refusal: Refusal): void {
     const initialize = this.#initialize
     this.#refusal = refusal
-    // It has no session, so nothing is said and nothing waited for.
+    // The link has no session, so closing it sends nothing and need not be awaited.
     void this.#link.close()
     this.#link = new SseLink(this.#options, this.#options.http, this.#watched())
     if (initialize !== null) this.#link.request(initialize.id, initialize.text)

@@ -8,9 +8,9 @@ import { mediaType } from './http-body.ts'
 import { SessionCookies } from './http-cookies.ts'
 
 /**
- * One session over HTTP+SSE, of revision 2024-11-05: one event stream brings everything, first of all the path to which
- * every message is posted. The session ends with its stream. Messages only go where the
- * stream came from. Configured headers and URLs are never logged.
+ * One HTTP+SSE session (revision 2024-11-05). A single event stream carries all server messages, starting with the
+ * endpoint to post to. The session ends with its stream. Messages are posted only to the stream's origin. Configured
+ * headers and URLs are never logged.
  */
 export class SseLink implements Link {
   readonly hasSession = true
@@ -19,15 +19,15 @@ export class SseLink implements Link {
   readonly #server: HttpServer
   readonly #events: LinkEvents
   readonly #stream: HttpExchange
-  /** Requests that have been sent and have no answer yet. */
+  /** Requests that were sent and have no response yet. */
   readonly #unanswered = new Set<number>()
-  /** Of requests, by their ids. */
+  /** The POSTs of requests, by request id. */
   readonly #posts = new Map<number, HttpExchange>()
-  /** Of all else, with what its end settles. */
+  /** All other POSTs, each with the callback that releases its waiter. */
   readonly #others = new Map<HttpExchange, () => void>()
   readonly #tells: HttpNotifications
   readonly #cookies = new SessionCookies()
-  /** Requests that wait for the endpoint, in their order. Before the handshake there is one. */
+  /** Requests that wait for the endpoint, in order. Before the handshake there is only one. */
   readonly #waiting = new Map<number, string>()
   readonly #timers = new Set<Timer>()
   #endpoint: string | null = null
@@ -58,7 +58,7 @@ export class SseLink implements Link {
         ended: (end) => this.#onStreamEnded(streamEndClause(end)),
       },
     )
-    // A request that can not be made ends at once: that is not to be told before whoever opens this link has it.
+    // Deferred, because a request can fail synchronously, and no event may fire before `open` returns.
     queueMicrotask(() => this.#stream.start())
   }
 
@@ -72,7 +72,7 @@ export class SseLink implements Link {
     if (!this.#hasEnded && this.#endpoint !== null) await this.#tells.notify(text)
   }
 
-  /** One whose stream is kept, though it takes no new request, still has open questions. */
+  /** An ended link that keeps its stream may still have pending server-initiated requests. */
   answer(text: string): void {
     if (this.#endpoint !== null) this.#tells.answer(text)
   }
@@ -100,19 +100,19 @@ export class SseLink implements Link {
       this.#others.delete(post)
       post.abort()
     }
-    // They travel on different connections: the cancel must not overtake its request.
+    // A request and its cancellation use different connections, and the cancellation must not arrive first.
     if (post === undefined || post.hasHead) void cancel()
     else this.#after(this.#options.limits.cancelDelayMs, () => void cancel())
     return 'sent'
   }
 
   setHeld(): void {
-    // Others may wait for what is on the same stream.
+    // The stream cannot be paused, because other calls share it.
   }
 
   release(id: number): void {
     this.#unanswered.delete(id)
-    // The answer may overtake the acknowledgement of its request, which nobody waits for any more.
+    // The response may arrive before the POST is acknowledged. Nobody waits for that acknowledgement now.
     const post = this.#posts.get(id)
     if (post === undefined) return
     this.#posts.delete(id)
@@ -128,7 +128,7 @@ export class SseLink implements Link {
   }
 
   listen(): Promise<void> {
-    // The one stream carries everything.
+    // The event stream already carries all messages.
     return Promise.resolve()
   }
 
@@ -152,14 +152,14 @@ export class SseLink implements Link {
     const { url } = this.#server
     if (this.#hasEnded || this.#endpoint !== null) return
     const endpoint = URL.canParse(data, url.href) ? new URL(data, url) : null
-    // Whoever can make the server name another place must not learn what is sent there, headers and all.
+    // A foreign endpoint would receive the messages and the configured headers.
     if (endpoint?.origin !== url.origin) return this.#end(dead('announced a message endpoint outside its origin'))
     this.#endpoint = `${endpoint.pathname}${endpoint.search}`
     for (const [id, text] of this.#waiting) this.#post(id, text, this.#endpoint)
     this.#waiting.clear()
   }
 
-  /** Whoever takes new requests now, those that were sent here are answered nowhere else. */
+  /** Requests sent on this session can be answered only on its stream, even if a new link has taken over. */
   #onStreamEnded(clause: string): void {
     const isRetired = this.#hasEnded
     this.#end(dead(clause))
@@ -184,7 +184,7 @@ export class SseLink implements Link {
     post.start()
   }
 
-  /** Ends in any case within its time (null). */
+  /** Posts a message that has no JSON-RPC response. Resolves with null on timeout or close. */
   #notify(text: string, path: string): Promise<ExchangeEnd | null> {
     if (this.#isClosed) return Promise.resolve(null)
     return new Promise((resolve) => {
@@ -215,7 +215,7 @@ export class SseLink implements Link {
     )
   }
 
-  /** Null: the request was taken, and its answer comes on the stream. */
+  /** Returns null if the server accepted the request. Its response then arrives on the stream. */
   #failure(end: ExchangeEnd): LinkFailure | null {
     const { name } = this.#options.server
     switch (end.kind) {
@@ -236,7 +236,7 @@ export class SseLink implements Link {
     }
   }
 
-  /** A link whose session is lost keeps its stream: what is under way may still be answered. */
+  /** A link whose session is lost keeps its stream, because requests in flight may still be answered. */
   #end(end: LinkEnd): void {
     if (end.kind === 'dead') {
       this.#stream.abort()
@@ -249,7 +249,7 @@ export class SseLink implements Link {
     this.#events.ended(end)
   }
 
-  /** Requests that wait for a connection. */
+  /** Fails the requests that are still waiting for a connection. */
   #withdraw(clause: string): void {
     for (const [id, post] of this.#posts) {
       if (post.isSent) continue

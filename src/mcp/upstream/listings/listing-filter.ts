@@ -19,8 +19,8 @@ import type { PinFilter } from './pin-filter.ts'
 import { wildcardMatcher } from '../../../std/wildcard.ts'
 
 /**
- * What of a server this node lets clients see, by the operator's lists of names and patterns. What is not seen is not in the
- * published offer, and a call that names it all the same gets the answer of a server that has no such thing.
+ * Applies a server's `allow` and `deny` patterns. Hidden entries are left out of the published listings, and a call
+ * that names one gets the same error as for an entry that does not exist.
  */
 type Kind = keyof OfferedNames
 
@@ -46,7 +46,7 @@ export class ListingFilter {
     const { allow, deny } = this.#rules[kind]
     if (allow.length + deny.length === 0) return true
     return readingsOf(kind, name).every((reading) => {
-      // A URL parser encodes what stands in patterns as it is: `{id}`, `é`.
+      // A URL parser percent-encodes characters that patterns spell literally, such as `{id}` and `é`.
       const spellings = kind === 'resources' ? [reading, decoded(reading)] : [reading]
       const isIn = (rules: readonly Matcher[]): boolean =>
         rules.some((matches) => spellings.some((spelling) => matches(spelling)))
@@ -74,20 +74,20 @@ export class ListingFilter {
     return this.#pins.filter(allowed)
   }
 
-  /** A request for a list, or for a page of it, as what is seen of its answer. Others stay what they are. */
+  /** Filters the result of a list request. Other outcomes pass through unchanged. */
   answered(method: string, outcome: Promise<Outcome>): Promise<Outcome> {
     const list = this.#isEverything ? undefined : listAskedBy(method)
     return list === undefined ? outcome : this.#answeredList(list, outcome)
   }
 
-  /** Null: the call may go. A name that the server could read as another one than is judged here is none. */
+  /** Returns null if the call may proceed. Rejects ambiguous names, which the server might read differently. */
   refusal({ method, params }: Pick<Call, 'method' | 'params'>): Outcome | null {
     const named = this.#isEverything ? undefined : namedBy.get(method)?.(params)
     if (named === undefined) return null
     const { kind, path, beside = path } = named
     const isClear = isUnambiguous(params, path) && isUnambiguous(params, beside)
     const name = jsonScalarAt(params, ...path)
-    // The server has its own words for who names nothing.
+    // Let the server report a missing name with its own error.
     if (isClear && name === undefined) return null
     if (!isClear || typeof name !== 'string')
       return { kind: 'error', error: rpcError(invalidParams, `params.${path.join('.')} must be a single string`) }
@@ -117,8 +117,8 @@ export class ListingFilter {
 }
 
 /**
- * A name, or a pattern, as servers may read it. Many take a URI for what a URL parser makes of it, the official SDK too, and
- * those with files decode it: `x:/a/../b`, `X:/b` and `x:/%62` may all be `x:/b`.
+ * The ways in which a server may interpret a name or pattern. Many servers, including the official SDK, normalize URIs,
+ * and file servers decode them. So `x:/a/../b`, `X:/b` and `x:/%62` may all mean `x:/b`.
  */
 function readingsOf(kind: Kind, name: string): readonly string[] {
   return kind === 'resources' ? [...new Set([name, hrefOf(name), hrefOf(decoded(name))])] : [name]
@@ -132,7 +132,7 @@ function hrefOf(uri: string): string {
   return URL.canParse(uri) ? new URL(uri).href : uri
 }
 
-/** But for `*`, which in a pattern would stand for anything. */
+/** Percent-decodes everything except `*`, which would become a wildcard in a pattern. */
 function decoded(uri: string): string {
   if (!uri.includes('%')) return uri
   try {
@@ -145,14 +145,14 @@ function decoded(uri: string): string {
 type Rules = { readonly allow: readonly Matcher[]; readonly deny: readonly Matcher[] }
 type Matcher = (name: string) => boolean
 
-/** Where the params name something. `beside`: what else decides of what kind that is. */
+/** Where the params name their target. `beside` is the path of a member that determines the target's kind. */
 type Named = { readonly kind: Kind; readonly path: readonly string[]; readonly beside?: readonly string[] }
 
 const tool: Named = { kind: 'tools', path: ['name'] }
 const prompt: Named = { kind: 'prompts', path: ['name'] }
 const resource: Named = { kind: 'resources', path: ['uri'] }
 
-/** The methods that name something of an offer. */
+/** The methods that name a tool, prompt or resource. */
 const namedBy = new Map<string, (params: JsonText) => Named>([
   ['tools/call', () => tool],
   ['prompts/get', () => prompt],

@@ -66,7 +66,7 @@ export class ListingTracker {
     return this.#offer
   }
 
-  /** Why lists are incomplete or out of date now. */
+  /** The current reasons why lists are incomplete or out of date. */
   get listProblems(): readonly string[] {
     return this.#reported
   }

@@ -29,19 +29,19 @@ const lists: Readonly<Record<ListKind, List>> = {
 
 export const allLists: readonly ListKind[] = ['tools', 'resources', 'resourceTemplates', 'prompts']
 
-/** Which list a method asks for; undefined: none. */
+/** The list that a method requests, if any. */
 export function listAskedBy(method: string): ListKind | undefined {
   return kindByMethod.get(method)
 }
 
 const kindByMethod: ReadonlyMap<string, ListKind> = new Map(allLists.map((kind) => [lists[kind].method, kind]))
 
-/** The member of a list's items that names them. */
+/** The member that identifies an entry of the list. */
 export function namingOf(kind: ListKind): string {
   return lists[kind].naming
 }
 
-/** How it is told that the list has changed. */
+/** The notification method that announces a change to the list. */
 export function changeOf(kind: ListKind): string {
   return `notifications/${lists[kind].capability}/list_changed`
 }

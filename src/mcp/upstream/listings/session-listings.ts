@@ -14,20 +14,20 @@ import { changeOf, type ListKind, capabilityOf, composeOffer, fetchList, type Fe
 import { declares } from '../server/isolation-of.ts'
 
 /**
- * What sessions know of the lists of their own upstreams of one server. A change of what all are offered is told by the
- * catalog; here is told when a session's own upstream offers something else beside that than the session knows of. It knows
- * what it was answered, and where its upstream did not answer in time, the catalog's.
+ * Tracks the lists that sessions have seen on their per-session connections to one server. The catalog announces
+ * changes to the shared listings. This class notifies a session when the difference between its lists and the shared
+ * ones changes. A session has seen its connection's last response or, if that came too late, the catalog's list.
  */
 export type SessionListingsOptions = {
   readonly server: string
   readonly clock: Clock
   readonly log: Log
   readonly limits: UpstreamLimits
-  /** The session's upstream, while it takes calls. */
+  /** The session's connection, if it accepts calls. */
   find(session: SessionId): Listed | undefined
-  /** What the shared upstream offers; settles when that has been asked for all that is said to have changed. */
+  /** Resolves with the shared connection's listings once all announced changes have been fetched. */
   offered(): Promise<Offer | null>
-  /** Of a list, what clients may see. */
+  /** Filters a list down to what clients may see. */
   allowed(kind: ListKind, list: JsonText): JsonText
   notifySession(session: SessionId, message: JsonText): void
 }
@@ -38,24 +38,24 @@ export type Listed = { readonly connection: McpConnection; readonly initialize: 
 
 export class SessionListings {
   readonly #options: SessionListingsOptions
-  /** Of sessions that asked for lists, or whose lists have changed, until they end. */
+  /** Sessions that have requested a list or whose lists have changed. Entries last until the session ends. */
   readonly #bySession = new Map<SessionId, Known>()
 
   constructor(options: SessionListingsOptions) {
     this.#options = options
   }
 
-  /** The session asks for the beginning of a list, and gets what comes of it or, if that is no answer, the catalog's. */
+  /** Runs a request for the first page and records what the session saw: the result or, failing that, the catalog's. */
   async during({ session, cancelled }: Asker, kind: ListKind, perform: () => Promise<Outcome>): Promise<Outcome> {
     const known = this.#of(session)
     const outcome = await perform()
-    // Its own error is what the session was answered, and what its client has cancelled by a word has no answer.
+    // After a server error or an explicit cancellation, the session has received no list at all.
     const isNews = outcome.kind !== 'error' && (outcome.kind !== 'cancelled' || cancellationOf(cancelled) === null)
     if (isNews) void this.#ended(known, kind, outcome).then(() => this.lookAgain(session))
     return outcome
   }
 
-  /** As its upstream says. */
+  /** Handles a `list_changed` notification from the session's connection. */
   changed(session: SessionId, kinds: readonly ListKind[]): void {
     const known = this.#of(session)
     for (const kind of kinds) {
@@ -65,7 +65,7 @@ export class SessionListings {
     this.lookAgain(session)
   }
 
-  /** Its upstream may have been opened just now. */
+  /** Schedules a check of the session's stale lists, for example once its connection has opened. */
   lookAgain(session: SessionId): void {
     const known = this.#bySession.get(session)
     if (known === undefined || known.stale.size === 0 || known.isLooking || known.timer !== null) return
@@ -76,7 +76,7 @@ export class SessionListings {
     })
   }
 
-  /** It has ended, or another node serves it. */
+  /** Forgets a session that has ended or moved to another node. */
   forget(session: SessionId): void {
     this.#bySession.get(session)?.timer?.cancel()
     this.#bySession.delete(session)
@@ -95,10 +95,10 @@ export class SessionListings {
     return known
   }
 
-  /** Where the answer was only a page, the rest has to be asked for. */
+  /** Records what the session saw. If the result was only one page, the full list must be fetched. */
   async #ended(known: Known, kind: ListKind, outcome: Outcome): Promise<void> {
     if (outcome.kind !== 'result') {
-      // It was answered what all are offered, whatever it knew before.
+      // The session received the catalog's list, which replaces whatever it saw before.
       known.beside.delete(kind)
       known.unmeasured.delete(kind)
       known.stale.add(kind)
@@ -139,7 +139,7 @@ export class SessionListings {
       known.isLooking = false
       this.lookAgain(session)
     } catch (error) {
-      // Until its upstream says once more that something has changed, or is another one.
+      // The lists stay stale until the connection announces another change or is replaced.
       log.debug('own-lists-unknown', { error })
       for (const kind of kinds) known.stale.add(kind)
       known.isLooking = false
@@ -171,11 +171,11 @@ export class SessionListings {
 }
 
 type Known = {
-  /** Digests of what its lists differ in from the shared upstream's; '', also where there is none: in nothing. */
+  /** A digest of each list's difference from the shared list. Empty or absent if they are equal. */
   readonly beside: Map<ListKind, string>
-  /** To be looked at as soon as its upstream takes calls. */
+  /** Lists to fetch as soon as the connection accepts calls. */
   readonly stale: Set<ListKind>
-  /** Of these, those of which it knows all that there is, but we do not. */
+  /** Stale lists that the client is paging through. Their fetch sets the baseline and triggers no notification. */
   readonly unmeasured: Set<ListKind>
   isLooking: boolean
   timer: Timer | null
