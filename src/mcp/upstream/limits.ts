@@ -43,7 +43,7 @@ export type UpstreamLimits = {
   /**
    * Maximum concurrent notifications and responses to one HTTP server. Excess notifications drop, and responses wait.
    */
-  readonly tellsInFlightMax: number
+  readonly notificationsInFlightMax: number
   /** All lists of a server after filtering, as JSON text. They must fit in one Raft entry (2 MiB). */
   readonly offerBytesMax: number
   /** Maximum entries, after filtering, and maximum pages of one list. */
@@ -69,7 +69,7 @@ export type UpstreamLimits = {
   readonly refreshEveryMs: number
   readonly connectTimeoutMs: number
   /** Timeout of a notification or DELETE over HTTP. */
-  readonly tellTimeoutMs: number
+  readonly notifyTimeoutMs: number
   /** How long a POST stream may stay open after its response. */
   readonly lingerMs: number
   /** How long a cancellation waits for the request's response headers, so that it does not overtake the request. */
@@ -127,7 +127,7 @@ export const defaultLimits: UpstreamLimits = {
   elicitationsKeptMs: 3_600_000,
   subscriptionsMax: 65_536,
   isolatedRetryAfterMs: 5000,
-  tellsInFlightMax: 64,
+  notificationsInFlightMax: 64,
   offerBytesMax: 2_000_000,
   offerItemsMax: 10_000,
   offerPagesMax: 1000,
@@ -140,7 +140,7 @@ export const defaultLimits: UpstreamLimits = {
   listRetryMs: 1000,
   refreshEveryMs: 2000,
   connectTimeoutMs: 10_000,
-  tellTimeoutMs: 10_000,
+  notifyTimeoutMs: 10_000,
   lingerMs: 1000,
   cancelDelayMs: 250,
   resumeDelayMs: 500,

@@ -4,7 +4,7 @@ import { jsonMember, replaceJson, sliceJson, type JsonText } from '../../../std/
  * Replaces `_meta.progressToken` with the upstream request id, because different clients may choose the same token.
  * Every other byte of the params is preserved.
  */
-export function withProgressToken(params: JsonText, id: number): OwnParams {
+export function withProgressToken(params: JsonText, id: number): UpstreamParams {
   const meta = jsonMember(params, '_meta')
   const range = meta === undefined ? undefined : jsonMember(params, 'progressToken', meta.start)
   const wantsTask = jsonMember(params, 'task') !== undefined
@@ -12,7 +12,7 @@ export function withProgressToken(params: JsonText, id: number): OwnParams {
   return { params: replaceJson(params, range, String(id)), token: sliceJson(params, range), wantsTask }
 }
 
-export type OwnParams = {
+export type UpstreamParams = {
   readonly params: JsonText
   /** The client's original token, or null if it sent none. */
   readonly token: JsonText | null

@@ -14,23 +14,23 @@ import { withTasks } from './task-list.ts'
  * anyway.
  */
 export class ClientTasks {
-  readonly #byQuestion: FadingMap<ServerRequestId, ClientTask>
+  readonly #byRequest: FadingMap<ServerRequestId, ClientTask>
 
   constructor(options: FadingMapOptions) {
-    this.#byQuestion = new FadingMap(options)
+    this.#byRequest = new FadingMap(options)
   }
 
   /** Records the task if the client's result created one. */
-  answered(id: ServerRequestId, { asker, session, serverToken }: TaskQuestion, result: JsonText): void {
+  answered(id: ServerRequestId, { asker, session, serverToken }: TaskRequest, result: JsonText): void {
     const taskId = jsonScalarAt(result, 'task', 'taskId')
     if (typeof taskId !== 'string' || taskId.length + (serverToken?.length ?? 0) > idsLengthMax) return
     const token = serverToken === null ? null : detachJson(serverToken)
-    this.#byQuestion.set(id, { asker, session, serverToken: token, taskId })
+    this.#byRequest.set(id, { asker, session, serverToken: token, taskId })
   }
 
   /** Looks up a task by the id of the request that created it, which is also its progress token. */
-  get(id: ServerRequestId): TaskQuestion | undefined {
-    return this.#byQuestion.get(id)
+  get(id: ServerRequestId): TaskRequest | undefined {
+    return this.#byRequest.get(id)
   }
 
   /** Forwards a client's `notifications/tasks/status` to the connection that requested the task. */
@@ -48,10 +48,10 @@ export class ClientTasks {
   addressee(asker: Asker, request: ServerRequest, near: SessionId | undefined): SessionId | undefined {
     if (!isOfTask(request)) return near
     const taskId = paramOf(request, 'taskId')
-    const meant = this.#all().filter((task) => task.asker === asker && task.taskId === taskId)
-    const owners = new Set(meant.map(({ session }) => session))
+    const matches = this.#all().filter((task) => task.asker === asker && task.taskId === taskId)
+    const owners = new Set(matches.map(({ session }) => session))
     if (near !== undefined && owners.has(near)) return near
-    return owners.size === 1 ? meant[0]?.session : undefined
+    return owners.size === 1 ? matches[0]?.session : undefined
   }
 
   /** Filters a client's `tasks/list` result down to the tasks that this connection requested. */
@@ -70,23 +70,23 @@ export class ClientTasks {
   }
 
   #all(): readonly ClientTask[] {
-    return [...this.#byQuestion.entries()].map(([, task]) => task)
+    return [...this.#byRequest.entries()].map(([, task]) => task)
   }
 
   #forget(isOver: (task: ClientTask) => boolean): void {
-    for (const [id, task] of this.#byQuestion.entries()) if (isOver(task)) this.#byQuestion.delete(id)
+    for (const [id, task] of this.#byRequest.entries()) if (isOver(task)) this.#byRequest.delete(id)
   }
 }
 
 /** The part of a server-initiated request that is retained while its task runs. */
-export type TaskQuestion = {
+export type TaskRequest = {
   readonly asker: Asker
   readonly session: SessionId
   /** The server's original progress token, or null if it did not request progress. */
   readonly serverToken: JsonText | null
 }
 
-type ClientTask = TaskQuestion & { readonly taskId: string }
+type ClientTask = TaskRequest & { readonly taskId: string }
 
 /** Maximum combined length of a task id and its token. Tasks with longer ones are not tracked. */
 const idsLengthMax = 1024

@@ -29,7 +29,7 @@ export class ServerRequests {
   readonly tasks: ClientTasks
   readonly #nextId: () => ServerRequestId
   readonly #openMax: number
-  readonly #open = new Map<ServerRequestId, Question>()
+  readonly #open = new Map<ServerRequestId, PendingRequest>()
 
   constructor({ nextId, openMax, tasks }: ServerRequestsOptions) {
     this.#nextId = nextId
@@ -37,12 +37,12 @@ export class ServerRequests {
     this.tasks = tasks
   }
 
-  ask(request: ServerRequest, asked: Asked): void {
-    const { asker, calls } = asked
+  ask(request: ServerRequest, route: RequestRoute): void {
+    const { asker, calls } = route
     const id = this.#nextId()
-    const key = keyOf(request.id, asked.on)
-    const again = asker.open.get(key)
-    if (again !== undefined) this.#withdraw(again, 'the server reused the request id')
+    const key = keyOf(request.id, route.on)
+    const duplicate = asker.open.get(key)
+    if (duplicate !== undefined) this.#withdraw(duplicate, 'the server reused the request id')
     const [oldest] = asker.open.values()
     if (oldest !== undefined && asker.open.size >= this.#openMax) {
       const reason = `${this.#openMax} newer server-initiated requests are pending`
@@ -56,10 +56,10 @@ export class ServerRequests {
     const serverId = detachJson(request.id)
     const serverToken = token === undefined ? null : detachJson(sliceJson(request.text, token))
     const wantsTask = paramRange(request, 'task') !== undefined
-    this.#open.set(id, { ...asked, key, method: request.method, wantsTask, serverId, serverToken })
+    this.#open.set(id, { ...route, key, method: request.method, wantsTask, serverId, serverToken })
     asker.open.set(key, id)
     for (const call of calls) call.pause()
-    asked.deliver(
+    route.deliver(
       edited(
         request,
         ranges.map((range) => ({ ...range, text: JSON.stringify(id) })),
@@ -69,8 +69,8 @@ export class ServerRequests {
 
   /** Responds on behalf of whichever session received the request. */
   respond(id: ServerRequestId, answer: Parameters<ServerRequests['answer']>[2]): void {
-    const question = this.#open.get(id)
-    if (question !== undefined) this.answer(question.session, id, answer)
+    const pending = this.#open.get(id)
+    if (pending !== undefined) this.answer(pending.session, id, answer)
   }
 
   /** Forwards the client's result or error to the server. */
@@ -79,9 +79,9 @@ export class ServerRequests {
     id: ServerRequestId,
     answer: { readonly result: JsonText } | { readonly error: JsonText },
   ): void {
-    const question = this.#open.get(id)
-    if (question?.session !== session) return
-    if ('result' in answer && question.wantsTask) this.tasks.answered(id, question, answer.result)
+    const pending = this.#open.get(id)
+    if (pending?.session !== session) return
+    if ('result' in answer && pending.wantsTask) this.tasks.answered(id, pending, answer.result)
     this.#close(id, ({ method, asker, serverId }) => {
       if ('error' in answer) return errorText(serverId, answer.error)
       const { result } = answer
@@ -91,11 +91,11 @@ export class ServerRequests {
 
   /** Forwards the client's progress on a pending request or on the task that it created. */
   progress(session: SessionId, id: ServerRequestId, params: JsonText): void {
-    const question = this.#open.get(id) ?? this.tasks.get(id)
+    const pending = this.#open.get(id) ?? this.tasks.get(id)
     const range = jsonMember(params, 'progressToken')
-    if (question?.session !== session || question.serverToken === null || range === undefined) return
-    const restored = editJson(params, [{ ...range, text: question.serverToken }])
-    question.asker.notify(notificationText('notifications/progress', restored))
+    if (pending?.session !== session || pending.serverToken === null || range === undefined) return
+    const restored = editJson(params, [{ ...range, text: pending.serverToken }])
+    pending.asker.notify(notificationText('notifications/progress', restored))
   }
 
   /** Forwards the server's cancellation of its request to the client. */
@@ -105,10 +105,10 @@ export class ServerRequests {
     const serverId = sliceJson(notification.text, range)
     const key = keyOf(serverId, null)
     const id = asker.open.get(keyOf(serverId, on)) ?? asker.open.get(key) ?? onlyOf(asker, key)
-    const question = id === undefined ? undefined : this.#open.get(id)
-    if (id === undefined || question === undefined) return
+    const pending = id === undefined ? undefined : this.#open.get(id)
+    if (id === undefined || pending === undefined) return
     this.#close(id, null)
-    question.deliver(edited(notification, [{ ...range, text: JSON.stringify(id) }]))
+    pending.deliver(edited(notification, [{ ...range, text: JSON.stringify(id) }]))
   }
 
   /** Cancels the pending requests of a connection that can no longer receive responses. */
@@ -131,19 +131,19 @@ export class ServerRequests {
   }
 
   #withdraw(id: ServerRequestId, reason: string): void {
-    const question = this.#open.get(id)
-    if (question === undefined) return
+    const pending = this.#open.get(id)
+    if (pending === undefined) return
     this.#close(id, null)
-    question.deliver(notificationText('notifications/cancelled', toJsonText({ requestId: id, reason })))
+    pending.deliver(notificationText('notifications/cancelled', toJsonText({ requestId: id, reason })))
   }
 
-  #close(id: ServerRequestId, answer: ((question: Question) => string) | null): void {
-    const question = this.#open.get(id)
-    if (question === undefined) return
+  #close(id: ServerRequestId, answer: ((pending: PendingRequest) => string) | null): void {
+    const pending = this.#open.get(id)
+    if (pending === undefined) return
     this.#open.delete(id)
-    question.asker.open.delete(question.key)
-    for (const call of question.calls) call.resume()
-    if (answer !== null) question.asker.answer(answer(question))
+    pending.asker.open.delete(pending.key)
+    for (const call of pending.calls) call.resume()
+    if (answer !== null) pending.asker.answer(answer(pending))
   }
 }
 
@@ -162,7 +162,7 @@ export type Asker = {
   notify(text: string): void
 }
 
-export type Asked = {
+export type RequestRoute = {
   readonly asker: Asker
   /** The call whose stream carried the request. */
   readonly on: UnderWay | null
@@ -173,7 +173,7 @@ export type Asked = {
   deliver(message: JsonText): void
 }
 
-type Question = Asked & {
+type PendingRequest = RequestRoute & {
   readonly key: string
   readonly method: string
   /** Whether the server asked the client to create a task. */

@@ -40,12 +40,12 @@ export class SharedLevels {
   get wanted(): LogLevel | null {
     if (this.#levels.size === 0) return null
     const asked = this.#counts.findIndex((count) => count > 0)
-    return logLevels[Math.min(asked, logLevels.indexOf(unasked))] ?? null
+    return logLevels[Math.min(asked, logLevels.indexOf(defaultLevel))] ?? null
   }
 
   /** Whether the session receives a message of this level. `isSet`: the server's level has been set. */
   passes(session: SessionId, level: LogLevel, isSet: boolean): boolean {
-    const own = this.get(session) ?? (isSet ? unasked : null)
+    const own = this.get(session) ?? (isSet ? defaultLevel : null)
     return own === null || logLevels.indexOf(level) >= logLevels.indexOf(own)
   }
 
@@ -55,4 +55,4 @@ export class SharedLevels {
   }
 }
 
-const unasked: LogLevel = 'info'
+const defaultLevel: LogLevel = 'info'

@@ -53,12 +53,12 @@ export class SharedSubscriptions {
 
   /** The subscribers to notify of an update. The URI may name a sub-resource of the subscribed one. */
   hearersOf(uri: string): readonly Hearer[] {
-    const hearers: Hearer[] = []
+    const subscribers: Hearer[] = []
     const add = (subscribed: string): void => {
-      for (const session of this.#byUri.get(subscribed) ?? []) hearers.push({ session, uri: subscribed })
+      for (const session of this.#byUri.get(subscribed) ?? []) subscribers.push({ session, uri: subscribed })
     }
     add(uri)
-    if (uri.length > partLengthMax) return hearers
+    if (uri.length > partLengthMax) return subscribers
     let depth = 0
     for (let end = uri.length - 1; end > 0 && depth < depthMax; end -= 1) {
       if (!separators.has(uri[end] ?? '')) continue
@@ -66,7 +66,7 @@ export class SharedSubscriptions {
       add(uri.slice(0, end))
       add(uri.slice(0, end + 1))
     }
-    return hearers
+    return subscribers
   }
 }
 

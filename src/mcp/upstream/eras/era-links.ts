@@ -66,7 +66,7 @@ class EraLink implements Link {
   readonly #legacy: Link
   /** On a pipe, this is the legacy link itself. */
   readonly #modern: RequestTransport
-  readonly #own: InternalRequests
+  readonly #internal: InternalRequests
   readonly #modernIds = new Set<number>()
   #emulator: SessionEmulator | null = null
   #initializeId: number | null = null
@@ -89,7 +89,7 @@ class EraLink implements Link {
     this.#legacy = source.open({ ...common, ended: (end) => this.#onLegacyEnded(end) })
     const ended = (end: LinkEnd): void => void (this.#emulator && this.#events.ended(end))
     this.#modern = source.openModern?.({ ...common, ended }) ?? this.#legacy
-    this.#own = new InternalRequests(this.#modern, options.version)
+    this.#internal = new InternalRequests(this.#modern, options.version)
   }
 
   get hasSession(): boolean {
@@ -164,7 +164,7 @@ class EraLink implements Link {
     const links = this.#links
     const isFirst = links.probeAfterMs === -Infinity
     links.probeAfterMs = clock.monotonic() + undecidedMs
-    const probed = this.#own.discover(clock, probeTimeoutMs).then((outcome) => {
+    const probed = this.#internal.discover(clock, probeTimeoutMs).then((outcome) => {
       const discovery = discoveryIn(outcome)
       // A server that dropped the connection may have crashed, so it is left alone as long as a legacy one.
       if (discovery !== null || provesLegacy(outcome) || outcome.kind === 'unknown')
@@ -198,7 +198,7 @@ class EraLink implements Link {
     if (this.#links.era !== 'modern') this.#options.log.info('upstream-era', { revision: modernRevision })
     this.#links.era = 'modern'
     this.#links.established.add(this)
-    this.#emulator ??= new SessionEmulator(this.#options, this.#own, discovery, this.#events)
+    this.#emulator ??= new SessionEmulator(this.#options, this.#internal, discovery, this.#events)
   }
 
   /** Answers `initialize` from `server/discover`. */
@@ -206,7 +206,7 @@ class EraLink implements Link {
     const { clock, limits, server } = this.#options
     const isPinned = server.protocol === 'modern'
     this.#withheld = withheld
-    const outcome = await this.#own.discover(clock, isPinned ? limits.handshakeTimeoutMs : probeTimeoutMs)
+    const outcome = await this.#internal.discover(clock, isPinned ? limits.handshakeTimeoutMs : probeTimeoutMs)
     const discovery = discoveryIn(outcome)
     this.#withheld = null
     if (discovery !== null && !this.#hasEnded) {
@@ -219,7 +219,7 @@ class EraLink implements Link {
   }
 
   #onMessage(text: string, streamId: number | null): void {
-    if (this.#own.receive(text, streamId)) return
+    if (this.#internal.receive(text, streamId)) return
     if (streamId !== null && this.#modernIds.has(streamId) && text.length < 1024 && refusalPattern.test(text))
       this.#doubtModern()
     const mayRefuseEra = !this.#isEstablished || (text.length < 1024 && text.includes('-32022'))
@@ -232,7 +232,7 @@ class EraLink implements Link {
   }
 
   #onFailed(id: number, failure: LinkFailure): void {
-    if (this.#own.end(id, failure)) return
+    if (this.#internal.end(id, failure)) return
     if (this.#modernIds.delete(id) && provesLegacy(failure)) this.#doubtModern()
     const error = failure.kind === 'rejected' && provesLegacy(failure) ? failure.error.said : undefined
     this.#onRefused(id, error, () => this.#events.failed(id, failure))
@@ -266,7 +266,7 @@ class EraLink implements Link {
   #onLegacyEnded(end: LinkEnd): void {
     if (this.#withheld !== null) {
       this.#withheld.push(() => this.#events.ended(end))
-      if (!this.#isHttp) this.#own.close()
+      if (!this.#isHttp) this.#internal.close()
     } else if (this.#hasLegacyEra || !this.#isHttp) this.#events.ended(end)
   }
 
@@ -280,6 +280,6 @@ class EraLink implements Link {
     this.#hasEnded = true
     this.#links.established.delete(this)
     this.#emulator?.close()
-    this.#own.close()
+    this.#internal.close()
   }
 }

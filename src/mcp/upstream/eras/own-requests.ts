@@ -10,7 +10,7 @@ import type { LinkFailure, RequestTransport } from '../connection/link.ts'
 export class InternalRequests {
   readonly #transport: RequestTransport
   readonly #clientInfo: JsonText
-  readonly #open = new Map<number, OwnRequestEvents>()
+  readonly #open = new Map<number, InternalRequestEvents>()
   /** Counts down, far above the connection's ids. Some servers read ids as 32 bits. */
   #nextId = 2 ** 31 - 1
 
@@ -26,7 +26,7 @@ export class InternalRequests {
   }
 
   /** Returns the function that cancels the request. No event is delivered before this returns, or after cancellation. */
-  start(method: string, params: JsonText, events: OwnRequestEvents): () => void {
+  start(method: string, params: JsonText, events: InternalRequestEvents): () => void {
     const id = (this.#nextId -= 1)
     this.#open.set(id, events)
     queueMicrotask(() => this.#open.has(id) && this.send(id, method, params))
@@ -87,7 +87,7 @@ export type InternalOutcome =
   | { readonly kind: 'silent' }
   | LinkFailure
 
-type OwnRequestEvents = {
+type InternalRequestEvents = {
   readonly notified?: (method: string, params: JsonText) => void
   readonly ended: (outcome: InternalOutcome) => void
 }

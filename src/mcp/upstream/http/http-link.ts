@@ -4,7 +4,7 @@ import { ChurningMap } from '../../../std/churning-map.ts'
 import type { Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import type { ExchangeEnd, ExchangeEvents, HttpExchange, HttpRefusal } from './http-exchange.ts'
-import { HttpRequest, isPassing, type RequestEnd } from './http-request.ts'
+import { HttpRequest, isTransient, type RequestEnd } from './http-request.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
@@ -32,14 +32,14 @@ export class HttpLink implements Link {
   readonly #lingering = new Map<number, Timer>()
   readonly #timers = new Set<Timer>()
   readonly #listenBackoff: Backoff
-  readonly #tells: HttpNotifications
+  readonly #notifications: HttpNotifications
   readonly #cookies = new SessionCookies()
   #sessionId: string | null = null
   #protocolVersion: string | null = null
   #cancels = 0
   #hasListened = false
   /** The event id from which the GET stream can be resumed. */
-  #heardId: string | null = null
+  #lastEventId: string | null = null
   #hasEnded = false
   #isForgotten = false
   #lacksStream = false
@@ -53,7 +53,7 @@ export class HttpLink implements Link {
     this.#events = events
     const { listenDelayMinMs: minMs, restartDelayMaxMs: maxMs } = options.limits
     this.#listenBackoff = new Backoff({ minMs, maxMs }, options.random)
-    this.#tells = new HttpNotifications({
+    this.#notifications = new HttpNotifications({
       ...options,
       post: (text) => this.#perform({ method: 'POST', body: text }),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
@@ -86,11 +86,11 @@ export class HttpLink implements Link {
   }
 
   notify(text: string): Promise<void> {
-    return this.#tells.notify(text)
+    return this.#notifications.notify(text)
   }
 
   answer(text: string): void {
-    this.#tells.answer(text)
+    this.#notifications.answer(text)
   }
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
@@ -146,7 +146,7 @@ export class HttpLink implements Link {
   listen(): Promise<void> {
     if (this.#isClosed || this.#hasEnded) return Promise.resolve()
     const { clock, limits } = this.#options
-    const after = this.#heardId
+    const after = this.#lastEventId
     let openedAt = Infinity
     const known = deferred<void>()
     const settle = (): void => {
@@ -173,7 +173,7 @@ export class HttpLink implements Link {
           settle()
           // Reset only after a long-lived stream, because some servers always close it immediately.
           if (clock.monotonic() - openedAt >= limits.restartDelayMaxMs) this.#listenBackoff.reset()
-          this.#heardId = end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
+          this.#lastEventId = end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
           this.#listenAgain(end, { retryMs: exchange.retryMs, wasResumed: after !== null })
         },
       },
@@ -187,7 +187,7 @@ export class HttpLink implements Link {
     const endsSession = this.#sessionId !== null && !this.#isForgotten
     this.#hasEnded = true
     this.#isClosed = true
-    this.#tells.close()
+    this.#notifications.close()
     for (const timer of [...this.#timers, ...this.#lingering.values()]) timer.cancel()
     this.#timers.clear()
     this.#lingering.clear()
@@ -214,7 +214,7 @@ export class HttpLink implements Link {
       // Servers without a GET stream may return 404 for every GET.
       if (this.#isDoubtful(end)) void this.#checkSession()
       // A status such as 405 means that there is no GET stream, unless only the resumption was refused.
-      this.#lacksStream = !isPassing(end.status) && !wasResumed
+      this.#lacksStream = !isTransient(end.status) && !wasResumed
       if (this.#lacksStream) return
     }
     const { resumeDelayMinMs, resumeDelayMaxMs } = this.#options.limits
@@ -239,7 +239,7 @@ export class HttpLink implements Link {
           settle(end)
         },
       })
-      const timer = this.#options.clock.after(request.timeoutMs ?? this.#options.limits.tellTimeoutMs, () => {
+      const timer = this.#options.clock.after(request.timeoutMs ?? this.#options.limits.notifyTimeoutMs, () => {
         exchange.abort()
         settle(null)
       })
@@ -319,7 +319,7 @@ export class HttpLink implements Link {
         return this.#refusal(end)
       case 'not-resumed':
         if (this.#isSessionLost(end.why)) this.#end(sessionLost)
-        return unknownOutcome(name, `disconnected before responding, and ${whyNot(end.why)}`)
+        return unknownOutcome(name, `disconnected before responding, and ${resumeFailure(end.why)}`)
       default:
         return unreachable(end)
     }
@@ -373,7 +373,7 @@ type Message = {
   readonly pool?: 'calls' | 'streams'
 }
 
-function whyNot(end: ExchangeEnd): string {
+function resumeFailure(end: ExchangeEnd): string {
   if (end.kind === 'done') return 'was not resumed'
   return `could not be resumed (${end.kind === 'refused' ? `HTTP status ${end.status}` : end.reason})`
 }

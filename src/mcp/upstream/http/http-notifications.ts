@@ -1,6 +1,6 @@
 import type { Log } from '../../../std/log/log.ts'
 import type { ExchangeEnd } from './http-exchange.ts'
-import { isPassing } from './http-request.ts'
+import { isTransient } from './http-request.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
 /**
@@ -63,17 +63,17 @@ export class HttpNotifications {
   }
 
   get #isFull(): boolean {
-    return this.#underWay >= this.#options.limits.tellsInFlightMax
+    return this.#underWay >= this.#options.limits.notificationsInFlightMax
   }
 
   async #deliver(text: string): Promise<void> {
     const { limits, log, post, pause } = this.#options
     this.#underWay += 1
     for (let attempt = 1; ; attempt += 1) {
-      const fate = fateOf(await post(text))
+      const delivery = deliveryOf(await post(text))
       if (this.#isClosed) return
-      if (fate === 'refused') log.warn('upstream-answer-refused')
-      if (fate !== 'lost') break
+      if (delivery === 'refused') log.warn('upstream-answer-refused')
+      if (delivery !== 'lost') break
       if (attempt === limits.answerTriesMax) {
         this.#lost('did not receive the response to its request')
         break
@@ -99,8 +99,8 @@ export class HttpNotifications {
   }
 }
 
-function fateOf(end: ExchangeEnd | null): 'taken' | 'refused' | 'lost' {
-  if (end?.kind === 'refused') return isPassing(end.status) ? 'lost' : 'refused'
+function deliveryOf(end: ExchangeEnd | null): 'taken' | 'refused' | 'lost' {
+  if (end?.kind === 'refused') return isTransient(end.status) ? 'lost' : 'refused'
   // The response body is ignored. Even an oversized one proves that the server accepted the message.
   return end?.kind === 'done' || end?.kind === 'too-large' ? 'taken' : 'lost'
 }

@@ -31,7 +31,7 @@ export class HttpRequest {
   /** Consecutive attempts that did not yield a stream. */
   #failures = 0
   #timer: Timer | null = null
-  #isHeard = true
+  #isDelivering = true
   #isHeld = false
   #isWanted = true
   #isAnswered = false
@@ -85,7 +85,7 @@ export class HttpRequest {
   /** Stops delivering and resuming. Unpauses the stream, which the server may need to finish before it cancels. */
   ignore(): void {
     this.#isWanted = false
-    this.#isHeard = false
+    this.#isDelivering = false
     this.setHeld(false)
   }
 
@@ -100,7 +100,7 @@ export class HttpRequest {
     const exchange: HttpExchange = this.#options.exchange(after, {
       accepted: () => (this.#failures = 0),
       message: (text) => {
-        if (this.#isHeard) this.#events.message(text)
+        if (this.#isDelivering) this.#events.message(text)
       },
       ended: (end) => this.#onEnded(exchange, end),
     })
@@ -128,10 +128,10 @@ export class HttpRequest {
 
 /** Resuming after an oversized message would only replay it. Transient statuses can be retried. */
 function isFinal(end: ExchangeEnd): boolean {
-  return end.kind === 'too-large' || (end.kind === 'refused' && !isPassing(end.status))
+  return end.kind === 'too-large' || (end.kind === 'refused' && !isTransient(end.status))
 }
 
 /** Whether a request that failed with this status may succeed later. */
-export function isPassing(status: number): boolean {
+export function isTransient(status: number): boolean {
   return status >= 500 || [408, 409, 425, 429].includes(status)
 }

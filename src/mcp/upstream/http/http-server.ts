@@ -64,7 +64,7 @@ export class HttpServer {
     this.#headers = Object.fromEntries(
       [['user-agent', `quorate/${options.version}`] as const, ...Object.entries(options.link.headers)]
         .map(([name, value]): [string, string] => [name.toLowerCase(), value])
-        .filter(([name]) => !ownHeaders.has(name)),
+        .filter(([name]) => !reservedHeaders.has(name)),
     )
   }
 
@@ -150,7 +150,7 @@ export class HttpServer {
     let pool = this.#pools[name].get(origin)
     if (pool === undefined) {
       const { limits, server, lookup = sharedLookup } = this.#options
-      const calls = 2 * limits.callsInFlightMax + limits.tellsInFlightMax
+      const calls = 2 * limits.callsInFlightMax + limits.notificationsInFlightMax
       // Every per-session connection may overlap with one that is closing.
       const connections = name === 'calls' ? calls : 2 * server.isolatedMax + sparesMax
       const connect = { timeout: limits.connectTimeoutMs, lookup }
@@ -174,7 +174,7 @@ export function describeStatus(status: number): string {
 const sparesMax = 16
 
 /** Headers that the transport or the HTTP client sets. Configured values for them are ignored. */
-const ownHeaders = new Set([
+const reservedHeaders = new Set([
   'accept',
   'connection',
   'content-length',

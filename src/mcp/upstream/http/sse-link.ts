@@ -25,7 +25,7 @@ export class SseLink implements Link {
   readonly #posts = new Map<number, HttpExchange>()
   /** All other POSTs, each with the callback that releases its waiter. */
   readonly #others = new Map<HttpExchange, () => void>()
-  readonly #tells: HttpNotifications
+  readonly #notifications: HttpNotifications
   readonly #cookies = new SessionCookies()
   /** Requests that wait for the endpoint, in order. Before the handshake there is only one. */
   readonly #waiting = new Map<number, string>()
@@ -39,7 +39,7 @@ export class SseLink implements Link {
     this.#options = options
     this.#server = server
     this.#events = events
-    this.#tells = new HttpNotifications({
+    this.#notifications = new HttpNotifications({
       ...options,
       post: (text) => (this.#endpoint === null ? Promise.resolve(null) : this.#notify(text, this.#endpoint)),
       pause: (ms) => new Promise((resolve) => this.#after(ms, resolve)),
@@ -69,12 +69,12 @@ export class SseLink implements Link {
   }
 
   async notify(text: string): Promise<void> {
-    if (!this.#hasEnded && this.#endpoint !== null) await this.#tells.notify(text)
+    if (!this.#hasEnded && this.#endpoint !== null) await this.#notifications.notify(text)
   }
 
   /** An ended link that keeps its stream may still have pending server-initiated requests. */
   answer(text: string): void {
-    if (this.#endpoint !== null) this.#tells.answer(text)
+    if (this.#endpoint !== null) this.#notifications.answer(text)
   }
 
   abandon(id: number, cancelText: string): 'withdrawn' | 'sent' {
@@ -134,7 +134,7 @@ export class SseLink implements Link {
 
   close(): Promise<void> {
     this.#isClosed = true
-    this.#tells.close()
+    this.#notifications.close()
     this.#end(dead('was stopped'))
     for (const timer of this.#timers) timer.cancel()
     this.#timers.clear()
@@ -197,7 +197,7 @@ export class SseLink implements Link {
         this.#failure(end)
         settle(end)
       })
-      const timer = this.#after(this.#options.limits.tellTimeoutMs, () => {
+      const timer = this.#after(this.#options.limits.notifyTimeoutMs, () => {
         post.abort()
         settle(null)
       })

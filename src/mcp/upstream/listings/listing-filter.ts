@@ -26,7 +26,7 @@ type Kind = keyof OfferedNames
 
 export class ListingFilter {
   readonly #rules: Readonly<Record<Kind, Rules>>
-  readonly #isEverything: boolean
+  readonly #allowsAll: boolean
   readonly #pins: PinFilter | undefined
 
   constructor({ allow, deny }: { readonly allow: OfferedNames; readonly deny: OfferedNames }, pins?: PinFilter) {
@@ -38,7 +38,7 @@ export class ListingFilter {
       deny: matchers(kind, deny[kind]),
     })
     this.#rules = { tools: rules('tools'), resources: rules('resources'), prompts: rules('prompts') }
-    this.#isEverything =
+    this.#allowsAll =
       pins === undefined && Object.values(this.#rules).every((each) => each.allow.length + each.deny.length === 0)
   }
 
@@ -59,7 +59,7 @@ export class ListingFilter {
   }
 
   offered(offer: Offer): Offer {
-    if (this.#isEverything) return offer
+    if (this.#allowsAll) return offer
     const seen = { ...offer }
     for (const list of allLists) seen[list] = this.#filtered(offer[list], kindOf(list), namingOf(list))
     return { ...seen, tools: this.#pins?.filter(seen.tools) ?? seen.tools }
@@ -67,7 +67,7 @@ export class ListingFilter {
 
   /** Filters a list that was fetched for one client. */
   listed(list: ListKind, items: JsonText): JsonText {
-    if (this.#isEverything) return items
+    if (this.#allowsAll) return items
     const allowed = this.#filtered(items, kindOf(list), namingOf(list))
     if (list !== 'tools' || this.#pins === undefined) return allowed
     this.#pins.observeSession(allowed)
@@ -76,13 +76,13 @@ export class ListingFilter {
 
   /** Filters the result of a list request. Other outcomes pass through unchanged. */
   answered(method: string, outcome: Promise<Outcome>): Promise<Outcome> {
-    const list = this.#isEverything ? undefined : listAskedBy(method)
+    const list = this.#allowsAll ? undefined : listAskedBy(method)
     return list === undefined ? outcome : this.#answeredList(list, outcome)
   }
 
   /** Returns null if the call may proceed. Rejects ambiguous names, which the server might read differently. */
   refusal({ method, params }: Pick<Call, 'method' | 'params'>): Outcome | null {
-    const named = this.#isEverything ? undefined : namedBy.get(method)?.(params)
+    const named = this.#allowsAll ? undefined : namedBy.get(method)?.(params)
     if (named === undefined) return null
     const { kind, path, beside = path } = named
     const isClear = isUnambiguous(params, path) && isUnambiguous(params, beside)

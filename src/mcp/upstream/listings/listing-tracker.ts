@@ -7,7 +7,7 @@ import { within } from '../../../std/within.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
 import { declares } from '../server/isolation-of.ts'
-import { allLists, capabilityOf, composeOffer, fetchList } from './listings.ts'
+import { allLists, capabilityOf, composeListings, fetchList } from './listings.ts'
 import type { FetchedList, ListKind, ListSource } from './listings.ts'
 
 /**
@@ -154,7 +154,7 @@ export class ListingTracker {
 
   /** Also logs each problem once for as long as it lasts. */
   #compose(initialize: JsonText): Offer {
-    const { offer, problems } = composeOffer(this.#options, initialize, this.#lists)
+    const { offer, problems } = composeListings(this.#options, initialize, this.#lists)
     for (const error of problems)
       if (!this.#reported.includes(error.message)) this.#options.log.warn('upstream-offer-refused', { error })
     this.#reported = problems.map(({ message }) => message)

@@ -152,7 +152,7 @@ async function* pagesOf(source: ListSource, kind: ListKind, onEndless: () => voi
 }
 
 /** Fits the lists into one size budget. Tools come first and resources last, since unlisted resources stay readable. */
-export function composeOffer(
+export function composeListings(
   { server, limits }: Pick<ListSource, 'server' | 'limits'>,
   initialize: JsonText,
   fetched: ReadonlyMap<ListKind, FetchedList>,

@@ -40,7 +40,7 @@ export class PinFilter {
     this.#shared = definitionsOf(list)
     const redefined = new Set(this.#shared.filter(({ digest }) => !before.has(digest)).map(({ name }) => name))
     for (const [digest, { name }] of this.#perSession) if (redefined.has(name)) this.#perSession.delete(digest)
-    this.#judge()
+    this.#evaluate()
     this.#pins.observed(this)
   }
 
@@ -57,7 +57,7 @@ export class PinFilter {
 
   /** Applies changed approvals. */
   refresh(): void {
-    this.#judge()
+    this.#evaluate()
     this.#changed()
   }
 
@@ -78,7 +78,7 @@ export class PinFilter {
     return this.server.pinning === 'withhold'
   }
 
-  #judge(): void {
+  #evaluate(): void {
     this.#verdicts.clear()
     for (const { name, digest } of this.observed ?? [])
       this.#verdicts.set(name, this.#verdicts.get(name) !== false && this.#pins.isApproved(this.server.name, digest))

@@ -10,7 +10,7 @@ import type { Log } from '../../../std/log/log.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { McpConnection } from '../connection/mcp-connection.ts'
-import { changeOf, type ListKind, capabilityOf, composeOffer, fetchList, type FetchedList } from './listings.ts'
+import { changeOf, type ListKind, capabilityOf, composeListings, fetchList, type FetchedList } from './listings.ts'
 import { declares } from '../server/isolation-of.ts'
 
 /**
@@ -32,26 +32,26 @@ export type SessionListingsOptions = {
   notifySession(session: SessionId, message: JsonText): void
 }
 
-export type Asker = { readonly session: SessionId; readonly cancelled: Signal }
+export type ListCaller = { readonly session: SessionId; readonly cancelled: Signal }
 
 export type Listed = { readonly connection: McpConnection; readonly initialize: JsonText }
 
 export class SessionListings {
   readonly #options: SessionListingsOptions
   /** Sessions that have requested a list or whose lists have changed. Entries last until the session ends. */
-  readonly #bySession = new Map<SessionId, Known>()
+  readonly #bySession = new Map<SessionId, SeenLists>()
 
   constructor(options: SessionListingsOptions) {
     this.#options = options
   }
 
   /** Runs a request for the first page and records what the session saw: the result or, failing that, the catalog's. */
-  async during({ session, cancelled }: Asker, kind: ListKind, perform: () => Promise<Outcome>): Promise<Outcome> {
+  async during({ session, cancelled }: ListCaller, kind: ListKind, perform: () => Promise<Outcome>): Promise<Outcome> {
     const known = this.#of(session)
     const outcome = await perform()
     // After a server error or an explicit cancellation, the session has received no list at all.
-    const isNews = outcome.kind !== 'error' && (outcome.kind !== 'cancelled' || cancellationOf(cancelled) === null)
-    if (isNews) void this.#ended(known, kind, outcome).then(() => this.lookAgain(session))
+    const sawList = outcome.kind !== 'error' && (outcome.kind !== 'cancelled' || cancellationOf(cancelled) === null)
+    if (sawList) void this.#ended(known, kind, outcome).then(() => this.lookAgain(session))
     return outcome
   }
 
@@ -68,11 +68,11 @@ export class SessionListings {
   /** Schedules a check of the session's stale lists, for example once its connection has opened. */
   lookAgain(session: SessionId): void {
     const known = this.#bySession.get(session)
-    if (known === undefined || known.stale.size === 0 || known.isLooking || known.timer !== null) return
+    if (known === undefined || known.stale.size === 0 || known.isChecking || known.timer !== null) return
     const { clock, limits } = this.#options
     known.timer = clock.after(limits.relistDelayMs, () => {
       known.timer = null
-      void this.#look(session, known)
+      void this.#check(session, known)
     })
   }
 
@@ -86,20 +86,20 @@ export class SessionListings {
     for (const session of this.#bySession.keys()) this.forget(session)
   }
 
-  #of(session: SessionId): Known {
+  #of(session: SessionId): SeenLists {
     let known = this.#bySession.get(session)
     if (known === undefined) {
-      known = { beside: new Map(), stale: new Set(), unmeasured: new Set(), isLooking: false, timer: null }
+      known = { differences: new Map(), stale: new Set(), unmeasured: new Set(), isChecking: false, timer: null }
       this.#bySession.set(session, known)
     }
     return known
   }
 
   /** Records what the session saw. If the result was only one page, the full list must be fetched. */
-  async #ended(known: Known, kind: ListKind, outcome: Outcome): Promise<void> {
+  async #ended(known: SeenLists, kind: ListKind, outcome: Outcome): Promise<void> {
     if (outcome.kind !== 'result') {
       // The session received the catalog's list, which replaces whatever it saw before.
-      known.beside.delete(kind)
+      known.differences.delete(kind)
       known.unmeasured.delete(kind)
       known.stale.add(kind)
       return
@@ -109,20 +109,20 @@ export class SessionListings {
     if (list === undefined) return
     if (!members.has('nextCursor')) {
       const shared = await this.#options.offered()
-      known.beside.set(kind, this.#beside(kind, sliceJson(outcome.result, list), shared))
+      known.differences.set(kind, this.#differenceOf(kind, sliceJson(outcome.result, list), shared))
       return
     }
     known.stale.add(kind)
     known.unmeasured.add(kind)
   }
 
-  async #look(session: SessionId, known: Known): Promise<void> {
+  async #check(session: SessionId, known: SeenLists): Promise<void> {
     const { server, limits, log } = this.#options
     const listed = this.#options.find(session)
     if (listed === undefined) return
     const kinds = [...known.stale]
     known.stale.clear()
-    known.isLooking = true
+    known.isChecking = true
     const { connection, initialize } = listed
     try {
       const shared = await this.#options.offered()
@@ -134,22 +134,22 @@ export class SessionListings {
         if (list.failure !== null) throw list.failure
         fetched.set(kind, list)
       }
-      const { offer } = composeOffer(source, initialize, fetched)
+      const { offer } = composeListings(source, initialize, fetched)
       if (this.#bySession.get(session) === known) this.#notify(session, known, { kinds, offer, shared })
-      known.isLooking = false
+      known.isChecking = false
       this.lookAgain(session)
     } catch (error) {
       // The lists stay stale until the connection announces another change or is replaced.
       log.debug('own-lists-unknown', { error })
       for (const kind of kinds) known.stale.add(kind)
-      known.isLooking = false
+      known.isChecking = false
       if (this.#options.find(session)?.connection !== connection) this.lookAgain(session)
     }
   }
 
   #notify(
     session: SessionId,
-    known: Known,
+    known: SeenLists,
     {
       kinds,
       offer,
@@ -158,26 +158,26 @@ export class SessionListings {
   ): void {
     const changes = new Set<string>()
     for (const kind of kinds) {
-      const beside = this.#beside(kind, offer[kind], shared)
-      if (!known.unmeasured.delete(kind) && beside !== (known.beside.get(kind) ?? '')) changes.add(changeOf(kind))
-      known.beside.set(kind, beside)
+      const digest = this.#differenceOf(kind, offer[kind], shared)
+      if (!known.unmeasured.delete(kind) && digest !== (known.differences.get(kind) ?? '')) changes.add(changeOf(kind))
+      known.differences.set(kind, digest)
     }
     for (const method of changes) this.#options.notifySession(session, notificationText(method))
   }
 
-  #beside(kind: ListKind, own: JsonText, shared: Offer | null): string {
+  #differenceOf(kind: ListKind, own: JsonText, shared: Offer | null): string {
     return difference(this.#options.allowed(kind, own), shared?.[kind] ?? asJsonText('[]'))
   }
 }
 
-type Known = {
+type SeenLists = {
   /** A digest of each list's difference from the shared list. Empty or absent if they are equal. */
-  readonly beside: Map<ListKind, string>
+  readonly differences: Map<ListKind, string>
   /** Lists to fetch as soon as the connection accepts calls. */
   readonly stale: Set<ListKind>
   /** Stale lists that the client is paging through. Their fetch sets the baseline and triggers no notification. */
   readonly unmeasured: Set<ListKind>
-  isLooking: boolean
+  isChecking: boolean
   timer: Timer | null
 }
 

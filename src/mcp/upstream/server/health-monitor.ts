@@ -21,7 +21,7 @@ export class HealthMonitor {
   /**
    * The calls in flight when the server stopped responding. Later calls would let traffic keep a frozen server alive.
    */
-  #excuses: readonly PendingCall[] | null = null
+  #blockingCalls: readonly PendingCall[] | null = null
   #reason = ''
 
   constructor(options: MonitorOptions) {
@@ -73,14 +73,14 @@ export class HealthMonitor {
   #record(failure: ProbeFailure | null): void {
     const { server, connection, otherCalls } = this.#options
     this.#failures = failure === null ? 0 : this.#failures + 1
-    if (failure?.isSilent !== true) this.#excuses = null
+    if (failure?.isSilent !== true) this.#blockingCalls = null
     if (failure === null) return this.#report('')
     if (this.#failures < server.healthCheck.failureThreshold) return
     this.#report(`health check failed: ${failure.reason}`)
     if (!failure.isSilent) return
     // Closing takes one more failed check, which also gives the cluster time to learn that the replica is unhealthy.
-    if (this.#excuses === null) this.#excuses = [...connection.callsUnderWay(), ...(otherCalls ?? [])]
-    else if (this.#excuses.every(({ isOver }) => isOver)) void connection.close('stopped responding to health checks')
+    if (this.#blockingCalls === null) this.#blockingCalls = [...connection.callsUnderWay(), ...(otherCalls ?? [])]
+    else if (this.#blockingCalls.every(({ isOver }) => isOver)) void connection.close('stopped responding to health checks')
   }
 
   #report(reason: string): void {

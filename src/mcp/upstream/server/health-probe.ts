@@ -25,9 +25,9 @@ export class HealthProbe {
       return reason === null ? null : { reason, isSilent: false }
     }
     if (policy.method === 'list' || ping.isSupported === false)
-      return this.#judge('tools/list', await this.#send('tools/list'))
+      return this.#evaluate('tools/list', await this.#send('tools/list'))
     const answer = await this.#send('ping')
-    if (ping.isSupported === true) return this.#judge('ping', answer)
+    if (ping.isSupported === true) return this.#evaluate('ping', answer)
     // Servers refuse an unknown method, ignore it, or exit. None of that says whether they are healthy.
     ping.isSupported = false
     return this.check()
@@ -49,7 +49,7 @@ export class HealthProbe {
     return within(request, { clock, ms: policy.timeoutMs, cancelled: stopped })
   }
 
-  #judge(method: string, answer: ConnectionOutcome | 'late'): ProbeFailure | null {
+  #evaluate(method: string, answer: ConnectionOutcome | 'late'): ProbeFailure | null {
     if (answer === 'late')
       return { reason: `no response to ${method} within ${this.#options.policy.timeoutMs} ms`, isSilent: true }
     if (answer.kind === 'unknown' || answer.kind === 'not-sent') return { reason: answer.error.message, isSilent: true }

@@ -10,7 +10,7 @@ import { modernRevision } from '../../protocol/revisions.ts'
  * sessions or supports tasks keeps per-session state. Stdio cannot attribute a server-initiated request to a call, so
  * clients that accept such requests need their own process.
  */
-export function isolationOf(server: ConfiguredServer, shown: Shown | null): Isolation {
+export function isolationOf(server: ConfiguredServer, shown: Handshake | null): Isolation {
   if (server.isolation !== 'auto') return server.isolation
   if (shown !== null && (shown.hasSession || declares(shown.initialize, 'tasks'))) return 'session'
   if (shown !== null && jsonScalarAt(shown.initialize, 'protocolVersion') === modernRevision) return 'shared'
@@ -18,7 +18,7 @@ export function isolationOf(server: ConfiguredServer, shown: Shown | null): Isol
 }
 
 /** What the handshake revealed about a server. */
-export type Shown = { readonly initialize: JsonText; readonly hasSession: boolean }
+export type Handshake = { readonly initialize: JsonText; readonly hasSession: boolean }
 
 /** Whether an `initialize` result declares the capability. */
 export function declares(initialize: JsonText | null, capability: string): boolean {

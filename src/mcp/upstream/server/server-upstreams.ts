@@ -41,9 +41,9 @@ export type ServerOptions = Omit<
 export class ServerUpstreams {
   readonly #options: ServerOptions
   readonly #shared: SharedUpstream
-  readonly #own: SessionUpstreams
+  readonly #perSession: SessionUpstreams
   readonly #bridge: EraBridge
-  readonly #allowance: ListingFilter
+  readonly #listingFilter: ListingFilter
   readonly #pinFilter: PinFilter | undefined
   /** The last listings, including withheld tools. */
   #listed: Offer | null = null
@@ -69,7 +69,7 @@ export class ServerUpstreams {
     const { server, pins } = options
     if (pins !== undefined && (server.pinning ?? 'off') !== 'off')
       this.#pinFilter = new PinFilter(server, pins, () => this.#publish())
-    this.#allowance = new ListingFilter(server, this.#pinFilter)
+    this.#listingFilter = new ListingFilter(server, this.#pinFilter)
     const ping = { isSupported: null }
     this.#shared = new SharedUpstream({
       ping,
@@ -77,13 +77,13 @@ export class ServerUpstreams {
       ...options,
       onStatus: (status) => this.#onStatus(status),
     })
-    this.#own = new SessionUpstreams({
+    this.#perSession = new SessionUpstreams({
       ...options,
       ping,
       keepsState: () => this.#shared.isolation === 'session' && options.server.link.kind === 'stdio',
       listsChanged: (kinds) => this.#shared.markStale(kinds),
       offered: () => this.#shared.settled().then(() => this.#offer),
-      allowed: (kind, list) => this.#allowance.listed(kind, list),
+      allowed: (kind, list) => this.#listingFilter.listed(kind, list),
     })
   }
 
@@ -100,12 +100,12 @@ export class ServerUpstreams {
 
   /** The number of open per-session connections. */
   get perSessionCount(): number {
-    return this.#own.count
+    return this.#perSession.count
   }
 
   /** Filters the server's listings down to what clients may see. */
   allowed(offer: Offer): Offer {
-    return this.#allowance.offered(offer)
+    return this.#listingFilter.offered(offer)
   }
 
   checkHealth(): Promise<string | null> {
@@ -120,7 +120,7 @@ export class ServerUpstreams {
   async stop(): Promise<void> {
     if (this.#pinFilter) this.#options.pins?.detach(this.#pinFilter)
     this.#bridge.pooled.stop()
-    await this.#own.stop()
+    await this.#perSession.stop()
     await this.#shared.stop()
   }
 
@@ -129,15 +129,15 @@ export class ServerUpstreams {
       const error = new OperatingError('server-unavailable', this.status.reason, { retry: 'elsewhere' })
       return Promise.resolve({ kind: 'not-sent', error })
     }
-    const refusal = this.#allowance.refusal(call)
+    const refusal = this.#listingFilter.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
-    return this.#allowance.answered(call.method, this.#bridge.call(call, listener, cancelled))
+    return this.#listingFilter.answered(call.method, this.#bridge.call(call, listener, cancelled))
   }
 
   async #perform(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     const { origin } = call
-    const asksForNone = this.#shared.isolation === 'shared' && !keptOfSession.has(call.method)
-    if (origin === null || asksForNone) return this.#shared.call(call, listener, cancelled)
+    const needsNoSession = this.#shared.isolation === 'shared' && !sessionStateMethods.has(call.method)
+    if (origin === null || needsNoSession) return this.#shared.call(call, listener, cancelled)
     const { session } = origin
     const client = this.#options.clients.find(session) ?? (await this.#seek(session))
     if (cancelled.aborted) return { kind: 'cancelled' }
@@ -146,7 +146,7 @@ export class ServerUpstreams {
     const pending = { isOver: false }
     if (this.#options.server.link.kind === 'http') this.#sessionCalls.add(pending)
     try {
-      return await this.#own.call(call, { session, client, party: { origin, listener }, cancelled })
+      return await this.#perSession.call(call, { session, client, party: { origin, listener }, cancelled })
     } finally {
       pending.isOver = true
       this.#sessionCalls.delete(pending)
@@ -159,13 +159,13 @@ export class ServerUpstreams {
   adopt(session: SessionId): void {
     const client = this.#options.clients.find(session)
     if (client === undefined || !this.#wasReady) return
-    if (this.#isIsolated(client)) this.#own.adopt(session)
+    if (this.#isIsolated(client)) this.#perSession.adopt(session)
     else this.#shared.adopt(session)
   }
 
   /** Releases the session's subscriptions, because another node now holds them. */
   release(session: SessionId): void {
-    this.#own.release(session)
+    this.#perSession.release(session)
     this.#shared.release(session)
   }
 
@@ -173,13 +173,13 @@ export class ServerUpstreams {
    * Forwards a client notification. It is filtered like a call, because a server may execute a method without an id.
    */
   notify(session: SessionId, { method, params }: { readonly method: string; readonly params: JsonText | null }): void {
-    if (this.#allowance.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
-    this.#own.notify(session, notificationText(method, params ?? undefined))
+    if (this.#listingFilter.refusal({ method, params: params ?? asJsonText('{}') }) !== null) return
+    this.#perSession.notify(session, notificationText(method, params ?? undefined))
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
     this.#shared.sessionsEnded(ended)
-    this.#own.sessionsEnded(ended)
+    this.#perSession.sessionsEnded(ended)
   }
 
   #onStatus(status: UpstreamStatus): void {
@@ -196,7 +196,7 @@ export class ServerUpstreams {
   }
 
   #publish(): void {
-    this.#offer = this.#listed && this.#allowance.offered(this.#listed)
+    this.#offer = this.#listed && this.#listingFilter.offered(this.#listed)
     this.#options.onStatus({ ...this.status, offer: this.#offer })
   }
 
@@ -218,4 +218,4 @@ export class ServerUpstreams {
 }
 
 /** Methods that create state which lasts until the session ends. For an ended session, that state would leak. */
-const keptOfSession: ReadonlySet<string> = new Set(['logging/setLevel', 'resources/subscribe', 'resources/unsubscribe'])
+const sessionStateMethods: ReadonlySet<string> = new Set(['logging/setLevel', 'resources/subscribe', 'resources/unsubscribe'])

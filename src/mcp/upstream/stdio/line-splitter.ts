@@ -30,7 +30,7 @@ export class LineSplitter {
       if (this.#parts.length > 0 || this.#skipping || end - at > this.#bytesMax) {
         this.#add(chunk.subarray(at, end))
         this.finish()
-      } else this.#notify(chunk.toString('utf8', at, end))
+      } else this.#emit(chunk.toString('utf8', at, end))
       at = end + 1
     }
   }
@@ -39,11 +39,11 @@ export class LineSplitter {
   finish(): void {
     const text = this.#take()
     if (this.#skipping) this.#events.dropped?.(null)
-    else this.#notify(text)
+    else this.#emit(text)
     this.#skipping = false
   }
 
-  #notify(text: string): void {
+  #emit(text: string): void {
     if (text !== '') this.#events.line(text.endsWith('\r') ? text.slice(0, -1) : text)
   }
 

@@ -70,7 +70,7 @@ describe('the link to a Streamable HTTP server', () => {
         if (method === 'GET') {
           listening.add(session)
           sendEvent(response)
-        } else if (method === 'tools/call') answerResult(response, id, { isHeard: listening.has(session) })
+        } else if (method === 'tools/call') answerResult(response, id, { isDelivering: listening.has(session) })
         else return false
         return true
       },
@@ -119,7 +119,7 @@ describe('the link to a Streamable HTTP server', () => {
     const told: number[] = []
     let sessions = 0
     const test = await start({
-      limits: { callsInFlightMax: 1, tellsInFlightMax: 1 },
+      limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 },
       answer({ id, method, params }, response) {
         if (method === 'initialize') response.setHeader('mcp-session-id', `session-${(sessions += 1)}`)
         if (method === 'notifications/cancelled' && params?.requestId !== undefined) {
@@ -164,7 +164,7 @@ describe('the link to a Streamable HTTP server', () => {
     const answered = new Map<string, () => void>()
     let asked = 0
     const test = await start({
-      limits: { tellsInFlightMax: 1 },
+      limits: { notificationsInFlightMax: 1 },
       answer({ id, method }, response) {
         if (method === undefined && typeof id === 'string') answered.get(id)?.()
         if (method !== 'tools/call') return false
@@ -187,7 +187,7 @@ describe('the link to a Streamable HTTP server', () => {
   it('has an answer wait for its turn where many are under way, and drops none', async () => {
     const answers: { id: Message['id']; response: ServerResponse }[] = []
     const test = await start({
-      limits: { tellsInFlightMax: 2 },
+      limits: { notificationsInFlightMax: 2 },
       answer({ id, method }, response) {
         if (method === undefined && id !== undefined) {
           answers.push({ id, response })
@@ -245,13 +245,13 @@ describe('the link to a Streamable HTTP server', () => {
     ['that can not be given', {}, 'did not receive the response to its request'],
     [
       'that waits behind too many others',
-      { tellsInFlightMax: 1, answersWaitingBytesMax: 1 },
+      { notificationsInFlightMax: 1, answersWaitingBytesMax: 1 },
       'does not accept responses',
     ],
   ])('ends with an answer %s, and is made anew', async (_what, limits, reason) => {
     let sessions = 0
     const test = await start({
-      limits: { resumeDelayMs: 5, tellTimeoutMs: 50, ...limits },
+      limits: { resumeDelayMs: 5, notifyTimeoutMs: 50, ...limits },
       answer({ id, method }, response) {
         if (method === 'initialize') sessions += 1
         if (method === undefined && id !== undefined) {

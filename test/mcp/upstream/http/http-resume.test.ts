@@ -299,7 +299,7 @@ describe('a stream that ends before its answer', () => {
 it('a request that still waits for a connection when its link is closed was not sent', async () => {
   const taken: Message[] = []
   const { test } = await serveRaw({
-    limits: { callsInFlightMax: 1, tellsInFlightMax: 1 },
+    limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 },
     post: (message) => taken.push(message),
     get: () => undefined,
   })

@@ -150,7 +150,7 @@ describe('a Streamable HTTP server', () => {
   })
 
   it('is told of every cancel when a hundred come at once', async () => {
-    const test = await start({ limits: { tellsInFlightMax: 1 } })
+    const test = await start({ limits: { notificationsInFlightMax: 1 } })
     await test.ready('http')
     const labels = Array.from({ length: 100 }, (_, at) => `many-${at}`)
     const controllers = labels.map(() => new AbortController())

@@ -199,7 +199,7 @@ async function serveRaw(
       if (message.method === 'initialize') sendEvent(stream, { id: message.id, result })
     })
   })
-  const test = use(openLink(url, { transport: 'sse', limits: { lingerMs: 20, cancelDelayMs: 100, tellTimeoutMs: 50 } }))
+  const test = use(openLink(url, { transport: 'sse', limits: { lingerMs: 20, cancelDelayMs: 100, notifyTimeoutMs: 50 } }))
   return { url, heard, test, stream: () => stream as unknown as ServerResponse }
 }
 
@@ -319,7 +319,7 @@ describe('a server over HTTP+SSE that breaks', () => {
   it('and is stopped has not been sent what still waits for a connection', async () => {
     const taken: unknown[] = []
     const { url } = await serveRaw(({ id, method }) => method === 'tools/call' && taken.push(id) > 0)
-    const test = use(openLink(url, { transport: 'sse', limits: { callsInFlightMax: 1, tellsInFlightMax: 1 } }))
+    const test = use(openLink(url, { transport: 'sse', limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 } }))
     await test.begin()
     const calls = [1, 2, 3, 4].map(() => test.request('tools/call'))
     await waitFor('all connections to be in use', () => taken.length === 3)

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { asJsonText } from '../../../../src/std/json-text.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
-import { composeOffer, fetchList } from '../../../../src/mcp/upstream/listings/listings.ts'
+import { composeListings, fetchList } from '../../../../src/mcp/upstream/listings/listings.ts'
 
 /** What comes of a server whose pages of tools are these, the last one again and again. */
 const listed = (pages: readonly string[], limits: Partial<UpstreamLimits> = {}) => {
@@ -46,7 +46,7 @@ describe('a list keeps what is usable and reports the rest', () => {
   it('when the lists together exceed the limit, preferring tools', async () => {
     const list = await listed([page(a)])
     const source = { server: 'files', limits: { ...defaultLimits, offerBytesMax: 600 } }
-    const { offer, problems } = composeOffer(
+    const { offer, problems } = composeListings(
       source,
       '{}',
       new Map([
