@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 
 /**
- * What pages of other origins may do (CORS): those of the origins that the operator listed speak MCP and read the answers,
- * the rest nothing. Loopback pages are not among them unless they are listed.
+ * CORS for the MCP endpoints. Only pages from the configured origins may send requests and read responses. Loopback
+ * origins get no special treatment.
  */
 export class Cors {
   readonly #origins: ReadonlySet<string>
@@ -11,7 +11,7 @@ export class Cors {
     this.#origins = new Set(allowedOrigins.map((origin) => origin.toLowerCase().replace(/\/$/, '')))
   }
 
-  /** On every response, before its headers are sent. */
+  /** Sets the CORS headers. Call it for every response, before its headers are sent. */
   allow(req: IncomingMessage, res: ServerResponse): void {
     if (this.#origins.size === 0) return
     res.setHeader('Vary', 'Origin')
@@ -21,7 +21,7 @@ export class Cors {
     res.setHeader('Access-Control-Expose-Headers', exposedHeaders)
   }
 
-  /** True: the request only asked what it may do, and has its answer. */
+  /** Answers a preflight request. Returns false for any other request. */
   answersPreflight(req: IncomingMessage, res: ServerResponse): boolean {
     const { origin } = req.headers
     if (req.method !== 'OPTIONS' || origin === undefined || !this.#isAllowed(origin)) return false

@@ -19,19 +19,19 @@ import type { SessionId } from '../../model/ids.ts'
 import { ModernEra } from './modern/modern-era.ts'
 
 /**
- * The north edge: MCP for clients, on `/mcp` (all servers) and `/mcp/{server}` (one, unrenamed), and for old ones on `/sse`
- * and `/messages`, as a listener of a bare HTTP server, which has checked Host and Origin. Hands each request to the protocol
- * era and transport that it speaks, and lets no accident out.
+ * The client-facing MCP endpoints: `/mcp` (all servers), `/mcp/{server}` (one server, original names), and `/sse` and
+ * `/messages` for older clients. The HTTP server has already checked Host and Origin. The gateway passes each request
+ * to its protocol era and transport, and turns internal errors into responses.
  */
 export type Gateway = {
-  /** Whether the path is the gateway's. */
+  /** Whether the path belongs to the gateway. */
   serves(pathname: string): boolean
   handle(req: IncomingMessage, res: ServerResponse, context?: RequestContext): void
   /** Answers a request that the HTTP front did not admit. */
   refuse(res: ServerResponse, refusal: Refusal): void
   /**
-   * Ends what sessions have open here, as for a node that stops: they go on with other nodes, and so do those of their calls
-   * that clients can come back for. The rest is answered with an error.
+   * Ends the requests and streams that sessions have open here, as on shutdown. Sessions and resumable calls continue
+   * through other nodes. Other calls get an error.
    */
   abandonSessions(): void
   /** The sessions that have an open stream on this node. */
@@ -40,12 +40,12 @@ export type Gateway = {
   mountsChanged(session: SessionId): void
   readonly modern: Pick<ModernEra, 'counters' | 'resourceUpdated'>
   counters(): GatewayCounters
-  /** The same, and takes nothing more; afterwards no timer or listener is left. */
+  /** Like `abandonSessions`, and also refuses new requests. Leaves no timer or listener behind. */
   stop(): Promise<void>
 }
 
 export type GatewayCounters = Readonly<EraCounters & CallCounters> & {
-  /** Gauges: calls that clients wait for here, and streams on which sessions listen here. */
+  /** Gauges: calls in flight and notification streams on this node. */
   readonly activeCalls: number
   readonly streams: number
 }
@@ -107,7 +107,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
       era.refuse(res, refusal)
     },
     handle(req, res, context = anonymousContext) {
-      // A broken connection is told by `close`; without these listeners its `error` would end the process.
+      // `close` reports a broken connection. Without these listeners, its `error` event would crash the process.
       req.on('error', () => undefined)
       res.on('error', () => undefined)
       const failed = (error: unknown): void => {

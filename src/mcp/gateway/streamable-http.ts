@@ -25,14 +25,14 @@ import type { ModernEra } from './modern/modern-era.ts'
 import { claimsModern, isModern } from './modern/request.ts'
 
 /**
- * The legacy era over Streamable HTTP: one POST a message, one GET for the stream on which a session listens, or for the
- * rest of a stream that broke, one DELETE for its end. Keeps the protocol's rules about HTTP; any node takes any of it.
+ * The Streamable HTTP transport. Each message is a POST. A GET opens the session's notification stream or resumes a
+ * broken stream, and a DELETE ends the session. Any node can serve any request. Stateless requests go to `ModernEra`.
  */
 export class StreamableHttp {
   readonly #era: LegacyEra
   readonly #modern: ModernEra
   readonly #options: EraOptions
-  /** On which sessions listen. */
+  /** The number of open notification streams. */
   #streams = 0
 
   constructor(era: LegacyEra, modern: ModernEra, options: EraOptions) {
@@ -53,7 +53,7 @@ export class StreamableHttp {
       if (req.method === 'GET') return await this.#get(client, req, res)
       if (req.method === 'DELETE') return await this.#delete(client, req, res)
     } catch (error) {
-      // What the cluster can not do for its sessions now.
+      // The cluster cannot read or change the session at the moment.
       if (!(error instanceof OperatingError)) throw error
       return this.#era.refuse(res, refusalOfChange(error))
     }
@@ -74,7 +74,9 @@ export class StreamableHttp {
     }
   }
 
-  /** The call's promise is returned, not awaited: a call in work keeps its text, but nothing that was parsed from it. */
+  /**
+   * Returns the call's promise instead of awaiting it, so that a call in flight retains nothing parsed from its text.
+   */
   async #take(client: Client, bytes: Buffer, res: ServerResponse): Promise<void> {
     if (this.#era.isStopped) return this.#era.refuse(res, stoppedRefusal)
     const body = readBody(bytes)
@@ -131,7 +133,7 @@ export class StreamableHttp {
     this.#era.counters.messages += 1
     const opened = await this.#era.open({ ...client, transport: 'streamable-http', params })
     if (opened.kind === 'refused') return this.#era.refuse(res, { ...opened.refusal, id })
-    // Its client has gone, and nobody else knows the session's id.
+    // The client has disconnected, and nobody else knows the session id.
     if (res.destroyed) return void (await this.#era.close(opened.opening.id))
     sendJson(res, resultMessage(id, opened.result), { headers: { 'Mcp-Session-Id': opened.opening.id } })
   }
@@ -145,7 +147,7 @@ export class StreamableHttp {
     if (from === undefined)
       return this.#era.refuse(res, { status: 400, message: 'Last-Event-ID was not issued by this cluster' })
     const record = await this.#recordOf(client, req, res)
-    // The client may have gone while its session was looked for.
+    // The client may have disconnected during the session lookup.
     if (record === undefined || res.destroyed) return
     const session = this.#era.use(record)
     if (from?.kind === 'call') return this.#resume({ record, session, context: client.context }, from, res)
@@ -176,8 +178,8 @@ export class StreamableHttp {
 
   async #resume({ record, session, context }: InSession, from: CallEventId, res: ServerResponse): Promise<void> {
     const { seq } = from
-    // The client has the answer: there is no rest. 204 is what tells readers of event streams to stop asking, and the SDK's
-    // client, which asks once more after every answer that is an error, would otherwise ask for ever.
+    // The client already has the response. 204 tells event stream readers to stop reconnecting. The SDK client
+    // reconnects after every error response and would otherwise loop forever.
     if (seq === 'end') {
       res.writeHead(204).end()
       return
@@ -214,7 +216,9 @@ export class StreamableHttp {
     })
   }
 
-  /** Of the session that the request names, or a refusal. One that has ended is 404, on which clients begin a new one. */
+  /**
+   * Returns the request's session, or sends a refusal. An ended session gets 404, which makes clients open a new one.
+   */
   async #recordOf(client: Client, req: IncomingMessage, res: ServerResponse): Promise<SessionRecord | undefined> {
     const id = req.headers['mcp-session-id']
     if (typeof id !== 'string') {
@@ -245,8 +249,8 @@ function tooManyStreams(streamsMax: number): Refusal {
 }
 
 /**
- * Whether clients of the revision take an event without data, and a stream that ends before its answer. Older ones fail on the
- * one, and wait after the other for ever.
+ * Whether clients of the revision support events without data, and streams that end before their response. Older
+ * clients fail on the former and hang on the latter.
  */
 function primes(protocolVersion: string): boolean {
   return protocolVersion >= '2025-11-25'

@@ -33,14 +33,14 @@ export type Bad = {
   readonly id: RequestId | null
 }
 
-/** A body: one message, or several in revision 2025-03-26. */
+/** One message, or a batch in revision 2025-03-26. */
 export type IncomingBody = Incoming | { readonly kind: 'batch'; readonly messages: readonly Incoming[] }
 
-/** Messages of one batch. */
+/** Maximum number of messages in a batch. */
 export const batchMessagesMax = 100
 
 export type RequestId = {
-  /** The client's own bytes. */
+  /** The id exactly as the client sent it. */
   readonly text: JsonText
   /** Equal for equal ids of the same type: the string "7" is not the number 7. */
   readonly key: string
@@ -95,10 +95,10 @@ function classify(envelope: Envelope): Incoming {
   return { kind: 'request', id, method, params: params ?? asJsonText('{}') }
 }
 
-/** The id as a client names it; undefined when it is neither string nor number. */
+/** Returns undefined unless the id is a string or a number. */
 export function requestId(value: unknown, text: JsonText): RequestId | undefined {
   if (typeof value === 'string') return { text, key: `"${value}` }
-  // A number's own digits: two big integers that are one double stay two ids.
+  // Key a number by its digits, so that big integers which round to the same double stay distinct.
   return typeof value === 'number' ? { text, key: text } : undefined
 }
 

@@ -15,7 +15,7 @@ import { memberText, parsePayload, type Envelope } from './json-rpc.ts'
 export type ServerMessage =
   | { readonly kind: 'result'; readonly id: number; readonly result: JsonText }
   | { readonly kind: 'error'; readonly id: number; readonly error: JsonText }
-  /** Answers one of our ids, but with neither a result nor a proper error. */
+  /** A response with a valid id but neither a result nor a valid error. */
   | { readonly kind: 'bad-answer'; readonly id: number }
   | ServerRequest
   | ServerNotification
@@ -26,7 +26,7 @@ export type ServerNotification = MethodMessage & { readonly kind: 'notification'
 
 type MethodMessage = {
   readonly method: string
-  /** The whole message, and where its members are in it. */
+  /** The whole message. `members` holds the positions of its members. */
   readonly text: JsonText
   readonly members: ReadonlyMap<string, JsonRange>
 }
@@ -64,8 +64,8 @@ function classify(envelope: Envelope): ServerMessage {
 }
 
 /**
- * An id or progress token of ours, which are whole numbers, as a server gives it back: some make a string of it, and the SDKs'
- * clients take that. NaN: it is none.
+ * Parses an upstream request id or progress token that a server echoed. They are integers, but some servers return them
+ * as strings, which the SDK clients accept. Returns NaN for anything else.
  */
 export function ownId(value: unknown): number {
   if (typeof value === 'number') return value
@@ -84,24 +84,24 @@ export function errorOfNobody(text: string): JsonText | undefined {
   return error !== undefined && isErrorObject(error) ? error : undefined
 }
 
-/** Where a member of the params is in the message. */
+/** The position of a params member in the message. */
 export function paramRange({ text, members }: MethodMessage, name: string): JsonRange | undefined {
   const params = members.get('params')
   return params === undefined ? undefined : jsonMember(text, name, params.start)
 }
 
-/** What the member of the params is; see `jsonScalar`. */
+/** The value of a params member. See `jsonScalar`. */
 export function paramOf(message: MethodMessage, name: string): JsonScalar {
   return jsonScalar(message.text, paramRange(message, name))
 }
 
-/** Where `params._meta.progressToken` of a request is. */
+/** The position of a request's `params._meta.progressToken`. */
 export function tokenRange(message: MethodMessage): JsonRange | undefined {
   const meta = paramRange(message, '_meta')
   return meta === undefined ? undefined : jsonMember(message.text, 'progressToken', meta.start)
 }
 
-/** The message with other texts in some of its places. */
+/** Returns the message text with the edits applied. */
 export function edited({ text }: MethodMessage, edits: readonly JsonEdit[]): JsonText {
   return editJson(text, edits)
 }

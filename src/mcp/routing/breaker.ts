@@ -21,7 +21,7 @@ export class Breaker {
     return this.#retryAtMs
   }
 
-  /** It would be closed but for failures that a client can provoke. */
+  /** Whether the breaker is open only because of failures that a client can provoke. */
   get isProvoked(): boolean {
     return this.#isProvoked
   }

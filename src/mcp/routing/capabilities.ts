@@ -1,15 +1,15 @@
 import { isObject } from '../../std/is-object.ts'
 
 /**
- * What initialize says that a scope can do. Of one server: its own object, of all that it says. Of several: what at least
- * one of them can, of what this product knows how to route. Changes of lists are told in both cases by the catalog, so they
- * are always promised.
+ * The capabilities in a scope's `initialize` result. A single server's are passed through. For several servers, they
+ * are the union of those that Quorate can route. `listChanged` is always set, because the catalog announces list
+ * changes.
  */
 export type Capabilities = Readonly<Record<string, unknown>>
 
 const changingLists = ['tools', 'resources', 'prompts'] as const
 
-/** Null: nothing is known of the server yet, and it may turn out to have any list. */
+/** `own` is null if nothing is known about the server yet. It may then turn out to have any list. */
 export function serverCapabilities(own: Capabilities | null): Capabilities {
   if (own === null) return sharedCapabilities([])
   const changing = changingLists.flatMap((list) => {
@@ -19,7 +19,7 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
   return { ...own, ...Object.fromEntries(changing) }
 }
 
-/** Servers come and go while a session stays, so every list is there from the start. */
+/** Declares every list from the start, because servers can be added during a session. */
 export function sharedCapabilities(servers: readonly Capabilities[]): Capabilities {
   const subscribes = servers.some(({ resources }) => isObject(resources) && resources['subscribe'] === true)
   const tasks = servers.map((said) => said['tasks']).filter(isObject)
@@ -33,7 +33,7 @@ export function sharedCapabilities(servers: readonly Capabilities[]): Capabiliti
   }
 }
 
-/** Capabilities are objects within objects whose presence counts. Deeper than this a foreign server's word is not followed. */
+/** Capabilities are nested objects whose presence is what counts. Merging stops at this depth. */
 const depthMax = 4
 
 function united(a: Capabilities, b: Capabilities, depth: number): Record<string, unknown> {

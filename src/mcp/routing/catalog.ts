@@ -16,26 +16,27 @@ import type { Collision, PublicLists, Speaker } from './public-lists.ts'
 import { TemplateMatcher } from './resource-template.ts'
 
 /**
- * The catalog: what the whole cluster offers, as clients see it on `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. A
- * function of the replicated replicas and the naming policy only, whatever their order, so it is the same on every node.
- * Which replica takes a call is not decided here (choose.ts).
+ * What the cluster serves at `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. The catalog depends only on the set of
+ * replicas and the naming policy, so it is identical on every node. Choosing a replica for a call is the router's job.
  */
 export type Catalog = {
   /** `/mcp`: every server, tools and prompts named by policy. */
   readonly all: CatalogScope
-  /** `/mcp/{server}`: each server that has a replica, under its own names and in its own order. In order of names. */
+  /**
+   * `/mcp/{server}`: each server that has a replica, with its original names and entry order. Sorted by server name.
+   */
   readonly servers: ReadonlyMap<ServerName, ServerCatalog>
-  /** `/mcp/group/{group}`: the servers that say they are in it, named as by `conditional`. In order of names. */
+  /** `/mcp/group/{group}`: the group's servers, with `conditional` naming. Sorted by group name. */
   readonly groups: ReadonlyMap<string, CatalogScope>
-  /** Entries that a URL does not show because another has their name. */
+  /** Entries hidden from an endpoint because another entry has the same name. */
   readonly collisions: readonly Collision[]
-  /** Parts of offers that are not usable and were left out. */
+  /** Parts of listings that were invalid and were omitted or repaired. */
   readonly faults: readonly CatalogFault[]
 }
 
-/** What one URL shows. */
+/** What one endpoint serves. */
 export type CatalogScope = PublicLists & {
-  /** Those that it is about, whether or not they are ready. In order of names. */
+  /** The scope's servers, ready or not, sorted by name. */
   readonly servers: ReadonlySet<ServerName>
   readonly capabilities: Capabilities
   readonly naming: Naming
@@ -43,15 +44,15 @@ export type CatalogScope = PublicLists & {
 
 export type ServerCatalog = CatalogScope & {
   readonly server: ServerName
-  /** Whose offer is shown; null while none is, and then the lists are empty. */
+  /** The node whose listings are shown. Null if there is none, and then the lists are empty. */
   readonly node: NodeId | null
   readonly priority: number
   /** The best status among its replicas. */
   readonly status: 'ready' | 'starting' | 'failed'
-  /** The server's own words in initialize; null until a replica was ready once, and where it said nothing. */
+  /** From the server's `initialize` result. Null until a replica has been ready, or if the server sent none. */
   readonly instructions: string | null
   readonly initialize: JsonText | null
-  /** Of its replicas: a session that has an upstream to itself may be offered something else by that. */
+  /** The isolation modes of its replicas. A per-session connection may list different entries. */
   readonly isolations: readonly Isolation[]
 }
 
@@ -100,8 +101,8 @@ export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'alw
 }
 
 /**
- * Who answers for a URI: the server that lists it, else the first whose template it matches, by priority and then name.
- * Undefined: nobody.
+ * The server that lists the URI, or else the first with a matching template, by priority and then name. Returns
+ * undefined if there is none.
  */
 export function findResource(scope: CatalogScope, uri: string): ServerName | undefined {
   const listed = scope.resources.find(uri)
@@ -114,8 +115,8 @@ export function findResource(scope: CatalogScope, uri: string): ServerName | und
 }
 
 /**
- * Those of a scope's servers that may have a resource which nobody lists, by priority and then name, be they ready or not:
- * all that have said that they have resources, and take subscriptions where that is needed.
+ * The servers that may have an unlisted resource, ready or not, by priority and then name. They must declare the
+ * `resources` capability, and `subscribe` if it is needed.
  */
 export function serversWithResources(
   { servers }: Pick<Catalog, 'servers'>,
@@ -132,10 +133,10 @@ export function serversWithResources(
     .map(({ server }) => server)
 }
 
-/** What a completion is asked about, as clients name it: a prompt, or a resource template or its URI. */
+/** The subject of a completion as the client names it: a prompt name, a resource template or a URI. */
 export type CompletionRef = { readonly kind: 'prompt' | 'resource'; readonly name: string }
 
-/** Whose it is, and the server's own name of it. Undefined: nobody's. */
+/** Finds the subject's server and its original name there. */
 export function findCompletionTarget(
   scope: CatalogScope,
   { kind, name }: CompletionRef,
@@ -146,7 +147,7 @@ export function findCompletionTarget(
   return server === undefined ? undefined : { server, own: name }
 }
 
-/** Which lists clients would see change from one catalog's scope to the next. Templates count as resources. */
+/** Which lists differ between two versions of a scope. Templates count as resources. */
 export type CatalogDiff = Readonly<Record<'tools' | 'resources' | 'prompts', boolean>>
 
 export function catalogDiff(before: CatalogScope, after: CatalogScope): CatalogDiff {
@@ -174,7 +175,7 @@ export const emptyScope: CatalogScope = {
   capabilities: sharedCapabilities([]),
 }
 
-/** What a server offers now, and what it said of itself when it last was ready. */
+/** The replica whose listings are shown, and what the server declared when it was last ready. */
 type Offered = { readonly speaker: Speaker | null; readonly said: ListingContents | null }
 
 function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> {
@@ -188,8 +189,8 @@ function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> 
 }
 
 /**
- * The ready replica with the smallest node id speaks; without one, the first whose offer is to be kept. Whoever speaks,
- * what the server once said of itself tells new sessions what to expect of it.
+ * Chooses the ready replica with the smallest node id, or else the first whose listings are kept while it is
+ * unavailable. Even if there is none, the last known capabilities tell new sessions what to expect.
  */
 function findOffered(own: readonly Replica[]): Offered {
   const isSpeaking = (replica: Replica): boolean => replica.offer !== null && replica.status === 'ready'

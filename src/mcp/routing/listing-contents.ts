@@ -8,13 +8,13 @@ import type { ListKind } from './listing.ts'
 import { repairEntry, type RepairedEntry } from './entry-repair.ts'
 
 /**
- * An offer taken apart: what of a server's word can be shown. An offer is a foreign server's text, so whatever is not
- * usable (wrong types, no name, a name twice) is left out and reported, never thrown. Parsed once per offer.
+ * A server's parsed listings. They are untrusted, so anything unusable (wrong types, missing or duplicate names) is
+ * omitted and reported instead of thrown. Each published value is parsed once.
  */
 export type ListingContents = {
   readonly capabilities: Capabilities
   readonly instructions: string | null
-  /** Initialize's result; null when it is no object. */
+  /** The `initialize` result, or null if it is not an object. */
   readonly initialize: JsonText | null
   readonly lists: Readonly<Record<ListKind, readonly OwnEntry[]>>
   readonly faults: readonly ListingFault[]
@@ -36,10 +36,10 @@ const namingMember: Readonly<Record<ListKind, string>> = {
   prompts: 'name',
 }
 
-/** More faults of one offer than this are only counted by their absence. */
+/** Further faults in one server's listings are not reported. */
 const faultsMax = 100
 
-// Offers are never changed once published, so the taken-apart form lives as long as the offer does.
+// Published listings are immutable, so the parsed form is valid for as long as they exist.
 const known = new WeakMap<Offer, ListingContents>()
 
 export function listingContents(offer: Offer): ListingContents {

@@ -3,34 +3,33 @@ import { compareIds } from '../../model/ids.ts'
 import type { ServerName } from '../../model/ids.ts'
 
 /**
- * One list of the catalog (tools, resources, resource templates or prompts) as one scope shows it: ordered by public
- * name, or as its one server orders it; looked up by public name, served in pages whose text is made once. Never changes
- * after it is made.
+ * A listing is one immutable list (tools, resources, resource templates or prompts) of one scope. It is sorted by
+ * public name or kept in its server's order, indexed by public name, and served in cached pages.
  */
 export const listingPageEntries = 5000
 
 /** Many clients read only the first page, so pages are as large as the SDK's 10 MiB stdio buffer comfortably takes. */
 const pageBytesMax = 8 * 1024 * 1024
 
-/** Whether one of our pages may have given it; servers' own pass by as they are, where both answer. */
+/** Whether the catalog issued the cursor. Where a server also answers lists, its cursors pass through. */
 export function isCatalogCursor(cursor: unknown): boolean {
   return typeof cursor === 'string' && cursor.startsWith(cursorMark)
 }
 
-/** What all cursors of ours begin with. */
+/** The prefix of all catalog cursors. */
 const cursorMark = 'catalog~'
 
 export type ListKind = 'tools' | 'resources' | 'resourceTemplates' | 'prompts'
 
 export type ListingEntry = {
   readonly server: ServerName
-  /** What clients say: the public name, the URI or the URI template. */
+  /** The name that clients use: the public name, the URI or the URI template. */
   readonly name: string
   /** An unlisted name that also finds the entry. */
   readonly alias?: string
-  /** What the server says. */
+  /** The server's original name. */
   readonly own: string
-  /** Of the server; decides between equal URIs and between templates that match the same URI. */
+  /** The server's priority. It decides between equal URIs, and between templates that match the same URI. */
   readonly priority: number
   /** The server's object, with the public name and any repairs. */
   readonly text: JsonText
@@ -38,13 +37,13 @@ export type ListingEntry = {
 
 export class Listing {
   readonly kind: ListKind
-  /** No name stands twice. */
+  /** Names are unique. */
   readonly entries: readonly ListingEntry[]
   readonly #order: 'by-name' | 'as-given'
   readonly #byName: ReadonlyMap<string, ListingEntry>
   readonly #pages = new Map<number, JsonText>()
 
-  /** `by-name`: bytewise. */
+  /** `by-name` sorts bytewise. */
   constructor(kind: ListKind, entries: readonly ListingEntry[], order: 'by-name' | 'as-given' = 'by-name') {
     this.kind = kind
     this.#order = order
@@ -57,7 +56,7 @@ export class Listing {
     return this.#byName.get(name)
   }
 
-  /** The list method's result from the cursor on (null: from the start); undefined when no page of ours gave the cursor. */
+  /** The list result after the cursor, or from the start if it is null. Returns undefined for an invalid cursor. */
   page(cursor: string | null): JsonText | undefined {
     const last = cursor === null ? null : this.#decode(cursor)
     if (last === undefined) return undefined
@@ -87,7 +86,7 @@ export class Listing {
     return `{"${this.kind}":[${shown.map((entry) => entry.text).join(',')}]${next}}` as JsonText
   }
 
-  /** A cursor names the last entry of its page, so it stays good when the list changes under it. */
+  /** A cursor names the last entry of its page, so it stays valid when the list changes. */
   #encode({ at, name }: PageEnd): string {
     return cursorMark + Buffer.from(`${this.kind}:${at}:${name}`).toString('base64url')
   }
@@ -97,14 +96,14 @@ export class Listing {
     const [, at, name] = /^\w+:(\d{1,9}):(.*)$/s.exec(text) ?? []
     if (at === undefined || name === undefined) return undefined
     const end = { at: Number(at), name }
-    // Not so of another kind, nor of a cursor that somebody made up.
+    // The round trip rejects cursors of another list and malformed ones.
     return this.#encode(end) === cursor ? end : undefined
   }
 
   #firstAfter({ at, name }: PageEnd): number {
     if (this.#order === 'by-name') return this.#firstAfterName(name)
     const entry = this.#byName.get(name)
-    // Of an entry that is gone, what followed has moved into its place.
+    // If the entry was removed, its successor has moved to its index.
     if (entry === undefined) return Math.min(at, this.entries.length)
     return this.entries.indexOf(entry) + 1
   }
@@ -122,7 +121,7 @@ export class Listing {
   }
 }
 
-/** Where a page ended. */
+/** The last entry of a page. */
 type PageEnd = { readonly at: number; readonly name: string }
 
 /** True when clients would see the same list. */

@@ -15,12 +15,12 @@ import type { ListingContents } from './listing-contents.ts'
 import { fittedName, publicName, literalName } from './public-name.ts'
 
 /**
- * The lists of a URL that several servers share. Tools and prompts are named by its policy, resources keep their URIs; what
- * would still have the name of another is left out and told as a collision.
+ * The lists of an endpoint that several servers share. Tools and prompts are named by its policy, and resources keep
+ * their URIs. An entry whose name is still taken is omitted and reported as a collision.
  */
 export type PublicLists = Readonly<Record<ListKind, Listing>>
 
-/** The replica whose offer counts for its server. */
+/** The replica whose listings represent its server. */
 export type Speaker = {
   readonly server: ServerName
   readonly node: NodeId
@@ -29,13 +29,13 @@ export type Speaker = {
 }
 
 export type Collision = {
-  /** The URL's path. */
+  /** The endpoint's path. */
   readonly path: string
   readonly list: ListKind
   readonly name: string
   readonly shown: ServerName
   readonly hidden: ServerName
-  /** The hidden server's own name for it. */
+  /** The hidden entry's original name. */
   readonly own: string
 }
 
@@ -44,7 +44,7 @@ export function publicLists(
   at: { readonly path: string; readonly naming: Naming },
 ): { readonly lists: PublicLists; readonly collisions: readonly Collision[] } {
   const collisions: Collision[] = []
-  // The first to have a name keeps it.
+  // The first server in this order keeps a contested name.
   const ordered = [...speakers].sort(comparePriority)
   const schemasById = new Map<string, string>()
   const merged = (list: ListKind, nameOf: (server: ServerName, own: string) => string): Listing => {
@@ -105,7 +105,7 @@ function names(
   }
 }
 
-/** Which of two servers precedes: by priority, then by name. */
+/** Orders servers by descending priority, then by name. */
 export function comparePriority(
   a: Pick<ListingEntry, 'server' | 'priority'>,
   b: Pick<ListingEntry, 'server' | 'priority'>,

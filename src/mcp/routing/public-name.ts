@@ -2,9 +2,9 @@ import { sha256Hex } from '../../std/hash.ts'
 import type { ServerName } from '../../model/ids.ts'
 
 /**
- * The name under which a server's tool or prompt stands where several servers share a URL: `{server}__{name}`, or its own
- * name; cut to 64 characters with a stable hash of the whole name at its end. A public name is looked up in the catalog,
- * never split back.
+ * On a shared endpoint, a tool or prompt is named `{server}__{name}` or keeps its original name. A name over 64
+ * characters is truncated and ends with a stable hash of the whole. Public names are looked up in the catalog, never
+ * parsed.
  */
 export const publicNameCharactersMax = 64
 

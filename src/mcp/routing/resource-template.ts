@@ -1,8 +1,8 @@
 import { UriTemplate } from '@modelcontextprotocol/sdk/shared/uriTemplate.js'
 
 /**
- * Whether a URI comes from a resource template (RFC 6570). Templates and URI are both foreign, and each match is a regular
- * expression that may backtrack: a template that could cost more steps than are left counts as no match.
+ * Matches a URI against resource templates (RFC 6570). Both are untrusted, and each match runs a regular expression
+ * that may backtrack. A template that could exceed the remaining step budget counts as no match.
  */
 export class TemplateMatcher {
   readonly #uri: string
@@ -28,12 +28,13 @@ export class TemplateMatcher {
   }
 }
 
-/** For one URI against all templates. */
+/** The budget for matching one URI against all templates. */
 const matchStepsMax = 10_000_000
 
 /**
- * An upper bound of the backtracking: `length^n / n!`, n being how many expressions may share out the same characters.
- * A simple expression stops at `/`, so only those of one path segment compete; reserved and query ones compete with all.
+ * An upper bound on backtracking: `length^n / n!`, where n expressions compete for the same characters. A simple
+ * expression stops at `/`, so it competes only within its path segment. Reserved and query expressions compete with
+ * all.
  */
 function stepsAtMost(template: string, length: number): number {
   const expressions = template.match(/\{[^}]*\}/g) ?? []

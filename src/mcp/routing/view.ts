@@ -3,17 +3,17 @@ import type { Replica } from '../../model/replica.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
 /**
- * A node's read model for routing: which replicas a server has, and which nodes can be reached from here. Follows the
- * replicated state by its catalog version, so a question costs a lookup. Decides nothing.
+ * A node's read model for routing: the replicas of each server, and which nodes are reachable. It is rebuilt only when
+ * the catalog version changes, so a query costs one lookup. It makes no decisions.
  */
 export type ViewOptions = {
   readonly self: NodeId
   readonly state: { readonly catalogVersion: number; members(): readonly Member[]; replicas(): readonly Replica[] }
-  /** Whether a call to that other node could be sent now. */
+  /** Whether a call could be sent to the peer now. */
   reachable(node: NodeId): boolean
-  /** Whether calls are to go elsewhere if they can. */
+  /** Whether calls should avoid the node if possible. */
   draining(node: NodeId): boolean
-  /** How the members find that other node; null: dead, gone or unknown. */
+  /** The peer's gossip state. Null if it is dead, has left or is unknown. */
   liveness(node: NodeId): Liveness | null
 }
 
@@ -36,7 +36,9 @@ export class View {
     this.#liveness = (node) => options.liveness(node)
   }
 
-  /** By node id. What a node published before its present generation takes no calls, until it is published anew. */
+  /**
+   * Sorted by node id. A replica published by an earlier generation of its node takes no calls until it is republished.
+   */
   replicasOf(server: ServerName): readonly Replica[] {
     if (this.#version !== this.#state.catalogVersion) {
       this.#replicas = presentReplicas(this.#state.members(), this.#state.replicas())
@@ -54,8 +56,8 @@ export class View {
   }
 
   /**
-   * Of a node that runs the server and can not be reached, how the members find it: while it lives, what is kept there is not
-   * lost. Null: it can be reached, or is to be left.
+   * The gossip state of an unreachable node that runs the server. While that node lives, its session state is intact.
+   * Returns null if the node is reachable or not worth waiting for.
    */
   awayOf(server: ServerName, node: NodeId): Liveness | null {
     if (this.canReach(node) || this.isDraining(node)) return null

@@ -5,8 +5,8 @@ import type { StreamLimits } from '../shared/event-stream.ts'
 import type { Gone, Reply } from './reply.ts'
 
 /**
- * The replies to a batch of requests (revision 2025-03-26) on one event stream, each in its own time. The stream carries no
- * event ids, since one of ours says the place in one call: who loses it does not get what is not answered yet.
+ * Sends the responses to a batch (revision 2025-03-26) on one event stream, each as it completes. The stream cannot be
+ * resumed, because an event id describes a position in a single call.
  */
 export class BatchReply {
   readonly #res: ServerResponse
@@ -22,7 +22,7 @@ export class BatchReply {
     res.once('close', () => this.#lose('closed'))
   }
 
-  /** One for each request of the batch. */
+  /** Call it once for each request of the batch. */
   reply(): Reply {
     let done = false
     let lose: ((why: Gone) => void) | null = null
@@ -44,7 +44,7 @@ export class BatchReply {
           if (end()) gone(why)
         }
         this.#open.add(lose)
-        // Its client may have gone while the request still waited for something.
+        // The client may have disconnected before the request started.
         if (this.#res.destroyed) lose('closed')
         return false
       },

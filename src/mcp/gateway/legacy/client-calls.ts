@@ -26,8 +26,8 @@ import type { RequestContext } from '../../../model/principal.ts'
 import { traceIdOf } from '../../../model/trace.ts'
 
 /**
- * The calls that clients wait for on this node, new ones and those that they come back for, within their limits: what a
- * call brings goes to the reply of its request, and what becomes of the client goes to the call.
+ * The calls, new or resumed, for which clients wait on this node. Enforces the limits on calls in flight, relays events
+ * and outcomes to each request's reply, and propagates cancellations and disconnects to the call.
  */
 export class ClientCalls {
   readonly counters: CallCounters = {
@@ -49,14 +49,14 @@ export class ClientCalls {
     return this.#active
   }
 
-  /** Settles when the request has been answered, or needs no answer. */
+  /** Resolves when the request has been answered or no longer needs a response. */
   perform(at: ClientRequest, call: ClientCall): Promise<void> {
     const route = routeOf(this.#options.nextCallId(), call)
     if (this.#refuses(at, route.call)) return Promise.resolve()
     return this.#wait(at, route, (caller, isKept) => this.#ask(call, { id: route.call, at, isKept }, caller))
   }
 
-  /** The same of a request about a resource that any of these calls' servers may have. */
+  /** Like `perform`, for a resource that any of several servers may have. */
   search(at: ClientRequest, { calls, notFound }: SearchCall): Promise<void> {
     const { clock, limits } = this.#options
     // A client that leaves during the search must not be left with a subscription that nobody authorized.
@@ -83,7 +83,7 @@ export class ClientCalls {
     })
   }
 
-  /** The same of a request for a list, that the session's own upstream answers. */
+  /** Like `perform`, for a list request that a per-session connection answers. */
   list(at: ClientRequest, { instead, wantsEvents, ...asked }: ListCall): Promise<void> {
     const { session, id, reply } = at
     const { limits } = this.#options
@@ -111,7 +111,9 @@ export class ClientCalls {
     return before === null ? this.#options.calls.call(call, caller) : this.#askAfter(before, call, caller)
   }
 
-  /** Most servers take subscriptions to whatever is named, so one has a resource only if it can read it. */
+  /**
+   * Most servers accept a subscription to any URI, so a successful read is the test of whether one has the resource.
+   */
   async #subscribeIfThere(
     { call, notFound, has }: { readonly call: ClientCall; readonly has: () => void } & Pick<SearchCall, 'notFound'>,
     asked: AskedFor,
@@ -126,12 +128,15 @@ export class ClientCalls {
     })
     if (refusalOf(read) !== null) return read.kind === 'result' ? { kind: 'error', error: notFound } : read
     if (read.kind === 'cancelled') return read
-    // Before it is subscribed to, so that no second server is, which would tell of the same changes.
+    // End the search before subscribing, so that no second server subscribes and duplicates the updates.
     has()
     return this.#ask(call, asked, caller)
   }
 
-  /** Whatever comes of the first, but for the client's word, which it may have said to another node. */
+  /**
+   * Makes a preliminary call first. Its outcome is ignored unless the client cancelled it, possibly through another
+   * node.
+   */
   async #askAfter(before: OutboundCall, call: Call, caller: Caller): Promise<Outcome> {
     const { cancelled } = caller
     const asked = { ...call, ...before, id: this.#options.nextCallId(), timeoutMs: gatherMs }
@@ -140,7 +145,7 @@ export class ClientCalls {
     return this.#options.calls.call(call, caller)
   }
 
-  /** Settles when the request has been answered by what `work` makes of several calls, each of which ends soon. */
+  /** Answers a request with the response that `work` builds from several short calls. */
   async gather(at: ClientRequest, work: (ask: Ask) => Promise<JsonText>): Promise<void> {
     const { session, id, reply } = at
     const traceId = this.#options.nextCallId()
@@ -162,7 +167,7 @@ export class ClientCalls {
     )
   }
 
-  /** The client comes back for the rest of a call, wherever it was answered before. */
+  /** Resumes a call for a reconnecting client, whichever node served it before. */
   resume(
     at: ClientRequest,
     { node, call, seq, server, result }: CallEventId & { readonly seq: number },
@@ -174,7 +179,7 @@ export class ClientCalls {
     )
   }
 
-  /** Of a request that waits for that before anything is done. False: it was cancelled, or its session ended; it is answered. */
+  /** Waits for `ready` before a request starts. Returns false if the request was cancelled or ended in the meantime. */
   async isWantedAfter(at: ClientRequest, ready: Promise<void>): Promise<boolean> {
     const cancelled = new LightSignal()
     const underWay = this.#underWay(at, { call: this.#options.nextCallId() }, { cancelled, letGo: () => false })
@@ -187,7 +192,7 @@ export class ClientCalls {
     return !cancelled.aborted
   }
 
-  /** Where no further call of the session is taken, the request is answered with that. */
+  /** Answers the request with an error and returns true if a limit on calls in flight is reached. */
   #refuses({ session, context, id, reply }: ClientRequest, call: CallId): boolean {
     const overload = this.overload(session)
     if (overload !== undefined)
@@ -195,7 +200,7 @@ export class ClientCalls {
     return overload !== undefined
   }
 
-  /** Why no further call of the session is taken. */
+  /** The error for a further call of the session, if a limit is reached. */
   overload(session: LocalSession): OperatingError | undefined {
     const { sessionCallsMax, nodeCallsMax } = this.#options.limits
     const after = { retry: 'after', retryAfterMs: 1000 } as const
@@ -206,7 +211,7 @@ export class ClientCalls {
     return undefined
   }
 
-  /** Waits, within its limit, until every call has ended. The sessions have told their calls to end before. */
+  /** Waits up to `stopMs` for all calls to end. The sessions must already have been abandoned. */
   async stop(): Promise<void> {
     if (this.#active === 0) return
     this.#idle = deferred()
@@ -225,7 +230,7 @@ export class ClientCalls {
       left.abort()
     })
     const letGo = (): boolean => {
-      // What this node performs itself ends with it.
+      // A call that runs on this node cannot outlive it.
       const isLetGo = route.node !== null && route.node !== this.#options.node && reply.release()
       if (isLetGo) left.abort()
       return isLetGo
@@ -248,7 +253,7 @@ export class ClientCalls {
     const wait = async (): Promise<void> => {
       const outcome = await start(caller, isKept)
       const { confirm } = route
-      // Of a call that was left nobody learns here whether it is done; what it sets is harmless where it is not.
+      // If the client left, the outcome is never seen here. Recording the setting is harmless even if the call fails.
       const isDone = outcome.kind === 'result' || outcome.kind === 'left'
       const failure = confirm !== null && isDone ? await failureOf(confirm) : null
       this.#settle(at, route, failure ?? outcome)
@@ -256,7 +261,7 @@ export class ClientCalls {
     return this.#during(at, underWay, route, { reply, wait })
   }
 
-  /** `letGo`: whether the client can come back for it to another node, and is sent there. */
+  /** `handOver` tells the client to resume on another node, and returns false if it cannot. */
   #underWay(
     { context, id, reply }: ClientRequest,
     route: Pick<Route, 'call'>,
@@ -317,7 +322,7 @@ export class ClientCalls {
       }
       case 'error':
         return reply.finish(errorMessage(id, outcome.error))
-      // By a cancellation that came to another node; or the client has come back elsewhere.
+      // The cancellation arrived at another node, or the client has resumed elsewhere.
       case 'cancelled':
       case 'left':
         return reply.drop()
@@ -338,27 +343,27 @@ export class ClientCalls {
     const traceId = traceIdOf(context) ?? call
     const fields = { traceId, outcome: kind, server, isResumed, error }
     if (error.code === 'internal') this.#options.log.error('mcp-call-accident', fields)
-    // What the client did wrong, or can try again, is its own matter; the rest it can only ask about by the trace id.
+    // Rejections are the client's to handle. Other failures are logged so that their trace id can be looked up.
     else this.#options.log[kind === 'rejected' ? 'debug' : 'info']('mcp-call-failed', fields)
-    // Of a call that had begun before its client came back nobody can say that it was not done.
+    // A resumed call had already started, so it may have been executed.
     return outcomeError(isResumed ? 'unknown' : kind, error, traceId)
   }
 }
 
-/** Monotone since the start. */
+/** Counters since the node started. */
 export type CallCounters = {
-  /** By the client's word, or by the end of its session. */
+  /** Cancelled by the client or by the end of its session. */
   cancelled: number
-  /** Went away from calls, which go on. */
+  /** Calls whose client disconnected. They keep running. */
   clientsLeft: number
-  /** The same, but we closed the connection: they did not read. */
+  /** Calls whose connection was closed because the client did not read. They keep running. */
   clientsTooSlow: number
-  /** Came back for the rest of a call. */
+  /** Calls that a client resumed. */
   resumed: number
   internalErrors: number
 }
 
-/** A request of a session, and where its answer goes. */
+/** A request of a session, and the reply that receives its response. */
 export type ClientRequest = {
   readonly session: LocalSession
   readonly context: RequestContext
@@ -368,34 +373,34 @@ export type ClientRequest = {
 
 export type ClientCall = OutboundCall &
   Pick<Route, 'result' | 'wantsEvents' | 'confirm'> & {
-    /** What the server is to be asked before; told when that is about to happen. */
+    /** Returns a preliminary call to make first, if any. Invoked just before the call is sent. */
     readonly first: () => OutboundCall | null
   }
 
 export type ListCall = OutboundCall & Pick<Route, 'wantsEvents'> & Pick<OwnList, 'instead'>
 
 export type SearchCall = {
-  /** In the order in which their servers are asked. */
+  /** In search order. */
   readonly calls: readonly [ClientCall, ...ClientCall[]]
 } & Pick<ResourceSearch, 'notFound'>
 
-/** One of the calls that answer a request together. */
+/** Makes one of the calls whose results are combined into a response. */
 export type Ask = (call: OutboundCall) => Promise<Outcome>
 export type OutboundCall = Pick<Call, 'server' | 'method' | 'params'>
 
-/** So long has each of them. */
+/** The timeout of each such call. */
 const gatherMs = 5000
 
-/** A request's one call. Of a search it is one that no server knows, until the right one is found. */
+/** The call behind a request. During a search, `call` is a placeholder until a server is found. */
 type Route = {
   call: CallId
   server: ServerName
   readonly result: ResultKind
-  /** Where it is performed, once that is known. */
+  /** The executing node, once it is known. */
   node: NodeId | null
-  /** The client expects messages before the answer. */
+  /** Whether the client expects messages before the response. */
   readonly wantsEvents: boolean
-  /** What has to be done before a result is told; it rejects with an OperatingError. */
+  /** Must complete before a result is sent to the client. Rejects with an OperatingError. */
   confirm: (() => Promise<void>) | null
   readonly isResumed: boolean
 }
@@ -407,10 +412,10 @@ function routeOf(
   return { call, server, result, wantsEvents, confirm, node: null, isResumed: false }
 }
 
-/** Whose call is to be made. */
+/** Identifies a call and the request that it serves. */
 type AskedFor = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean }
 
-/** Whether several servers stand there, whose names are translated. */
+/** Whether the scope combines several servers, so that names must be translated. */
 function hasNames({ server }: Scope): boolean {
   return server === null
 }

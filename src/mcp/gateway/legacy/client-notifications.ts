@@ -7,8 +7,8 @@ import type { LocalSession } from './local-session.ts'
 import { answerToServer } from '../shared/translation.ts'
 
 /**
- * What a client says that is no request, as the word that finds its one right party wherever that is. Undefined: it
- * concerns nobody, or has been done here.
+ * Converts a client's notification or response into a control message, which is routed to the node that needs it.
+ * Returns undefined if the message is irrelevant or has been handled here.
  */
 export function wordOf(
   session: LocalSession,
@@ -18,14 +18,14 @@ export function wordOf(
   if (message.kind === 'response') return wordOfAnswer(session, message, hasServer)
   const { method, params } = message
   switch (method) {
-    // Each upstream is told by who makes it.
+    // Each upstream connection sends its own.
     case 'notifications/initialized':
       return undefined
     case 'notifications/cancelled': {
       const range = params === null ? undefined : jsonMember(params, 'requestId')
       if (params === null || range === undefined) return undefined
       const id = requestId(jsonScalar(params, range), sliceJson(params, range))
-      // A request that is under way here is under way nowhere else.
+      // A request that is in flight on this node is in flight on no other.
       if (id === undefined || session.cancel(id.key, params) > 0) return undefined
       return { kind: 'cancel', requestId: id.text, params }
     }
@@ -44,7 +44,7 @@ function wordOfAnswer(
   { id, result, error }: Response,
   hasServer: (name: string) => boolean,
 ): ControlMessage | undefined {
-  // All questions that clients are asked have ids of ours, which are strings.
+  // Server-initiated requests always carry generated ids, which are strings.
   if (typeof id !== 'string') return undefined
   const question = id as ServerRequestId
   if (error !== null) return { kind: 'refusal', serverRequestId: question, error }

@@ -23,8 +23,8 @@ import type { Scope } from '../shared/scope.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /**
- * How a session begins: what the client says of itself goes into the cluster's record of it, and what the scope's servers
- * can do is the answer. The record is committed before the client learns the session's id, so every node knows it.
+ * Opens a session. The client's details go into the replicated session record, and the result lists the capabilities of
+ * the scope's servers. The record is committed before the client learns the session id, so every node can find it.
  */
 export type Opened = {
   readonly kind: 'opened'
@@ -32,7 +32,7 @@ export type Opened = {
   readonly result: JsonText
 }
 
-/** `id`: of the session; one is made when it is left out. */
+/** `id` is the session id. One is generated if it is omitted. */
 export type Initialize = {
   readonly scope: Scope
   readonly context: RequestContext
@@ -84,7 +84,7 @@ export class Initializing {
     return { kind: 'opened', opening, result }
   }
 
-  /** What this node does not know is looked for once more when it has caught up: it may have been started just now. */
+  /** Catches up and checks again on a miss, because the server may have just started. */
   async #isOffered(scope: Scope, context: RequestContext): Promise<boolean> {
     const isOffered = (): boolean => listsOf(this.#options.access.catalog(context), scope) !== undefined
     if (!isOffered()) await this.#options.sessions.catchUp()
@@ -92,7 +92,7 @@ export class Initializing {
   }
 }
 
-/** A change of a session that is not done, or not surely. */
+/** The HTTP refusal for a session change that failed or has an unknown outcome. */
 export function refusalOfChange(error: OperatingError): Refusal {
   const seconds = Math.max(1, Math.ceil((error.retryAfterMs ?? 1000) / 1000))
   return {
@@ -108,19 +108,19 @@ function refused(refusal: Refusal): { kind: 'refused'; refusal: Refusal } {
   return { kind: 'refused', refusal }
 }
 
-/** The request itself is wrong: an answer, not a refused HTTP request. */
+/** Invalid params are a JSON-RPC error with status 200, not an HTTP error. */
 function invalid(message: string): { kind: 'refused'; refusal: Refusal } {
   return refused({ status: 200, message, code: rpcCodes.invalidParams })
 }
 
-/** The client's own text; undefined when it is there and no object. */
+/** The member's original text. Returns `{}` if it is absent, and undefined if it is not an object. */
 function objectOf(params: JsonText, name: string): JsonText | undefined {
   const range = jsonMember(params, name)
   if (range === undefined) return asJsonText('{}')
   return jsonKind(params, range.start) === 'object' ? sliceJson(params, range) : undefined
 }
 
-/** Icons may be whole images, as `data:` URIs. Where the session's record has no room for them, servers are told of none. */
+/** Icons may be whole images in `data:` URIs. They are dropped if the session record has no room for them. */
 function withoutImages(clientInfo: JsonText): JsonText {
   const hasRoom = Buffer.byteLength(clientInfo) <= sessionTextBytesMax
   return hasRoom || jsonMember(clientInfo, 'icons') === undefined
@@ -138,7 +138,7 @@ function initializeResult(
   if (scope.server === null)
     return toJsonText({ protocolVersion, capabilities, serverInfo, instructions: clusterInstructions })
   const own = catalog.servers.get(scope.server)?.initialize ?? asJsonText('{}')
-  // A server that does not say who it is breaks a rule; its clients need not.
+  // `serverInfo` is required, so supply it if the server omitted it.
   const named =
     jsonMember(own, 'serverInfo') !== undefined ? own : withJsonMember(own, 'serverInfo', toJsonText(serverInfo))
   const able = withJsonMember(named, 'capabilities', toJsonText(capabilities))

@@ -22,16 +22,15 @@ import { ShownLists } from './shown-lists.ts'
 import { messageToClient } from '../shared/translation.ts'
 
 /**
- * MCP's legacy era (revisions 2024-11-05 to 2025-11-25), whatever transport brings it: the sessions, which are the
- * cluster's and have parts on this node, and what each message of a client means. A transport finds the session of a
- * message (`known`, `seek`), gives requests a `Reply` (`answer`), passes on the rest (`hear`), and makes the stream on which the
- * session listens of a feed (`makeFeed`) with a sink of its own.
+ * The transport-independent part of MCP's legacy era (revisions 2024-11-05 to 2025-11-25): sessions and the meaning of
+ * each client message. A transport looks up the session (`known`, `seek`), passes requests with a `Reply` to `answer`
+ * and other messages to `receive`, and builds the session's notification stream with `makeFeed`.
  */
 export class LegacyEra {
   readonly counters: EraCounters = { sessionsOpened: 0, sessionsClosed: 0, messages: 0, refused: 0 }
   readonly locals: LocalSessions
   readonly requests: LegacyRequests
-  /** Of all its transports, within one sum. */
+  /** Shared by all transports, so that one limit covers their bodies. */
   readonly bodies: BodyReader
   #isStopped = false
   readonly #options: EraOptions
@@ -52,7 +51,7 @@ export class LegacyEra {
     })
   }
 
-  /** Resolves when the cluster has the session: it is used here from now on. */
+  /** Resolves once the session is committed. */
   async open(initialize: Initialize): Promise<Opened | { readonly kind: 'refused'; readonly refusal: Refusal }> {
     const opened = await this.#initializing.open(initialize)
     if (opened.kind === 'refused') return opened
@@ -66,24 +65,24 @@ export class LegacyEra {
     return this.#options.sessions.find(id as SessionId)
   }
 
-  /** A session that this node does not know is looked for in the cluster once. Rejects when that can not be done. */
+  /** Catches up with the leader once if the session is unknown here. Rejects if that fails. */
   seek(id: string): Promise<SessionRecord | undefined> {
     return this.#options.sessions.seek(id as SessionId)
   }
 
-  /** The session is in use. */
+  /** Marks the session as active and returns its local state. */
   use(record: SessionRecord): LocalSession {
     this.#options.sessions.touch(record.id)
     return this.locals.of(record)
   }
 
-  /** Whether what needs that is taken now. */
+  /** Whether the node currently accepts requests of this class. */
   accepts(needed: 'everything' | 'known-sessions'): boolean {
     const accepts = this.#options.accepts()
     return accepts === 'everything' || accepts === needed
   }
 
-  /** Of all its transports, counted. */
+  /** Sends and counts a refusal. */
   refuse(res: ServerResponse, refusal: Refusal): void {
     this.counters.refused += 1
     refuse(res, refusal)
@@ -93,14 +92,14 @@ export class LegacyEra {
     return this.requests.answer(request)
   }
 
-  /** What a client says that is no request. */
+  /** Handles a client's notification or response. */
   receive(session: LocalSession, message: Notification | Response): void {
     const catalog = this.#options.catalog()
     const control = wordOf(session, message, (name) => isServerName(name) && catalog.servers.has(name))
     if (control !== undefined) this.#options.control.sendControl(session.id, control)
   }
 
-  /** Attached by its transport when the stream stands, and opened when the session has begun. */
+  /** The transport attaches the feed once its stream exists, and opens it once the session is initialized. */
   makeFeed(session: LocalSession, context: RequestContext, from: FeedEventId | null, sink: FeedSink): SessionFeed {
     const { access, notifications, sessions } = this.#options
     return new SessionFeed({
@@ -116,7 +115,7 @@ export class LegacyEra {
     })
   }
 
-  /** By the client's wish. False: there was none. */
+  /** Closes a session at the client's request. Returns false if it did not exist. */
   async close(id: SessionId): Promise<boolean> {
     const closed = await this.#options.sessions.close(id)
     if (closed) this.counters.sessionsClosed += 1
@@ -138,13 +137,13 @@ export class LegacyEra {
     await this.requests.calls.stop()
   }
 
-  /** The whole id would let a reader of the log speak in the session. */
+  /** Logs only a prefix of the id, because the full id would let a reader take over the session. */
   #log(event: string, id: SessionId, fields: Readonly<Record<string, unknown>> = {}): void {
     this.#options.log.info(event, { session: id.slice(0, 8), ...fields })
   }
 }
 
-/** Monotone since the start. */
+/** Counters since the node started. */
 export type EraCounters = {
   sessionsOpened: number
   sessionsClosed: number

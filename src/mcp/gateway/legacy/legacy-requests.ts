@@ -29,9 +29,9 @@ import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
 
 /**
- * What each request of a legacy session means, whatever transport it came by: lists are answered from the catalog's cached
- * text or by the session's own upstream, calls go to the one server that the catalog names, with that server's own name in
- * the params and every other byte as the client sent it. Each request has its own reply, also when two of a session have the same id.
+ * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the
+ * per-session connection. Calls go to the server that the catalog names, with its original name restored in the params
+ * and every other byte unchanged. Each request has its own reply, even if two in a session share an id.
  */
 export type RequestInSession = Omit<ClientRequest, 'id'> & { readonly request: Request }
 
@@ -51,7 +51,7 @@ export class LegacyRequests {
     this.calls = new ClientCalls(options)
   }
 
-  /** Settles when the reply has its last word. `isNewest`: this node has caught up since the request came. */
+  /** Resolves when the reply has ended. `isCaughtUp`: this node has caught up since the request arrived. */
   answer(asked: RequestInSession, isNewest = false): Promise<void> {
     const { session, request, reply } = asked
     const { id, method, params } = request
@@ -99,8 +99,8 @@ export class LegacyRequests {
   }
 
   /**
-   * A node that was ahead of this one may have told the client the name, or that a list has changed, of which it hears no second
-   * time. Where nobody leads, what is known here counts.
+   * Catches up before answering. A node that was ahead may have given the client this name, or announced a list change
+   * that is not repeated. Without a leader, local state is used.
    */
   async #answerAsNewest(asked: RequestInSession, missing?: UnknownName): Promise<void> {
     const { sessions, limits, refreshMissing } = this.#options
@@ -111,7 +111,7 @@ export class LegacyRequests {
       return this.answer(asked, true)
   }
 
-  /** Undefined: the catalog answers. */
+  /** Lists from the per-session connection. Returns undefined if the catalog should answer. */
   #listOwn(at: ClientRequest, { method, params }: Request, list: ListKind): Promise<void> | undefined {
     const { id, scope } = at.session
     const shown = scope.server === null ? undefined : this.#options.catalog().servers.get(scope.server)
@@ -154,7 +154,7 @@ export class LegacyRequests {
     return at.reply.finish(errorMessage(at.id, outcomeError(kind, error, this.#options.nextCallId())))
   }
 
-  /** Where several servers are: a level that this one may not know yet. */
+  /** On an endpoint with several servers, the `logging/setLevel` call that this server has not received yet. */
   #levelFirst({ scope, levels }: LocalSession, server: ServerName): OutboundCall | null {
     const level = scope.server === null ? levels.call(server) : null
     const own = level === null ? undefined : this.#options.catalog().servers.get(server)
@@ -162,7 +162,7 @@ export class LegacyRequests {
     return { server, method: 'logging/setLevel', params: level }
   }
 
-  /** What several servers answer together; undefined: nothing that they could. */
+  /** The handler of a request that fans out to several servers, or undefined if the method does not. */
   #together(
     session: LocalSession,
     request: Request,
@@ -182,7 +182,7 @@ type ListRequest = {
   readonly lists: CatalogScope | undefined
   readonly list: ListKind
   readonly params: JsonText
-  /** The URL is that of one server, which speaks only the modern era. */
+  /** Whether the endpoint belongs to a single server that speaks only the modern era. */
   readonly isModernServer: boolean
 }
 
@@ -195,7 +195,7 @@ function listMessage(id: RequestId, { lists, list, params, isModernServer }: Lis
     : resultMessage(id, isModernServer ? withObjectSchemasOnly(page) : page)
 }
 
-/** Some clients write `null` for the first page. */
+/** Some clients send `null` for the first page. */
 export function cursorOf(params: JsonText): unknown {
   const range = jsonAt(params, ['cursor'])
   return range === undefined || sliceJson(params, range) === 'null' ? undefined : jsonScalar(params, range)

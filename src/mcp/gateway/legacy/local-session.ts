@@ -10,44 +10,44 @@ import type { Scope } from '../shared/scope.ts'
 import type { Since } from './shown-lists.ts'
 
 /**
- * What is there of a client's session on this node: its requests under way here, and the stream on which it listens here.
- * The session itself is the cluster's (its record); any node may have a part of it at any time, and most have none.
+ * This node's part of a client session: its requests in flight and its notification stream. The session itself is a
+ * replicated record. Any node may hold a part of it at any time, and most hold none.
  */
 
-/** What there is of a session before its client has said anything. */
+/** The part of a session that exists before `initialize`. */
 export type SessionPlace = Pick<SessionRecord, 'id' | 'path'>
 
-/** A request of the session that has no answer yet. */
+/** A request of the session that has no response yet. */
 export type RequestUnderWay = {
   readonly id: RequestId
-  /** The client does not want it any more and says so with `params`: no answer follows. */
+  /** The client cancelled the request with these params. No response is sent. */
   cancel(params: JsonText): void
-  /** Its session has ended: the client gets an error, as it may still wait. */
+  /** The session has ended. The client may still be waiting, so it gets an error. */
   endWithSession(): void
-  /** The node stops: the client comes back for it to another node, or gets an error. */
+  /** The node is stopping. The client resumes on another node or gets an error. */
   abandon(): void
 }
 
 /**
- * The one stream of the session that brings what belongs to no request: the standalone stream of Streamable HTTP, or the
- * stream of HTTP+SSE. Each is a `SessionFeed` with a sink of its transport.
+ * The session's stream for messages that belong to no request: the standalone GET stream of Streamable HTTP, or the
+ * stream of HTTP+SSE. Each is a `SessionFeed` with a transport-specific sink.
  */
 export type ListeningStream = {
-  /** The catalog may be another one now. */
+  /** The catalog may have changed. */
   catalogChanged(): void
-  /** The session has ended, another stream takes the place of this one, or the node stops. */
+  /** Called when the session ends, another stream replaces this one, or the node stops. */
   end(): void
 }
 
 export class LocalSession {
   readonly id: SessionId
   readonly scope: Scope
-  /** The lists that the client was told of last by this node; null: by none that this node knows of. See `ShownLists`. */
+  /** The lists that this node last announced to the client, or null if none. See `ShownLists`. */
   told: { readonly lists: ListDigests; readonly since: Since } | null = null
   readonly levels = new LevelsTold()
-  /** The cluster did not have it when it was last looked for. */
+  /** Whether the session's record was missing at the last sweep. */
   isMissing = false
-  /** Mostly one, and it changes with every request: a Set would be made anew each time. */
+  /** Usually holds one request and changes with each, so a Set would be reallocated every time. */
   readonly #requests: RequestUnderWay[] = []
   #stream: ListeningStream | null = null
 
@@ -75,14 +75,14 @@ export class LocalSession {
     if (at !== -1) this.#requests.splice(at, 1)
   }
 
-  /** Cancels the requests with exactly this id; answers how many. */
+  /** Cancels the requests with this id and returns their number. */
   cancel(key: RequestId['key'], params: JsonText): number {
     const meant = this.#requests.filter((request) => request.id.key === key)
     for (const request of meant) request.cancel(params)
     return meant.length
   }
 
-  /** The newer stream takes the place of the older one. */
+  /** Replaces the previous stream, if any. */
   listen(stream: ListeningStream): void {
     const before = this.#stream
     this.#stream = stream
@@ -97,16 +97,16 @@ export class LocalSession {
     this.#stream?.catalogChanged()
   }
 
-  /** The session has ended: nothing of it is left here. */
+  /** Ends everything local, because the session has ended. */
   close(): void {
-    // Their answers may be on the stream.
+    // Requests go first, because their responses may use the stream.
     for (const request of this.#requests.slice()) request.endWithSession()
     this.#stream?.end()
   }
 
-  /** The node stops: the session goes on elsewhere. */
+  /** Ends everything local, because the node is stopping. The session continues elsewhere. */
   abandon(): void {
-    // Their answers may be on the stream.
+    // Requests go first, because their responses may use the stream.
     for (const request of this.#requests.slice()) request.abandon()
     this.#stream?.end()
   }

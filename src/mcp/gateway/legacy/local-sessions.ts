@@ -6,8 +6,8 @@ import type { SessionPlace } from './local-session.ts'
 import type { ClusterSessions } from '../shared/sessions-port.ts'
 
 /**
- * The sessions that clients have used on this node, as far as the cluster still has them: bounded by what the cluster may
- * have. Those with something open here are said to be in use, long before they would expire.
+ * The live sessions that have been used on this node. The cluster's session limit bounds their number. Sessions with an
+ * open request or stream are touched periodically, long before they would expire.
  */
 export class LocalSessions {
   readonly #byId = new Map<SessionId, LocalSession>()
@@ -23,7 +23,7 @@ export class LocalSessions {
     this.#sweep = this.#armSweep()
   }
 
-  /** Made when the session is used here first, or when its stream is opened before it begins. */
+  /** Created on first use, or when an HTTP+SSE stream opens before `initialize`. */
   of(record: SessionPlace): LocalSession {
     let session = this.#byId.get(record.id)
     if (session === undefined) {
@@ -33,7 +33,7 @@ export class LocalSessions {
     return session
   }
 
-  /** It has not begun, and will not. */
+  /** Drops a session that was never initialized. */
   forget(session: LocalSession): void {
     if (this.#byId.get(session.id) === session) this.#byId.delete(session.id)
   }
@@ -46,14 +46,14 @@ export class LocalSessions {
     return this.#byId.values()
   }
 
-  /** Streams on which sessions listen here. */
+  /** The number of notification streams on this node. */
   get listening(): number {
     let count = 0
     for (const session of this.#byId.values()) if (session.isListening) count += 1
     return count
   }
 
-  /** Ends what is open here; the sessions themselves go on. */
+  /** Ends the local requests and streams. The sessions themselves continue. */
   abandon(): void {
     for (const session of this.#byId.values()) session.abandon()
     this.#byId.clear()
@@ -65,7 +65,7 @@ export class LocalSessions {
     this.abandon()
   }
 
-  /** It has ended, or will soon. */
+  /** Drops a session that has ended or is about to. */
   end(id: SessionId): void {
     const session = this.#byId.get(id)
     if (session === undefined) return
@@ -74,7 +74,7 @@ export class LocalSessions {
     this.#options.ended(session)
   }
 
-  /** One that is there before it begins has from one sweep to the next for it. */
+  /** A session that is not initialized yet gets one sweep interval of grace. */
   #miss(session: LocalSession): void {
     if (session.isMissing) this.end(session.id)
     session.isMissing = true
@@ -96,9 +96,9 @@ export type LocalSessionsOptions = {
   readonly sessions: ClusterSessions
   readonly clock: Clock
   readonly limits: Pick<GatewayLimits, 'sessionIdleMs' | 'sseSessionIdleMs'>
-  /** The cluster has not got it any more, and nothing of it is left here. */
+  /** Called after an ended session's local state has been removed. */
   ended(session: LocalSession): void
 }
 
-/** Said so often within the time that a session may be idle, also when one is lost it does not expire. */
+/** Touches per idle timeout. There are enough that losing one does not expire the session. */
 const touchesPerIdle = 8

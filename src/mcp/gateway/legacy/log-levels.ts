@@ -2,27 +2,29 @@ import type { JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 
 /**
- * Where several servers stand on one URL: who of them has been told which level a session asked for on this node. The
- * session's record says it to all of them, but perhaps later than the session's next call comes to them.
+ * Tracks which servers of a combined endpoint have received the log level that a session set on this node. The session
+ * record reaches all of them, but possibly after the session's next call.
  */
 export class LevelsTold {
-  /** Params of the last logging/setLevel. */
+  /** The params of the last `logging/setLevel`. */
   #wanted: JsonText | null = null
-  /** Of the servers that were called here, at most `serversMax`; null: it was not told of any level. */
+  /** The level last sent to each server called through this node, or null if none was. At most `serversMax` entries. */
   readonly #told = new Map<ServerName, JsonText | null>()
 
-  /** The servers that may have an upstream of the session's own: those that were called here. */
+  /** The servers called through this node, which may have a per-session connection. */
   get called(): Iterable<ServerName> {
     return this.#told.keys()
   }
 
-  /** All that were called here, and the others when they are. */
+  /**
+   * Records a new level. The caller sends it to the `called` servers now. The others get it before their first call.
+   */
   want(params: JsonText): void {
     this.#wanted = params
     for (const server of this.#told.keys()) this.#told.set(server, params)
   }
 
-  /** What the server has to be told before it is called now. */
+  /** Records a call to the server. Returns the level params to send first, if any. */
   call(server: ServerName): JsonText | null {
     if (this.#told.get(server) === this.#wanted && this.#told.has(server)) return null
     if (this.#told.size >= serversMax) this.#told.clear()
@@ -31,5 +33,5 @@ export class LevelsTold {
   }
 }
 
-/** Beyond, all are forgotten and told once more. */
+/** Beyond this, the table is cleared and each server gets the level again. */
 const serversMax = 1000

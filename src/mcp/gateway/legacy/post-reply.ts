@@ -13,23 +13,22 @@ import { sendJson } from '../shared/send-json.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
 /**
- * The answer to one request on its own HTTP response. It is plain JSON (one write, the cheapest) as long as nothing but the
- * result is to be said; a progress token, the first event or a long wait turns it into an event stream, for good. Events
- * have ids, so a client that was given one may come back for the rest.
- * A request that is cancelled gets no answer: its stream ends empty, which is also how a JSON one is answered then.
+ * The reply to one request on its own HTTP response. It is plain JSON, a single write, as long as there is only a
+ * result. A progress token, an event or a long wait turns it into an event stream. Events have ids, so a client that
+ * received one can resume. A cancelled request gets no response, only a stream that ends without one.
  */
 export type PostReplyOptions = {
   readonly res: ServerResponse
   readonly request: RequestId
-  /** Whether the client's revision knows events without data, and that a stream may be ended before its answer. */
+  /** Whether the client's revision supports events without data, and streams that end before their response. */
   readonly primes: boolean
   readonly clock: Clock
   readonly limits: StreamLimits & Pick<GatewayLimits, 'streamAfterMs'>
-  /** The client comes back with this id, and gets the rest as a stream. */
+  /** The event id from which the client resumes. The rest is always sent as a stream. */
   readonly resumed?: CallEventId
 }
 
-/** A client that this node lets go comes back after so long. */
+/** The reconnection delay for a client that this node hands over. */
 const comeBackMs = 500
 
 /** A rate limit is the only failed call that also fails at the HTTP level. */
@@ -62,7 +61,7 @@ export class PostReply implements Reply {
     this.#gone = gone
     if (resumed === undefined) this.#patience = clock.after(limits.streamAfterMs, () => this.#openStream())
     else this.#openStream()
-    // Its client may have gone while the request still waited for something.
+    // The client may have disconnected before the request started.
     if (res.destroyed) this.#lose('closed')
     else res.on('close', () => this.#lose('closed'))
     return wantsEvents && this.#isResumable
@@ -95,7 +94,7 @@ export class PostReply implements Reply {
     if (this.#done) return
     this.#stream ??= this.#makeStream()
     this.#end()
-    // Else its client, which has an id of it, comes back for an answer.
+    // Otherwise a client that has an event id would reconnect for the response.
     if (this.#hasIds) this.#prime('end')
     this.#stream.end()
   }
@@ -111,7 +110,7 @@ export class PostReply implements Reply {
     return Buffer.byteLength(this.#options.request.text) <= resumableRequestIdBytesMax
   }
 
-  /** Sends the headers now. */
+  /** Sends the response headers immediately. */
   #openStream(): void {
     if (this.#done || this.#stream !== null) return
     this.#patience?.cancel()
@@ -131,7 +130,7 @@ export class PostReply implements Reply {
     else this.#stream?.primeOlder(id)
   }
 
-  /** Null while it is not known where the call is, and for requests that can not be resumed. */
+  /** Null until the call has been routed, and for requests that cannot be resumed. */
   #eventId(seq: number | 'end'): string | null {
     if (this.#place === null || !this.#isResumable) return null
     this.#hasIds = true
@@ -142,7 +141,7 @@ export class PostReply implements Reply {
     if (this.#end()) this.#gone?.(why)
   }
 
-  /** False when the reply is over already. */
+  /** Returns false if the reply had already ended. */
   #end(): boolean {
     if (this.#done) return false
     this.#done = true

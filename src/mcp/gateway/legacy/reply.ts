@@ -4,30 +4,30 @@ import type { CallEventId } from '../shared/event-ids.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
 /**
- * Where the answer to one request goes, and what its server says before it: what each transport makes of a request.
- * `finish`, `drop` or `release` is the last word; what is said after it is ignored. A request that needs no server gets
- * `finish` alone.
+ * A transport's destination for one request's events and response. `finish`, `drop` or `release` ends the reply, and
+ * later calls are ignored. A request that needs no server gets only `finish`.
  */
 export type Reply = {
   /**
-   * Servers begin to work on the request. `wantsEvents`: the client expects messages before the answer. `gone` is told at most
-   * once, before the last word. Answers whether what arises has to be kept from the start, since the client is given event ids.
+   * Called when work on the request starts. `wantsEvents`: the client expects messages before the response. `gone` is
+   * called at most once, before the reply ends. Returns whether the client gets event ids from the start, so that the
+   * call must be resumable from the start.
    */
   begin(wantsEvents: boolean, gone: (why: Gone) => void): boolean
-  /** Before each try of its call: which that is, and the node that performs it now. */
+  /** Called before each attempt, with the call and its executing node. */
   routed(place: CallPlace): void
-  /** With the client's names in it. */
+  /** The event already uses the client's names. */
   onEvent(event: CallEvent, flow: Flow): void
-  /** The answer: a whole JSON-RPC response. `failure` lets an HTTP reply choose its status. */
+  /** Sends the complete JSON-RPC response. `failure` lets an HTTP reply choose its status. */
   finish(message: JsonText, failure?: OperatingError): void
-  /** There is no answer: the client cancelled the request, or gets it on another stream. */
+  /** Ends without a response, because the client cancelled the request or resumed it on another stream. */
   drop(): void
-  /** This node stops: lets the client go so that it comes back for the rest to another. False: it could not. */
+  /** Tells the client to resume on another node, because this one is stopping. Returns false if it cannot resume. */
   release(): boolean
 }
 
-/** What a client has to say to come back for the rest of a call. */
+/** The part of an event id that locates a call. */
 export type CallPlace = Pick<CallEventId, 'node' | 'call' | 'server' | 'result'>
 
-/** Why a reply has lost its client. That cancels nothing: only the client's word does. */
+/** Why a reply lost its client. A disconnect does not cancel the call; only an explicit cancellation does. */
 export type Gone = 'closed' | 'slow'

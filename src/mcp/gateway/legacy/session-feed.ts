@@ -13,8 +13,8 @@ import type { ListeningStream, LocalSession } from './local-session.ts'
 import type { ShownLists } from './shown-lists.ts'
 
 /**
- * All that comes to a session outside of its requests: the mail of all nodes, and which lists have changed. Each message
- * comes with the event id from which any node goes on with exactly what follows it. Transports give it a sink.
+ * Everything that a session receives outside its requests: queued notifications from all nodes, and list changes. Each
+ * message carries an event id from which any node can resume exactly. The transport supplies the sink.
  */
 export type SessionFeedOptions = {
   readonly session: LocalSession
@@ -23,21 +23,21 @@ export type SessionFeedOptions = {
   readonly access: Pick<GatewayAccess, 'mayReceive'>
   readonly notifications: NotificationSource
   readonly shown: Pick<ShownLists, 'digestsOf' | 'knownTo' | 'noteTold'>
-  /** Resolves when this node knows all that any node did before; rejects when it can not find that out soon. */
+  /** Resolves once this node has caught up with the cluster. Rejects if that takes too long. */
   catchUp(): Promise<void>
-  /** A server's message with the names that the client knows. */
+  /** Translates a server's message to the client's names. */
   translate(notification: QueuedNotification): JsonText
   readonly sink: FeedSink
-  /** Up to where the client has been told; null: what nobody has told it yet. */
+  /** The position from which the client resumes. Null starts with the undelivered notifications. */
   readonly from: FeedEventId | null
 }
 
 export type FeedSink = {
-  /** `id` is for transports whose clients can come back with it. */
+  /** `id` is for transports that can resume. */
   send(message: JsonText, id: string): void
-  /** There is nothing to say, but this is where the client is now. */
+  /** Updates the client's position without sending a message. */
   move(id: string): void
-  /** Nothing more is sent: close the client's stream. */
+  /** Closes the client's stream. */
   end(): void
 }
 
@@ -46,7 +46,7 @@ export class SessionFeed implements ListeningStream {
   readonly #positions: Map<NodeId, QueuePosition>
   #told: ListDigests
   #stopReading: (() => void) | null = null
-  /** It is told of lists. */
+  /** Whether list changes are being announced yet. */
   #isTelling = false
   #closed = false
 
@@ -56,21 +56,21 @@ export class SessionFeed implements ListeningStream {
     this.#told = options.from?.told ?? options.shown.knownTo(options.session, options.context)
   }
 
-  /** Where the client is now. */
+  /** The client's current position. */
   get eventId(): string {
     return printFeedEventId({ told: this.#told, positions: this.#positions })
   }
 
-  /** From now on the session listens here, and nowhere else. It is told nothing yet. */
+  /** Makes this the session's only stream on this node. Nothing is sent until `open`. */
   attach(): void {
     this.#options.session.listen(this)
   }
 
-  /** Its client has the answer to initialize: from now on it is told what has come, and what comes. */
+  /** Starts delivering queued and new messages. Call it once the client has the `initialize` response. */
   open(): void {
     if (this.#closed) return
     const { session, context, notifications, from, shown } = this.#options
-    // The session may have begun only now.
+    // The session may have been initialized since the feed was created.
     if (from === null) this.#told = shown.knownTo(session, context)
     if (from === null || this.#changed().length === 0) this.#tellLists()
     else void this.#tellWhenCaughtUp()
@@ -84,7 +84,7 @@ export class SessionFeed implements ListeningStream {
     })
   }
 
-  /** Tells each list that is another one than the client was told of. */
+  /** Announces each list that differs from the one that the client last knew. */
   catalogChanged(): void {
     if (!this.#isTelling || this.#closed) return
     const { session, context, shown } = this.#options
@@ -107,19 +107,21 @@ export class SessionFeed implements ListeningStream {
     this.catalogChanged()
   }
 
-  /** The client comes from a node that may have been ahead of this one: what looks like a change may be one that it was told of. */
+  /**
+   * The client's previous node may have been ahead of this one, so an apparent change may be one that it already knows.
+   */
   async #tellWhenCaughtUp(): Promise<void> {
-    // Told once too often is better than never.
+    // If catching up fails, a redundant notification is better than a missing one.
     await ignoreRefusal(this.#options.catchUp())
     this.#tellLists()
   }
 
-  /** By our side. */
+  /** Closes the feed and the client's stream. */
   end(): void {
     if (this.close()) this.#options.sink.end()
   }
 
-  /** The client has gone. False: the feed was closed before. */
+  /** Closes the feed after the client disconnected. Returns false if it was already closed. */
   close(): boolean {
     if (this.#closed) return false
     this.#closed = true
@@ -136,7 +138,7 @@ export class SessionFeed implements ListeningStream {
   }
 
   #move(node: NodeId, position: QueuePosition): void {
-    // Behind the others: those heard of longest ago are the first to be forgotten.
+    // Reinsert, so that the least recently updated node is evicted first.
     this.#positions.delete(node)
     this.#positions.set(node, position)
     for (const oldest of this.#positions.keys()) {

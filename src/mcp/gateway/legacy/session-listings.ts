@@ -8,16 +8,17 @@ import { LightSignal } from '../../../std/signal.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 /**
- * Lists of a session that has an upstream of the server to itself: what its client can do may make the server offer it more
- * than the catalog knows. Its upstream answers, or, where that can not be had at once, the catalog does, so that no server
- * delays a list. Each goes on with its own cursors only: the catalog's have a mark, and a server's pass as they are.
+ * A list request of a session that has a per-session connection. The server may list more for this client's
+ * capabilities than the catalog knows. The connection answers if it can do so quickly, and the catalog otherwise, so no
+ * server can delay a list. Each continues only its own cursors: the catalog's have a prefix, and a server's pass
+ * through.
  */
 export type OwnList = {
   readonly call: Call
   readonly caller: Caller
-  /** The catalog's. Null: this is a later page, of which nobody knows but the server. */
+  /** Returns the catalog's page. Null for a later page, which only the server can supply. */
   readonly instead: (() => JsonText) | null
-  /** So long it may take the server, with the opening of the upstream. */
+  /** The server's time limit, including opening the connection. */
   readonly withinMs: number
 }
 
@@ -31,14 +32,14 @@ export async function performList(ports: Ports, list: OwnList): Promise<Outcome>
   if (!hasNone) return outcome
   if (instead !== null) return { kind: 'result', result: instead() }
   if (outcome.kind !== 'unknown' || outcome.error.code === 'internal') return outcome
-  // A list changes nothing, so there is no doubt about what was done.
+  // Listing has no side effects, so the outcome need not be reported as unknown.
   const message = `server ${call.server} did not return the page; retry with the same cursor`
   const { error: cause } = outcome
   const error = new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: 1000, cause })
   return { kind: 'rejected', error }
 }
 
-/** Params with the server's own cursor. */
+/** Restores the server's original cursor. */
 export function paramsOfPage(params: JsonText): JsonText {
   const cursor = jsonScalarAt(params, 'cursor')
   if (typeof cursor !== 'string' || !cursor.startsWith(ownMark)) return params
@@ -50,7 +51,7 @@ async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: O
   const cancel = (): void => cancelled.abort(cancellationOf(caller.cancelled))
   caller.cancelled.addEventListener('abort', cancel, { once: true })
   if (caller.cancelled.aborted) cancel()
-  // The server's node keeps the time by itself, where it can be heard.
+  // A backstop in case the executing node, which enforces the timeout, does not respond.
   let isLate = false
   const timer = clock.after(withinMs + onItsWayMs, () => {
     isLate = true
@@ -59,7 +60,7 @@ async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: O
   const outcome = await calls.call({ ...call, timeoutMs: withinMs }, { ...caller, cancelled })
   timer.cancel()
   caller.cancelled.removeEventListener('abort', cancel)
-  // Else its client has cancelled it, here or on another node.
+  // Any other cancellation came from the client, through this node or another.
   return isLate && outcome.kind === 'cancelled' ? tooLate : outcome
 }
 
@@ -69,9 +70,9 @@ function pageToClient(page: JsonText): JsonText {
   return withJsonMember(page, 'nextCursor', toJsonText(ownMark + cursor))
 }
 
-/** Of a server's cursor that looks like one of ours: the server may be a cluster too. */
+/** Escapes a server's cursor that looks like one of ours. The server may itself be a Quorate cluster. */
 const ownMark = 'own~'
-/** So much longer the answer may be on its way from the server's node. */
+/** Allowance for the response to travel from the executing node. */
 const onItsWayMs = 250
 const tooLate: Outcome = {
   kind: 'unknown',

@@ -15,17 +15,17 @@ import type { LocalSession } from './local-session.ts'
 import type { ClusterSessions } from '../shared/sessions-port.ts'
 
 /**
- * What a client sets for its session: its log level and its subscriptions. It holds when the server has it, and then the
- * session's record, from which it is said again wherever the session's upstream is made anew.
+ * The steps that persist a session's log level or subscription. A setting is applied to the server and then written to
+ * the session record, from which it is restored whenever the session's connection is reopened.
  */
 export type Setting = {
-  /** Before the server is asked. */
+  /** Runs before the call. */
   readonly before: (() => Promise<void>) | null
-  /** When the server has done it. */
+  /** Runs after the call has succeeded. */
   readonly confirm: (() => Promise<void>) | null
 }
 
-/** Of a request that goes to one server. */
+/** The steps for a request that goes to one server. */
 export function settingOf(
   sessions: ClusterSessions,
   { id }: LocalSession,
@@ -40,15 +40,15 @@ export function settingOf(
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return noSetting
   if (method === 'resources/subscribe') return { before: null, confirm: () => sessions.subscribe(id, { server, uri }) }
-  // First of all the record: what the server is not told now is at least not said to it again.
+  // Update the record first, so that the subscription is not restored even if the call fails.
   return { before: () => sessions.unsubscribe(id, { server, uri }), confirm: null }
 }
 
 const noSetting: Setting = { before: null, confirm: null }
 
 /**
- * The answer to a level for several servers. Those that may have an upstream for the session are told; the others learn it
- * from the record, or before the session's next call. One that does not take it stops nobody.
+ * Handles `logging/setLevel` on an endpoint with several servers. Servers that may have a connection for the session
+ * are called now. The others get the level from the record or before the session's next call. Failed calls are ignored.
  */
 export async function setLevelOfAll(
   { sessions, catalog, nextCallId }: Pick<EraOptions, 'sessions' | 'catalog' | 'nextCallId'>,
@@ -60,7 +60,7 @@ export async function setLevelOfAll(
     return errorMessage(id, rpcError(rpcCodes.invalidParams, 'params.level is not a valid log level'))
   const failure = await failureOf(() => sessions.setLevel(session.id, level))
   if (failure !== null) return errorMessage(id, outcomeError(failure.kind, failure.error, nextCallId()))
-  // Kept as long as the session: nothing else that the client sent with it.
+  // Retained for the whole session, so keep only the level and not the other params.
   session.levels.want(toJsonText({ level }))
   const servers = [...new Set([...record.pins.keys(), ...session.levels.called])].filter((server) => {
     const own = catalog().servers.get(server)

@@ -12,16 +12,16 @@ import type { Scope } from '../shared/scope.ts'
 import { withoutServers } from '../../routing/catalog-subset.ts'
 
 /**
- * What clients see of the lists, and what of it they may know as something else. A client can have asked any node for a list,
- * at any time since its session began: so to one of which this node knows nothing more, a list is unknown that has changed
- * since then. Its record has the revision of its beginning.
+ * Decides which lists a client may hold in an outdated version. A client can have listed through any node at any time
+ * since its session opened. Unless this node knows better, every list that changed after the session's opening revision
+ * therefore counts as outdated.
  */
 export class ShownLists {
   readonly #options: ShownListsOptions
   #catalog: Catalog
-  /** Revision of the last change of anything, as far as this node has seen; at first that of its own start. */
+  /** The revision of the last catalog change that this node saw, or of its own start. */
   #changedAt: Revision
-  /** By path, of those that show something; of others, and before the first change, all lists are as old as `#changedAt`. */
+  /** By endpoint path. For other paths, and before the first change, all lists date from `#changedAt`. */
   #since: ReadonlyMap<string, Since> = new Map()
 
   constructor(options: ShownListsOptions) {
@@ -36,7 +36,7 @@ export class ShownLists {
     )
   }
 
-  /** To the client of a session that begins to listen here, and does not say up to where it has been told. */
+  /** The digests assumed for a client that opens a stream without an event id. */
   knownTo({ id, scope, told }: LocalSession, context: RequestContext): ListDigests {
     const now = this.digestsOf({ id, scope }, context)
     const since = this.#sinceOf(scope)
@@ -51,12 +51,12 @@ export class ShownLists {
     return known
   }
 
-  /** The client knows all as it is now. */
+  /** Records that the client knows the current lists. */
   noteTold(session: LocalSession, context: RequestContext): void {
     session.told = { lists: this.digestsOf(session, context), since: this.#sinceOf(session.scope) }
   }
 
-  /** The catalog may be another one now. */
+  /** Records which lists changed, if the catalog did. */
   look(): void {
     const before = this.#catalog
     const catalog = this.#options.catalog()
@@ -82,7 +82,7 @@ export class ShownLists {
 
 type ShownListsOptions = Pick<EraOptions, 'access' | 'catalog' | 'revision' | 'sessions' | 'unmounted'>
 
-/** At which revision each list became what it is, or at most a few later. */
+/** The revision at which each list last changed, or one shortly after it. */
 export type Since = Readonly<Record<ChangingList, Revision>>
 
 /** No list has this digest. */

@@ -22,15 +22,14 @@ import { isProxied } from './is-proxied.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /**
- * The legacy era over HTTP+SSE, the transport of revision 2024-11-05: one stream brings the client everything, and its first
- * event names the address that takes the client's messages, with the stream's node in it. Any node takes them and hands them
- * to that one, which does all the work. A session begins with initialize and ends with its stream, since nothing of one can
- * be resumed.
+ * The HTTP+SSE transport of revision 2024-11-05. One stream carries all messages to the client. Its first event gives
+ * the URL to post to, which names the stream's node. Any node accepts a POST and hands it off to that node, which does
+ * the work. A session starts with `initialize` and ends with its stream, because nothing can be resumed.
  */
 export class SseTransport {
   readonly #era: LegacyEra
   readonly #options: EraOptions
-  /** Open here, whether their sessions have begun or not: at most `sseStreamsMax`. */
+  /** The streams open on this node, initialized or not. At most `sseStreamsMax`. */
   readonly #streams = new Map<SessionId, OpenStream>()
 
   constructor(era: LegacyEra, options: EraOptions) {
@@ -54,8 +53,8 @@ export class SseTransport {
   }
 
   /**
-   * One message of a client whose stream is here. `answer` is told once, when it is accepted (null) or refused; settles when
-   * what it brings about is done.
+   * Handles one message of a client whose stream is on this node. `answer` is called once, with null if the message is
+   * accepted. Resolves when the resulting work is done.
    */
   async take(
     id: SessionId,
@@ -83,7 +82,7 @@ export class SseTransport {
     return this.#options.during(() => this.#era.answer({ session, context, request: body, reply }))
   }
 
-  /** The same for another node, which has taken it. */
+  /** Like `take`, for a message that another node received. */
   async acceptHandoff(
     id: SessionId,
     bytes: Uint8Array,
@@ -98,7 +97,7 @@ export class SseTransport {
     return this.take(id, bytes, context, tell).finally(release)
   }
 
-  /** The session's part on this node is there before the cluster knows of the session. */
+  /** The local session exists before the session record does. */
   #open(req: IncomingMessage, res: ServerResponse, context: RequestContext): void {
     const { clock, limits, log, node } = this.#options
     if (!accepts(req, 'text/event-stream'))
@@ -137,7 +136,7 @@ export class SseTransport {
     feed.attach()
   }
 
-  /** With its stream. One that the cluster can not end now is ended when it has been unused for `sseSessionIdleMs`. */
+  /** Ends the session with its stream. If that cannot be committed now, it expires after `sseSessionIdleMs`. */
   async #end(session: LocalSession): Promise<void> {
     const { sessions, log } = this.#options
     if (sessions.find(session.id) === undefined) return this.#era.locals.forget(session)
@@ -162,7 +161,7 @@ export class SseTransport {
     const body = await this.#era.bodies.read(req)
     if (body.kind === 'cut') return
     if (body.kind !== 'bytes') return this.#era.refuse(res, refusalOfBody(body.kind, this.#options.limits))
-    // Returned, not awaited: a call in work keeps its text, but nothing that was parsed from it.
+    // Return instead of awaiting, so that a call in flight retains its text but nothing parsed from it.
     if (node !== this.#options.node)
       return this.#handOff(node, id, { bytes: body.bytes, res, context }).finally(() => body.release())
     const answer = (refused: Refusal | null): void =>
@@ -205,7 +204,7 @@ export class SseTransport {
     }
     open.hasBegun = true
     const opened = await this.#era.open({ scope: allServers, context, transport: 'sse', params, id: session.id })
-    // The client may have gone meanwhile.
+    // The client may have disconnected in the meantime.
     if (!this.#streams.has(session.id)) {
       answer(unknownSession)
       return this.#end(session)
@@ -226,9 +225,9 @@ export class SseTransport {
 type OpenStream = {
   readonly session: LocalSession
   readonly stream: EventStream
-  /** Open when the client has the answer to initialize. */
+  /** Opened once the client has the `initialize` response. */
   readonly feed: SessionFeed
-  /** Or is about to: it is initialized once. */
+  /** Also true while `initialize` is in progress, so that it runs only once. */
   hasBegun: boolean
 }
 
@@ -237,7 +236,7 @@ const messagesPath = '/messages'
 const unknownSession: Refusal = { status: 404, message: 'the session is unknown or has ended' }
 const accepted: HandoffResponse = { status: 202, retryAfterS: null, body: null }
 
-/** Its client is not to send the message again by itself. */
+/** The message may have been delivered, so the client must not retry it automatically. */
 function refusalOfUnknown({ message, code, retry }: OperatingError): Refusal {
   return { status: 502, message, code: rpcCodes.outcomeUnknown, data: { code, retry } }
 }

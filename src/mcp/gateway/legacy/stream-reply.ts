@@ -4,8 +4,8 @@ import type { EventStream } from '../shared/event-stream.ts'
 import type { Reply } from './reply.ts'
 
 /**
- * The answer to a request whose client hears everything on one stream. Such a client never goes away from a request alone:
- * its requests end with its session.
+ * The reply to a request on a stream that carries all of a client's messages. Such a client cannot disconnect from a
+ * single request: its requests end with its session.
  */
 export class StreamReply implements Reply {
   readonly #stream: EventStream
@@ -20,7 +20,7 @@ export class StreamReply implements Reply {
   }
 
   routed(): void {
-    // Nothing that the client is given names a node.
+    // This transport has no event ids, so the node does not matter.
   }
 
   onEvent({ message }: CallEvent, flow: Flow): void {

@@ -22,8 +22,8 @@ import type { Request } from '../../protocol/client-messages.ts'
 import { resultToClient } from '../shared/translation.ts'
 
 /**
- * The tasks of several servers as one list: a server's pages come one after another as it gives them, in the order of the
- * servers' names. A cursor names the server and its own cursor. A server that does not answer is left out.
+ * Combines the tasks of several servers into one list. Each server's pages are returned in turn, in order of server
+ * name. A cursor holds the server and that server's cursor. A server that does not respond is skipped.
  */
 export function serversWithTasks({ servers }: Catalog, scope: CatalogScope): readonly ServerName[] {
   return [...scope.servers].filter((name) => {
@@ -32,7 +32,7 @@ export function serversWithTasks({ servers }: Catalog, scope: CatalogScope): rea
   })
 }
 
-/** The answer: a whole JSON-RPC response. */
+/** Returns a complete JSON-RPC response. */
 export async function listTasks(
   { id, method, params }: Request,
   servers: readonly ServerName[],
@@ -63,7 +63,7 @@ type Cursor = { readonly server: string | null; readonly own: string | null }
 
 const firstPage: Cursor = { server: null, own: null }
 
-/** `next`: the server that follows. Undefined: there is nothing in it, and more may follow. */
+/** `next` is the following server. Returns undefined for an empty page that should be skipped. */
 function pageOf(
   result: JsonText,
   { server, next }: { readonly server: ServerName; readonly next: ServerName | null },

@@ -12,36 +12,36 @@ import { paramsToServer, splitTaskId } from './translation.ts'
 import type { ResultKind } from './translation.ts'
 
 /**
- * Which server a request goes to where several stand on one URL, or which may be the one, and its params with that server's
- * own names; or the error that says why it goes nowhere. Where one server stands alone everything is its, as it is.
+ * Where a request on an endpoint with several servers goes: one server, a search among several, or nowhere, with an
+ * error. The params carry the server's original names. A single-server endpoint needs no lookup.
  */
 export type Target =
   | ({ readonly kind: 'call' } & TargetCall)
-  /** No list names the resource, and each of these may have it. In the order in which to ask them. */
+  /** No list contains the resource, and any of these servers may have it. In search order. */
   | {
       readonly kind: 'search'
       readonly calls: readonly [TargetCall, ...TargetCall[]]
-      /** When none has it. */
+      /** The error if no server has it. */
       readonly notFound: JsonText
     }
-  /** `unknown`: as far as this node knows, which may be behind the one whose list the client has. */
+  /** `unknown`: not in this node's catalog, which may lag behind the one that the client listed. */
   | { readonly kind: 'refused' | 'unknown'; readonly error: JsonText; readonly missing?: UnknownName }
 
 export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
 
 export type Place = {
   readonly catalog: Pick<Catalog, 'servers'>
-  /** What the URL shows. */
+  /** The lists of the endpoint. */
   readonly lists: CatalogScope
-  /** Servers that are asked for a resource that no list names. */
+  /** Maximum number of servers searched for an unlisted resource. */
   readonly searchServersMax: number
-  /** Of the session. */
+  /** The session's subscriptions. */
   readonly subscriptions: () => readonly Subscription[]
 }
 
 type Asked = Pick<Request, 'method' | 'params'>
 
-/** Undefined: not a method that is passed to one server. */
+/** Returns undefined for methods that are not routed to a single server. */
 export function findTarget({ method, params }: Asked, place: Place): Target | undefined {
   const { lists } = place
   switch (method) {
@@ -89,12 +89,12 @@ function resource(place: Place, { method, params }: Asked): Target {
   const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
   const [first, ...others] = servers.slice(0, searchServersMax).map((server) => resourceCall(server, method, params))
   if (first === undefined) return { kind: 'unknown', error: notFoundError(uri) }
-  // The only one that can have it: its word is the answer.
+  // With only one candidate, its response is final.
   if (others.length === 0) return { kind: 'call', ...first }
   return { kind: 'search', calls: [first, ...others], notFound: notFoundError(uri) }
 }
 
-/** Goes where the session is subscribed, whatever the lists have come to say since. */
+/** Prefers the server on which the session subscribed, even if the lists have changed since. */
 function unsubscribed(place: Place, { method, params }: Asked): Target {
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
@@ -115,7 +115,7 @@ function notFoundError(uri: string): JsonText {
   return rpcError(rpcCodes.resourceNotFound, 'Resource not found', { uri: quoted(uri) })
 }
 
-/** Of a prompt by its name, of a template (or a resource) by its URI. */
+/** Finds a prompt by name, and a template or resource by URI. */
 function completed(lists: CatalogScope, params: JsonText): Target {
   const [type, name, uri] = ['type', 'name', 'uri'].map((each) => jsonScalarAt(params, 'ref', each))
   if (type === 'ref/prompt' && typeof name === 'string') {
@@ -164,7 +164,7 @@ function renamed(
   return range === undefined ? params : replaceJson(params, range, toJsonText(to))
 }
 
-/** Of a client's text so many characters are said back in an error. */
+/** Limits how much client input an error message echoes. */
 function quoted(text: string): string {
   return text.slice(0, 200)
 }

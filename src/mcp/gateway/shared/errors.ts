@@ -10,8 +10,8 @@ const codeOfOutcome = {
 } as const
 
 /**
- * The error object for a call that has no answer of a server: what that said when it refused, or else our own, whose message
- * names no cause, since that is for the log.
+ * The error object for a call without a server response. It is the server's own error if it sent one with its refusal.
+ * The cause of an internal error goes only to the log.
  */
 export function outcomeError(
   kind: 'not-sent' | 'rejected' | 'unknown',
@@ -35,7 +35,7 @@ export function internalError(traceId: string): JsonText {
   return rpcError(rpcCodes.accident, 'internal error', { code: 'internal', retry: 'never', traceId })
 }
 
-/** What becomes of a request that needs a change of its session's record. Null: that is done. */
+/** Runs a change to a session record. Returns the request's outcome if it fails, and null if it succeeds. */
 export async function failureOf(
   change: () => Promise<void>,
 ): Promise<{ readonly kind: 'rejected' | 'unknown'; readonly error: OperatingError } | null> {

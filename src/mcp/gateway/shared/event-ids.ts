@@ -9,18 +9,17 @@ import type { ResultKind } from './translation.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 
 /**
- * Ids of the events on our streams. One says all that any node needs to go on with its stream, so no node keeps anything
- * for it. Visible ASCII, since a client gives it back in a header. What a client makes up itself harms nobody: what it names
- * is given to its own session only.
- *
- * Of a call: `c~{node}~{call}~{seq}~{server}~{kind of result}~{request id}`; the node is where the call is performed. Of a session's own stream:
- * `s~{tools}~{resources}~{prompts}~{node}:{epoch}:{seq}~...`: digests of the lists that the client was told of last, and
- * how much of each node's mail it has.
+ * SSE event ids. An id holds everything that any node needs to resume the stream, so no node stores state for it. Ids
+ * are visible ASCII, because clients return them in a header. A forged id is harmless: it can reach only its own
+ * session's data.
+ * - Call: `c~{node}~{call}~{seq}~{server}~{result kind}~{request id}`, where `node` executes the call.
+ * - Notification stream: `s~{tools}~{resources}~{prompts}~{node}:{epoch}:{seq}~...`, with the digests of the lists last
+ * announced and the client's position in each node's queue.
  */
 export type CallEventId = {
   readonly node: NodeId
   readonly call: CallId
-  /** 0: nothing heard yet; `end`: the answer. */
+  /** 0 before the first event, and `end` for the response. */
   readonly seq: number | 'end'
   readonly server: ServerName
   /** How the result's names are translated. */
@@ -33,12 +32,12 @@ export type FeedEventId = {
   readonly positions: ReadonlyMap<NodeId, QueuePosition>
 }
 
-/** Equal digests: the client would see the same list. Templates count as resources. */
+/** Equal digests mean equal lists. Templates count as resources. */
 export type ListDigests = { readonly tools: string; readonly resources: string; readonly prompts: string }
 
-/** Of the text in UTF-8. Longer ids of requests stand in no event id: such an answer can not be resumed. */
+/** In UTF-8. A request with a longer id gets no event ids and cannot be resumed. */
 export const resumableRequestIdBytesMax = 512
-/** Nodes that an id has positions of; of more, those heard of longest ago are forgotten. */
+/** Maximum number of node positions in an id. The least recently updated ones are dropped. */
 export const positionsMax = 64
 
 export function printCallEventId({ node, call, seq, server, result, request }: CallEventId): string {
@@ -51,7 +50,7 @@ export function printFeedEventId({ told, positions }: FeedEventId): string {
   return text
 }
 
-/** Undefined: none of ours. */
+/** Returns undefined if the text is not a valid event id. */
 export function readEventId(
   text: string,
 ): ({ readonly kind: 'call' } & CallEventId) | ({ readonly kind: 'feed' } & FeedEventId) | undefined {

@@ -5,15 +5,15 @@ import { jsonLine } from '../../../std/json-text.ts'
 import type { GatewayLimits } from './limits.ts'
 
 /**
- * One Server-Sent-Events response: headers at once, a comment in silence, and for a client that does not read a hold on what
- * fills the stream and a bound on what may wait. What its events' ids mean is not its business.
+ * One Server-Sent Events response. It sends its headers immediately and keep-alive comments when idle. For a slow
+ * client, it pauses the calls that fill it and bounds what is buffered. Event ids are opaque to it.
  */
 export type EventStreamOptions = {
   readonly res: ServerResponse
   readonly clock: Clock
   readonly limits: StreamLimits
   readonly headers?: Readonly<Record<string, string>>
-  /** The client does not read: the stream was closed by us. */
+  /** Called when the stream is closed because the client does not read. */
   overflowed(): void
 }
 
@@ -23,9 +23,9 @@ export class EventStream {
   readonly #options: EventStreamOptions
   #timer: Timer
   #open = true
-  /** Until the client has read what waits; as many as there are calls that the stream is for. */
+  /** The flows paused until the client has read the buffer. At most one per call on this stream. */
   readonly #held = new Set<Flow>()
-  /** More waits than may. `new`: nothing of it could leave yet. */
+  /** Whether the buffer exceeds its limit. `new`: it happened in this turn, so nothing could be flushed yet. */
   #excess: 'none' | 'new' | 'old' = 'none'
 
   constructor(options: EventStreamOptions) {
@@ -44,41 +44,41 @@ export class EventStream {
     this.#timer = this.#armKeepAlive()
   }
 
-  /** `id`: null for an event that nothing can be resumed from. */
+  /** `id` is null for an event that cannot be resumed from. */
   send(message: string, id: string | null = null): void {
     this.#sendEvent(`event: message\n${id === null ? '' : `id: ${id}\n`}data: ${jsonLine(message)}\n\n`)
   }
 
-  /** An event without data, from which the client can come back before it has been told anything. */
+  /** Sends an event without data, so that the client can resume before its first message. */
   prime(id: string): void {
     this.#sendEvent(`id: ${id}\ndata: \n\n`)
   }
 
   /**
-   * The same for clients of revisions that know no event without data. They pass over events of another type than messages,
-   * and those that look at no type find a notification in it that nobody knows.
+   * Like `prime`, for revisions that do not support events without data. Their clients skip events of other types, and
+   * those that ignore the type see an unknown notification.
    */
   primeOlder(id: string): void {
     this.#sendEvent(`event: position\nid: ${id}\ndata: {"jsonrpc":"2.0","method":"notifications/position"}\n\n`)
   }
 
-  /** After how many ms a client that loses the stream is to come back. */
+  /** Sets the client's reconnection delay. */
   retry(ms: number): void {
     this.#sendEvent(`retry: ${ms}\n\n`)
   }
 
-  /** An event of another type than messages; `data` is one line. */
+  /** Sends an event of a type other than `message`. `data` must be one line. */
   sendAs(type: string, data: string): void {
     this.#sendEvent(`event: ${type}\ndata: ${data}\n\n`)
   }
 
-  /** After each message of a call: holds its flow where that has filled the stream. */
+  /** Call it after each message of a call. Pauses the call's flow if the buffer is full. */
   pace(flow: Flow): void {
     const { res, limits } = this.#options
     if (!this.#open || res.writableLength <= limits.streamHoldBytes || this.#held.has(flow)) return
-    // The client is still to read another answer, which may have no end.
+    // A pipelined response waits behind another one, which may never end.
     if (res.socket === null) return this.#cutOff()
-    // Of the socket, which knows whether anything of what waits was taken.
+    // Use the socket's timeout, because the socket knows whether the client is making progress.
     if (this.#held.size === 0) res.setTimeout(limits.streamStalledMs)
     this.#held.add(flow)
     flow.hold()
@@ -97,8 +97,8 @@ export class EventStream {
   }
 
   /**
-   * False when the client was cut off for not reading. What is written at once may be as large as it is: one message, or all that
-   * a client missed that comes back, which would else be cut off before it has any of it, time and again.
+   * Returns false if the client was disconnected for not reading. Writes within one turn may exceed the limit.
+   * Otherwise a large message, or the replay to a resuming client, would be cut off on every attempt.
    */
   #write(text: string): boolean {
     const { res, limits } = this.#options
@@ -138,7 +138,7 @@ export class EventStream {
   #armKeepAlive(): Timer {
     const { res, clock, limits } = this.#options
     return clock.after(limits.keepAliveMs, () => {
-      // To a client that has still to read, what waits says as much.
+      // Buffered data already serves as a keep-alive.
       if (res.writableLength === 0) res.write(': keep-alive\n\n')
       this.#timer = this.#armKeepAlive()
     })

@@ -11,50 +11,50 @@ import type { GatewayAccess } from './access-port.ts'
 import type { TransientSealer } from '../modern/tickets.ts'
 
 /**
- * What the gateway needs of its node: the cluster's sessions, a catalog to show, a way to perform calls and to go on with
- * those of clients that come back, the mail of servers, and who is let in.
+ * What the gateway needs from its node: sessions, the catalog, call dispatch and resumption, queued notifications, and
+ * access control.
  */
 export type GatewayOptions = {
   readonly node: NodeId
   readonly sessions: ClusterSessions
-  /** The present catalog; the same object until it changes. */
+  /** The current catalog. Returns the same object until it changes. */
   catalog(): Catalog
   /** Default: everything is allowed. */
   readonly access?: GatewayAccess
   /** The servers that a session has unmounted. Undefined if it has never changed its mounts. */
   readonly unmounted?: (session: string) => readonly string[] | undefined
-  /** Subscribes to "the catalog is another one now"; answers how to unsubscribe. */
+  /** Subscribes to catalog changes. Returns a function that unsubscribes. */
   onCatalogChanged(listener: () => void): () => void
   /** Asks the servers that could own an unknown name to refresh their lists. Never rejects. */
   readonly refreshMissing?: (missing: UnknownName) => Promise<void>
-  /** Of the newest entry that this node has applied. */
+  /** The revision of the last entry that this node has applied. */
   revision(): Revision
   /** Performs a call anywhere in the cluster. */
   readonly calls: Calls
-  /** Goes on with a call that its client left, on the node that performs it; that may be this one. */
+  /** Resumes a call on its executing node, which may be this one. */
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>
-  /** What servers say to sessions outside of calls, on whichever node. */
+  /** The messages that servers on any node send to sessions outside of calls. */
   readonly notifications: NotificationSource
-  /** To the nodes that have the streams of clients which speak to this one. */
+  /** Forwards HTTP+SSE messages to the node that holds the client's stream. */
   readonly handoffs: Handoffs
-  /** Takes what clients say that is no request. */
+  /** Receives clients' notifications and responses. */
   readonly control: ControlSink
   nextCallId(): CallId
-  /** Does a client's work for which no request of its stands open: a drain lets that end too. */
+  /** Runs work that has no open HTTP request, so that a drain waits for it too. */
   during<Result>(work: () => Promise<Result>): Promise<Result>
-  /** What is taken now; the rest is refused as `draining`. */
+  /** What the node currently accepts. Everything else is refused as `draining`. */
   accepts(): Accepts
   /** Seals the state that stateless clients hold. */
   readonly sealer: TransientSealer
   readonly version: string
-  /** `scheme://host[:port]`, whose pages may read answers (CORS). */
+  /** The origins, as `scheme://host[:port]`, whose pages may read responses (CORS). */
   readonly allowedOrigins: readonly string[]
   readonly clock: Clock
   readonly log: Log
 }
 
-/** `known-sessions`: no new ones. `endings`: what can end a call or a session, and nothing that begins something. */
+/** `known-sessions`: no new sessions. `endings`: only messages that can end a call or a session. */
 export type Accepts = 'everything' | 'known-sessions' | 'endings' | 'nothing'
 
-/** The same, as a protocol era sees it. */
+/** The gateway's options with the defaults applied. */
 export type EraOptions = GatewayOptions & { readonly limits: GatewayLimits; readonly access: GatewayAccess }

@@ -2,9 +2,9 @@ import type { IncomingMessage } from 'node:http'
 import { sessionRevisions } from '../../protocol/revisions.ts'
 import type { Refusal } from './refusal.ts'
 
-/** What the protocol demands of the headers of its HTTP requests. */
+/** Checks the HTTP headers that MCP requires. */
 
-/** Of a POST; undefined: nothing is wrong. */
+/** Checks the headers of a Streamable HTTP POST. Returns undefined if they are valid. */
 export function refusalOfHeaders(req: IncomingMessage): Refusal | undefined {
   const refusal = refusalOfContent(req)
   if (refusal !== undefined) return refusal
@@ -13,7 +13,7 @@ export function refusalOfHeaders(req: IncomingMessage): Refusal | undefined {
   return undefined
 }
 
-/** Of a POST whose answer comes otherwise. */
+/** Checks only the content headers, for a POST whose response travels on another stream. */
 export function refusalOfContent(req: IncomingMessage): Refusal | undefined {
   if (!jsonContent.test(req.headers['content-type'] ?? ''))
     return { status: 415, message: 'Content-Type must be application/json' }
@@ -23,7 +23,7 @@ export function refusalOfContent(req: IncomingMessage): Refusal | undefined {
   return undefined
 }
 
-/** Of everything after initialize. */
+/** Applies to every request after `initialize`. */
 export function refusalOfVersion(req: IncomingMessage): Refusal | undefined {
   const version = req.headers['mcp-protocol-version']
   if (version === undefined || sessionRevisions.includes(String(version))) return undefined

@@ -1,48 +1,51 @@
 /**
- * Every bound of the gateway, with its default. They keep one client, however it behaves, from taking the node from the
- * others. Header time-outs are the HTTP server's own (`headersTimeout`), before a request comes here.
+ * The gateway's limits. They keep any one client from starving the others. The header timeout belongs to the HTTP
+ * server (`headersTimeout`) and applies before a request arrives here.
  */
 export type GatewayLimits = {
-  /** Standalone streams of Streamable HTTP on this node; above it one more is answered 503. */
+  /** Maximum standalone Streamable HTTP streams on this node. Further ones get 503. */
   readonly streamsMax: number
-  /** A session without request, call or open stream on any node for so long is ended. */
+  /** A session expires after this long without a request, call or open stream on any node. */
   readonly sessionIdleMs: number
-  /** The same for sessions of HTTP+SSE, which are nothing without their stream: so soon they end when its node has died. */
+  /** The same for HTTP+SSE sessions. They are useless without their stream, so they expire soon after its node dies. */
   readonly sseSessionIdleMs: number
-  /** Streams of HTTP+SSE on this node, whose sessions have begun or not; above it one more is answered 503. */
+  /** Maximum HTTP+SSE streams on this node, initialized or not. Further ones get 503. */
   readonly sseStreamsMax: number
-  /** One POST's body. */
+  /** Maximum size of a POST body. */
   readonly bodyBytesMax: number
-  /** From a request's headers to the end of its body. */
+  /** The time allowed from a request's headers to the end of its body. */
   readonly bodyTimeoutMs: number
-  /** All bodies that are being read or whose call is in work, together; above it a POST is answered 503. */
+  /** Maximum total size of the bodies being read or belonging to calls in flight. Beyond it, a POST gets 503. */
   readonly bodiesBytesMax: number
-  /** Calls in work at once, of one session and of this node. */
+  /** Maximum calls in flight, per session and per node. */
   readonly sessionCallsMax: number
   readonly nodeCallsMax: number
-  /** With so much waiting for a client that does not read its stream, no more is read of the calls that fill it. */
+  /** When this much is buffered for a slow client, the calls that feed its stream are paused. */
   readonly streamHoldBytes: number
-  /** What may wait for it all the same, since not all that comes can wait elsewhere; beyond it the stream is closed as if the client had gone. */
+  /**
+   * The hard limit of that buffer, since not every source can pause. Beyond it, the stream closes as if the client
+   * left.
+   */
   readonly streamBytesMax: number
-  /** So long a client may read nothing of a stream that holds calls; then it is closed too, since held calls take the place of others. */
+  /** A stream with paused calls is closed after this long without a read, because those calls occupy slots. */
   readonly streamStalledMs: number
-  /** Silence on a stream after which a comment is sent: who hears nothing for twice as long may take the node for dead. */
+  /** The idle time before a keep-alive comment. After twice this, a client may assume that the node is dead. */
   readonly keepAliveMs: number
-  /** A call that has not ended by then is answered as a stream, so that nothing on the way takes it for dead. */
+  /** A call that takes longer is answered as a stream, so that intermediaries do not time it out. */
   readonly streamAfterMs: number
-  /** So long a list, and a name that this node does not know, wait until it has caught up; then what is known here counts. */
+  /** How long a list request or an unknown name waits for this node to catch up. Then local state is used. */
   readonly newestMs: number
-  /** So long a session's own upstream may take for a list, also to be opened; then the catalog answers. */
+  /** How long a per-session connection may take to open and return a first page. Then the catalog answers. */
   readonly ownListMs: number
-  /** The same for a later page, of which nobody else knows: then the client is told to ask again. */
+  /** The same for a later page, which only the server can supply. Then the client is told to retry. */
   readonly ownPageMs: number
-  /** Servers that are asked for a resource that no list names. */
+  /** Maximum number of servers searched for an unlisted resource. */
   readonly searchServersMax: number
-  /** So long one of them may take until the next is asked as well. */
+  /** How long a search waits for one server before it also asks the next. */
   readonly searchNextMs: number
-  /** So long the search may take until one of them has it. */
+  /** How long a search may take to find a server. */
   readonly searchMs: number
-  /** How long stop waits for the last answers to leave. */
+  /** How long `stop` waits for the last responses to be sent. */
   readonly stopMs: number
 }
 

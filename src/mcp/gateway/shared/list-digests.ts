@@ -3,7 +3,7 @@ import type { Listing } from '../../routing/listing.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { ListDigests } from './event-ids.ts'
 
-/** Which lists a client would see change, wherever and whenever it was told of them last. */
+/** The lists whose changes are announced to clients. */
 export type ChangingList = keyof ListDigests
 export const changingLists: readonly ChangingList[] = ['tools', 'resources', 'prompts']
 
@@ -15,7 +15,7 @@ export function digestLists(lists: CatalogScope): ListDigests {
   }
 }
 
-// A listing never changes, so its digest lives as long as it does.
+// Listings are immutable, so a digest is valid for as long as its listing exists.
 const known = new WeakMap<Listing, string>()
 const digits = 8
 

@@ -7,11 +7,11 @@ import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import type { GatewayLimits } from './limits.ts'
 import { sendJson } from './send-json.ts'
 
-/** An HTTP request that is refused as a whole: a status, and the reason as a JSON-RPC error that MCP clients can show. */
+/** The rejection of a whole HTTP request: a status, and the reason as a JSON-RPC error that MCP clients can display. */
 export type Refusal = {
   readonly status: number
   readonly message: string
-  /** JSON-RPC code; the general one when absent. */
+  /** The JSON-RPC error code. Default: `rpcCodes.refusedRequest`. */
   readonly code?: number
   readonly data?: Readonly<Record<string, unknown>>
   readonly id?: RequestId | null
@@ -24,7 +24,7 @@ export function refuse(res: ServerResponse, refusal: Refusal): void {
   sendJson(res, bodyOf(refusal), { status, headers })
 }
 
-/** The same for a client of another node. */
+/** Converts a refusal into the response to a handoff. */
 export function answerOf(refusal: Refusal): HandoffResponse {
   const retryAfter = refusal.headers?.['Retry-After']
   return {
@@ -38,7 +38,7 @@ function bodyOf({ message, code = rpcCodes.refusedRequest, data, id = null }: Re
   return errorMessage(id, rpcError(code, message, data))
 }
 
-/** Provably nothing was begun, so the client may go elsewhere, or come back. */
+/** Nothing was started, so the client may retry here or on another node. */
 export const drainingRefusal: Refusal = {
   status: 503,
   message: 'this node is draining; send the request to another node',

@@ -6,14 +6,14 @@ import { TurnEnd } from '../../../std/turn-end.ts'
 import type { GatewayLimits } from './limits.ts'
 
 /**
- * Reads requests' bodies within a size, a time and a sum over all that are held at once. What is too large is read on
- * for that time and thrown away, because a client that still sends does not see an answer followed by a closed socket.
+ * Request bodies are limited in size, in time and in their combined size. An oversized body is still read and discarded
+ * until the timeout, because a client that is still sending would miss a response followed by a closed socket.
  */
 export type Body =
-  /** Its share of the sum is held until `release` is called, once: whatever was made of the bytes lives so long. */
+  /** Counts toward the combined limit until `release`. Call it once, when nothing derived from the bytes is in use. */
   | { readonly kind: 'bytes'; readonly bytes: Buffer; release(): void }
   | { readonly kind: 'too-large' | 'too-slow' | 'overloaded' }
-  /** The client went away before the end: nobody waits for an answer. */
+  /** The client disconnected before the end of the body, so no response is needed. */
   | { readonly kind: 'cut' }
 
 export class BodyReader {
@@ -27,7 +27,7 @@ export class BodyReader {
     this.#limits = limits
   }
 
-  /** Of one that came another way. Answers how to release it; null: too much is held already. */
+  /** Accounts for a body that arrived another way. Returns its release function, or null if the limit is reached. */
   hold(bytes: number): (() => void) | null {
     if (this.#bytesHeld + bytes > this.#limits.bodiesBytesMax) return null
     this.#bytesHeld += bytes

@@ -11,15 +11,14 @@ import { rpcCodes } from '../../protocol/json-rpc.ts'
 import type { GatewayLimits } from './limits.ts'
 
 /**
- * A request about a resource that no list names: the servers that may have it are asked one after the other, each by a call
- * of its own, and one that takes long does not keep the next from being asked. The first that does anything for it but refuse
- * has it: the others are given up, and the request is that one call from then on. Before that the client is told nothing, no
- * event id either, so it knows of one call alone.
+ * Finds the server of an unlisted resource. Candidates are called one after another, and a slow one does not delay the
+ * next. The first that does anything other than refuse wins. The other calls are cancelled, and the request continues
+ * as the winner's call. Until then the client receives nothing, not even an event id, so it only ever sees one call.
  */
 export type ResourceSearch = {
-  /** In the order in which they are asked. */
+  /** In search order. */
   readonly candidates: readonly Candidate[]
-  /** When all of them say that there is no such resource. */
+  /** The error if every server reports that the resource does not exist. */
   readonly notFound: JsonText
   readonly caller: Caller
   readonly clock: Pick<Clock, 'after'>
@@ -27,9 +26,9 @@ export type ResourceSearch = {
 }
 
 export type Candidate = {
-  /** Begins its call. `has` may be told before there is an outcome: the server has the resource, whatever follows. */
+  /** Starts the call. It may invoke `has` before its outcome, to declare that the server has the resource. */
   ask(caller: Caller, has: () => void): Promise<Outcome>
-  /** The request is its call now. Told to one at most, before the caller is told anything of it. */
+  /** Called for at most one candidate, the winner, before the caller receives any of its events. */
   found(): void
 }
 
@@ -41,9 +40,9 @@ type Asked = {
   readonly candidate: Candidate
   readonly cancelled: LightSignal
   readonly left: LightSignal
-  /** Where its call is. */
+  /** The node that executes the call. */
   node: NodeId | null
-  /** Log messages, which a server may also write before it refuses. */
+  /** Buffered log messages. They do not decide the search, because a server may log before it refuses. */
   held: { readonly event: CallEvent; readonly flow: Flow }[]
   heldLength: number
 }
@@ -52,12 +51,12 @@ class Searching {
   readonly #search: ResourceSearch
   readonly #end = deferred<Outcome>()
   readonly #deadline: Timer
-  /** Those whose answer counts and is not there yet. */
+  /** The calls that are still pending and relevant. */
   readonly #open = new Set<Asked>()
   #count = 0
   #next: Timer | null = null
   #found: Asked | null = null
-  /** The first refusal that may have another reason than that there is no such resource. */
+  /** The first refusal that may have had a cause other than a missing resource. */
   #doubtful: { readonly asked: Asked; readonly outcome: Outcome } | null = null
 
   constructor(search: ResourceSearch) {
@@ -140,7 +139,7 @@ class Searching {
     this.#close(outcome)
   }
 
-  /** Nobody says that it has it. */
+  /** Ends the search without a winner. */
   #giveUp(otherwise: Outcome): void {
     if (this.#doubtful === null) this.#close(otherwise)
     else this.#settle(this.#doubtful.asked, this.#doubtful.outcome)
@@ -154,7 +153,7 @@ class Searching {
     this.#end.resolve(outcome)
   }
 
-  /** Gives up all but the one that has it. */
+  /** Cancels all calls except the winner's. */
   #stopAsking(said: JsonText | null = null): void {
     this.#next?.cancel()
     this.#deadline.cancel()
@@ -172,14 +171,14 @@ class Searching {
     this.#close({ kind: 'cancelled' })
   }
 
-  /** Who was given no event id can not come back, and what was asked so far has only been read. */
+  /** Before there is a winner, the client has no event id to resume from, and the calls have only read. */
   readonly #onLeft = (): void => {
     if (this.#found === null) this.#close({ kind: 'left' })
     else this.#found.left.abort()
   }
 }
 
-/** Characters of log messages; a server that writes more works on the request. */
+/** Maximum characters of buffered log messages. A server that logs more is assumed to be serving the request. */
 const heldLengthMax = 65_536
 
 const tooLate: Outcome = {
@@ -188,15 +187,16 @@ const tooLate: Outcome = {
 }
 
 /**
- * Null: none. Servers say in many ways that they have no such resource: SDKs with -32002, -32602, -32603 or 0, some servers
- * with contents that are empty. So after every error the next one is asked.
+ * Classifies a refusal, or returns null if the outcome is not one. Servers report a missing resource in many ways: SDKs
+ * use -32002, -32602, -32603 or 0, and some servers return empty contents. The search therefore continues after any
+ * error.
  */
 export function refusalOf(outcome: Outcome): 'surely-not' | 'doubtful' | null {
   if (outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown') return 'doubtful'
   if (outcome.kind === 'result') return /^\[\s*\]$/.test(memberOf(outcome.result, 'contents')) ? 'doubtful' : null
   if (outcome.kind !== 'error') return null
   const code = Number(memberOf(outcome.error, 'code'))
-  // It has the resource, for who goes there first.
+  // The server has the resource, but the user must visit a URL first.
   if (code === rpcCodes.urlElicitationRequired) return null
   return notFoundCodes.has(code) ? 'surely-not' : 'doubtful'
 }

@@ -4,12 +4,12 @@ import type { ServerName } from '../../../model/ids.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 
 /**
- * What one URL shows: `/mcp` all servers, `/mcp/group/{group}` those of a group, `/mcp/{server}` one under its own names. A
- * session is bound to the scope on which it began.
+ * What an endpoint serves: all servers at `/mcp`, a group at `/mcp/group/{group}`, or one server with its original
+ * names at `/mcp/{server}`. A session is bound to the scope in which it was opened.
  */
 export type Scope = {
   readonly path: string
-  /** The one server of the scope, which is passed everything as it is; null: several, whose names are translated. */
+  /** The scope's only server, which receives everything unchanged. Null if names are translated for several servers. */
   readonly server: ServerName | null
   readonly group: string | null
 }
@@ -19,12 +19,12 @@ export const allServers: Scope = { path: '/mcp', server: null, group: null }
 const builtinScope: Scope = { path: `/mcp/${builtinServerName}`, server: null, group: null }
 const groupPath = '/mcp/group/'
 const serverPath = '/mcp/'
-/** As the configuration lets groups be named. */
+/** Matches the group names that the configuration allows. */
 const groupPattern = /^[A-Za-z0-9_-]{1,48}$/
 
 /**
- * Undefined: nothing can be there. Whether something is there now is asked with `listsOf`. With or without a slash at its end, as
- * other servers have it.
+ * Returns undefined if the path cannot be an endpoint. `listsOf` tells whether it currently has servers. A trailing
+ * slash is accepted, as on other MCP servers.
  */
 export function scopeOfPath(asked: string): Scope | undefined {
   const path = asked.endsWith('/') ? asked.slice(0, -1) : asked
@@ -46,7 +46,7 @@ export function groupScope(group: string): Scope {
   return { path: `${groupPath}${group}`, server: null, group }
 }
 
-/** Undefined: nobody offers the scope now. */
+/** Returns undefined if the scope's server or group is not in the catalog. */
 export function listsOf(catalog: Catalog, { path, server, group }: Scope): CatalogScope | undefined {
   if (path === builtinScope.path) return catalog.servers.get(builtinServerName)
   if (server !== null) return catalog.servers.get(server)

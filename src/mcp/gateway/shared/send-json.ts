@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import { endWhole } from '../../../std/end-whole.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 
-/** A whole response that is one JSON text: one write, with its length. */
+/** Sends a JSON response in one write, with a Content-Length. */
 export function sendJson(
   res: ServerResponse,
   body: JsonText,

@@ -4,28 +4,28 @@ import type { LogLevel } from '../../../model/log-level.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /**
- * What the gateway needs of the cluster's session records. They are replicated: every node serves every session. Changes
- * reject with an OperatingError (`no-quorum`, `no-leader`, `overloaded`, `outcome-unknown`, ...) and otherwise resolve when
- * they are committed and applied here.
+ * The gateway's view of the session records. They are replicated, so every node can serve every session. A change
+ * resolves once it is committed and applied here, or rejects with an OperatingError such as `no-quorum`, `no-leader`,
+ * `overloaded` or `outcome-unknown`.
  */
 export type ClusterSessions = {
-  /** Rejects with `overloaded` when the cluster has as many as it may. */
+  /** Rejects with `overloaded` at the cluster's session limit. */
   open(opening: SessionOpening, context?: RequestContext): Promise<void>
-  /** As this node knows it. */
+  /** Reads this node's copy of the state. */
   find(id: SessionId): SessionRecord | undefined
-  /** As `find`, but what is not here is looked for again after this node has caught up with the leader once. */
+  /** Like `find`, but on a miss it catches up with the leader once and looks again. */
   seek(id: SessionId): Promise<SessionRecord | undefined>
-  /** Resolves when this node knows all that any node did before; rejects when it can not find that out soon, or within that time. */
+  /** Resolves once this node has applied everything committed before the call. Rejects if that takes too long. */
   catchUp(withinMs?: number): Promise<void>
-  /** Whether its client can be asked by a server. */
+  /** Whether the session's client accepts server-initiated requests. */
   asks(id: SessionId): boolean
-  /** False: there was none. */
+  /** Returns false if the session did not exist. */
   close(id: SessionId): Promise<boolean>
-  /** It is in use: costs nothing now, and is told to the cluster with others later. */
+  /** Marks the session as active. This is cheap, because touches are replicated later in batches. */
   touch(id: SessionId): void
   setLevel(id: SessionId, level: LogLevel): Promise<void>
   subscribe(id: SessionId, subscription: { readonly server: ServerName; readonly uri: string }): Promise<void>
   unsubscribe(id: SessionId, subscription: { readonly server: ServerName; readonly uri: string }): Promise<void>
-  /** Told when sessions have ended, wherever they were closed or have expired; answers how to unsubscribe. */
+  /** Subscribes to sessions that close or expire on any node. Returns a function that unsubscribes. */
   onEnded(listener: (ids: readonly SessionId[]) => void): () => void
 }

@@ -3,18 +3,18 @@ import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 
 /**
- * Ids of tasks where several servers stand on one URL: `{server}:{own}`, since two servers may use the same. They are
- * replaced wherever the protocol puts them, and every other byte stays. Tasks that a client owns keep its own ids.
+ * On an endpoint with several servers, task ids become `{server}:{id}`, because two servers may use the same id. They
+ * are rewritten wherever the protocol puts them, and every other byte is preserved. Client-owned tasks keep their ids.
  */
 const relatedTask = 'io.modelcontextprotocol/related-task'
 
-/** Undefined: no id of a task of a server. */
+/** Returns undefined if the id has no server prefix. */
 export function splitTaskId(id: string): { readonly server: string; readonly own: string } | undefined {
   const at = id.indexOf(':')
   return at <= 0 ? undefined : { server: id.slice(0, at), own: id.slice(at + 1) }
 }
 
-/** A server's notification or question. What it asks about tasks (`tasks/...`) is about the client's own. */
+/** Translates a server's notification or request. `tasks/*` requests concern the client's tasks and are left alone. */
 export function messageToClient(server: ServerName, message: JsonText): JsonText {
   if (!mayNameTask(message)) return message
   const method = stringAt(message, ['method'])?.value ?? ''
@@ -25,7 +25,7 @@ export function messageToClient(server: ServerName, message: JsonText): JsonText
   ])
 }
 
-/** Where a result names tasks beside its `_meta`: nowhere, as the task that was made, as the task itself, in a list. */
+/** Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. */
 export const resultKinds = ['plain', 'task-made', 'task', 'task-list'] as const
 export type ResultKind = (typeof resultKinds)[number]
 
@@ -41,7 +41,7 @@ export function resultToClient(server: ServerName, kind: ResultKind, result: Jso
 
 const pathsOfTask = { plain: [], 'task-made': [['task', 'taskId']], task: [['taskId']] } as const
 
-/** Params of a request to that server. */
+/** Translates the params of a request to the server. */
 export function paramsToServer(
   server: ServerName,
   params: JsonText,
@@ -52,12 +52,12 @@ export function paramsToServer(
   return withoutPrefix(params, paths, (name) => name === server)
 }
 
-/** A client's answer to a question, which some server asked. */
+/** Translates a client's result for a server-initiated request. */
 export function answerToServer(result: JsonText, isServer: (name: string) => boolean): JsonText {
   return mayNameTask(result) ? withoutPrefix(result, [['_meta', relatedTask, 'taskId']], isServer) : result
 }
 
-/** Cheap, and never false where one is named: the name may also be written with escapes. */
+/** A cheap filter without false negatives. The member name may also be written with escapes. */
 function mayNameTask(text: string): boolean {
   return text.includes('taskId') || /\\u00[467]/.test(text)
 }
