@@ -107,7 +107,7 @@ describe('a call', () => {
   })
 
   it('is of unknown outcome after every other answer, and without one', async () => {
-    for (const code of [rpcCodes.outcomeUnknown, rpcCodes.accident, rpcCodes.internalError])
+    for (const code of [rpcCodes.outcomeUnknown, rpcCodes.nodeInternalError, rpcCodes.internalError])
       expect((await called(rpcError(code))).outcome).toBe('unknown')
     expect((await called({ status: 200, body: { id: 1, result: { isError: true, content: [] } } })).outcome).toBe(
       'unknown',

@@ -65,22 +65,22 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     era.catalogChanged()
     modern.catalogChanged()
   })
-  let refusedAtDoor = 0
+  let refusedBeforeRouting = 0
   let internalErrors = 0
 
-  const accident = (error: unknown): Refusal => {
+  const refusalOfInternalError = (error: unknown): Refusal => {
     if (error instanceof InvariantError) throw error
     internalErrors += 1
     const traceId = options.nextCallId()
     options.log.error('mcp-request-accident', { traceId, error })
     return { status: 500, message: `internal error (trace ${traceId})`, code: rpcCodes.internalError }
   }
-  const stopTaking = options.handoffs.onHandoff(
+  const stopHandoffs = options.handoffs.onHandoff(
     (session, message, context = anonymousContext) =>
       new Promise((resolve) => {
         sse
           .acceptHandoff(session, message, context, resolve)
-          .catch((error: unknown) => resolve(answerOf(accident(error))))
+          .catch((error: unknown) => resolve(answerOf(refusalOfInternalError(error))))
       }),
   )
   const serve = (req: IncomingMessage, res: ServerResponse, context: RequestContext): Promise<void> | undefined => {
@@ -93,7 +93,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
       if (scope !== undefined) return streamable.serve({ scope, context }, req, res)
       if (sse.serves(path)) return sse.serve(path, req, res, context)
     }
-    refusedAtDoor += 1
+    refusedBeforeRouting += 1
     if (era.isStopped) refuse(res, stoppedRefusal)
     else if (isDrained) refuse(res, drainingRefusal)
     else refuse(res, { status: 404, message: 'unknown MCP endpoint; use /mcp, /mcp/{server} or /mcp/group/{group}' })
@@ -111,7 +111,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
       req.on('error', () => undefined)
       res.on('error', () => undefined)
       const failed = (error: unknown): void => {
-        const refusal = accident(error)
+        const refusal = refusalOfInternalError(error)
         if (res.headersSent) res.destroy()
         else refuse(res, refusal)
       }
@@ -133,7 +133,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
       return {
         ...era.counters,
         ...calls.counters,
-        refused: era.counters.refused + refusedAtDoor,
+        refused: era.counters.refused + refusedBeforeRouting,
         internalErrors: calls.counters.internalErrors + internalErrors,
         activeCalls: calls.active + modern.counters.active,
         streams: era.locals.listening + modern.counters.streams,
@@ -142,7 +142,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     async stop() {
       if (era.isStopped) return
       unsubscribe()
-      stopTaking()
+      stopHandoffs()
       modern.abandon()
       await era.stop()
     },

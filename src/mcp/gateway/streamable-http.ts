@@ -84,7 +84,7 @@ export class StreamableHttp {
       return this.#era.refuse(res, { status: 400, message: body.message, code: body.code, id: body.id })
     if (isModern(body, res.req.headers)) return this.#modern.serve(client, body, res)
     if (body.kind === 'request' && body.method === 'initialize') return this.#initialize(client, body, res)
-    if (beginsSomething(body) && !this.#era.accepts('known-sessions'))
+    if (containsRequest(body) && !this.#era.accepts('known-sessions'))
       return this.#era.refuse(res, { ...drainingRefusal, id: body.kind === 'request' ? body.id : null })
     const record = await this.#recordOf(client, res.req, res)
     if (record === undefined) return
@@ -226,11 +226,11 @@ export class StreamableHttp {
       return undefined
     }
     const record = this.#era.known(id) ?? (await this.#era.seek(id))
-    const isIts =
+    const isMatch =
       record?.path === client.scope.path &&
       record.transport === 'streamable-http' &&
       this.#options.access.ownsSession(client.context, id)
-    const refusal = isIts ? refusalOfVersion(req) : unknownSession
+    const refusal = isMatch ? refusalOfVersion(req) : unknownSession
     if (refusal === undefined) return record
     this.#era.refuse(res, refusal)
     return undefined
@@ -256,6 +256,6 @@ function primes(protocolVersion: string): boolean {
   return protocolVersion >= '2025-11-25'
 }
 
-function beginsSomething(body: IncomingBody): boolean {
+function containsRequest(body: IncomingBody): boolean {
   return body.kind === 'request' || (body.kind === 'batch' && body.messages.some(({ kind }) => kind === 'request'))
 }

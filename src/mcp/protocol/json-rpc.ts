@@ -63,7 +63,7 @@ export const rpcCodes = {
   /** A limit was reached; nothing was executed. */
   overloaded: -31_004,
   /** An internal error in Quorate. The log has the details under the trace id. */
-  accident: -31_005,
+  nodeInternalError: -31_005,
 } as const
 
 export function requestText(id: number, method: string, params: JsonText): string {

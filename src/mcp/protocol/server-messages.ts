@@ -31,14 +31,14 @@ type MethodMessage = {
   readonly members: ReadonlyMap<string, JsonRange>
 }
 
-const rubbish: ServerMessage = { kind: 'rubbish' }
+const malformed: ServerMessage = { kind: 'rubbish' }
 
 export const serverBatchMessagesMax = 10_000
 
 export function readServerMessages(text: string): readonly ServerMessage[] {
   const payload = parsePayload(text, serverBatchMessagesMax)
   if (payload.kind === 'message') return [classify(payload)]
-  return payload.kind === 'batch' ? payload.messages.map(classify) : [rubbish]
+  return payload.kind === 'batch' ? payload.messages.map(classify) : [malformed]
 }
 
 function classify(envelope: Envelope): ServerMessage {
@@ -46,14 +46,14 @@ function classify(envelope: Envelope): ServerMessage {
   const method = jsonScalar(text, members.get('method'))
   if (typeof method === 'string') {
     // A structured log line on stdout may have a `method` too, such as "GET".
-    if (!members.has('jsonrpc') && method !== 'ping' && !method.includes('/')) return rubbish
+    if (!members.has('jsonrpc') && method !== 'ping' && !method.includes('/')) return malformed
     const id = memberText(envelope, 'id')
     return id === undefined
       ? { kind: 'notification', method, text, members }
       : { kind: 'request', id, method, text, members }
   }
   const id = ownId(jsonScalar(text, members.get('id')))
-  if (Number.isNaN(id)) return rubbish
+  if (Number.isNaN(id)) return malformed
   const result = memberText(envelope, 'result')
   if (result !== undefined) return { kind: 'result', id, result }
   const error = memberText(envelope, 'error')
@@ -77,7 +77,7 @@ export function errorCodeOf(error: JsonText): unknown {
 }
 
 /** The error of a response without an id, which a server sends when it rejects a request unread. */
-export function errorOfNobody(text: string): JsonText | undefined {
+export function errorWithoutId(text: string): JsonText | undefined {
   const payload = parsePayload(text, 0)
   if (payload.kind !== 'message' || memberText(payload, 'id') !== undefined) return undefined
   const error = memberText(payload, 'error')

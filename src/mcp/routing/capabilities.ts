@@ -13,8 +13,8 @@ const changingLists = ['tools', 'resources', 'prompts'] as const
 export function serverCapabilities(own: Capabilities | null): Capabilities {
   if (own === null) return sharedCapabilities([])
   const changing = changingLists.flatMap((list) => {
-    const said = own[list]
-    return isObject(said) ? [[list, { ...said, listChanged: true }] as const] : []
+    const declared = own[list]
+    return isObject(declared) ? [[list, { ...declared, listChanged: true }] as const] : []
   })
   return { ...own, ...Object.fromEntries(changing) }
 }
@@ -22,27 +22,27 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
 /** Declares every list from the start, because servers can be added during a session. */
 export function sharedCapabilities(servers: readonly Capabilities[]): Capabilities {
   const subscribes = servers.some(({ resources }) => isObject(resources) && resources['subscribe'] === true)
-  const tasks = servers.map((said) => said['tasks']).filter(isObject)
+  const tasks = servers.map((declared) => declared['tasks']).filter(isObject)
   return {
     tools: { listChanged: true },
     resources: { ...(subscribes ? { subscribe: true } : {}), listChanged: true },
     prompts: { listChanged: true },
     ...(servers.some(({ logging }) => isObject(logging)) ? { logging: {} } : {}),
     ...(servers.some(({ completions }) => isObject(completions)) ? { completions: {} } : {}),
-    ...(tasks.length === 0 ? {} : { tasks: tasks.reduce((all, own) => united(all, own, 0), {}) }),
+    ...(tasks.length === 0 ? {} : { tasks: tasks.reduce((all, own) => union(all, own, 0), {}) }),
   }
 }
 
 /** Capabilities are nested objects whose presence is what counts. Merging stops at this depth. */
 const depthMax = 4
 
-function united(a: Capabilities, b: Capabilities, depth: number): Record<string, unknown> {
+function union(a: Capabilities, b: Capabilities, depth: number): Record<string, unknown> {
   const all: Record<string, unknown> = { ...a }
-  for (const [name, said] of Object.entries(b)) {
+  for (const [name, declared] of Object.entries(b)) {
     // Clients reject the whole initialize result over a value such as `"list": true`.
-    if (name === '__proto__' || !isObject(said)) continue
+    if (name === '__proto__' || !isObject(declared)) continue
     const known = Object.hasOwn(all, name) ? all[name] : undefined
-    all[name] = depth < depthMax ? united(isObject(known) ? known : {}, said, depth + 1) : (known ?? said)
+    all[name] = depth < depthMax ? union(isObject(known) ? known : {}, declared, depth + 1) : (known ?? declared)
   }
   return all
 }

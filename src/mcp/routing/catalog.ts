@@ -12,7 +12,7 @@ import type { ListingEntry, ListKind } from './listing.ts'
 import { listingContents } from './listing-contents.ts'
 import type { ListingContents, ListingFault } from './listing-contents.ts'
 import { comparePriority, publicLists } from './public-lists.ts'
-import type { Collision, PublicLists, Speaker } from './public-lists.ts'
+import type { Collision, PublicLists, ListingSource } from './public-lists.ts'
 import { TemplateMatcher } from './resource-template.ts'
 
 /**
@@ -60,31 +60,31 @@ export type CatalogFault = ListingFault & { readonly server: ServerName; readonl
 
 export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'always'): Catalog {
   const servers = new Map<ServerName, ServerCatalog>()
-  const offered = new Map<ServerName, Offered>()
+  const selected = new Map<ServerName, SelectedListings>()
   const groups = new Map<string, ServerName[]>()
   const faults: CatalogFault[] = []
   const ordered = [...replicas].sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
   for (const [server, own] of groupByServer(ordered)) {
-    const { speaker, said } = findOffered(own)
-    offered.set(server, { speaker, said })
+    const { source, declared } = selectListings(own)
+    selected.set(server, { source, declared })
     const isolations = own.map(({ isolation }) => isolation)
-    const priority = (speaker ?? own[0])?.priority ?? 0
+    const priority = (source ?? own[0])?.priority ?? 0
     const status = (['ready', 'starting'] as const).find((best) => own.some((each) => each.status === best)) ?? 'failed'
-    servers.set(server, { ...serverCatalog(server, { speaker, said }), priority, status, isolations })
+    servers.set(server, { ...serverCatalog(server, { source, declared }), priority, status, isolations })
     for (const group of new Set(own.flatMap((replica) => replica.groups)))
       groups.set(group, [...(groups.get(group) ?? []), server])
-    if (speaker === null) continue
-    for (const fault of speaker.contents.faults) faults.push({ ...fault, server, node: speaker.node })
+    if (source === null) continue
+    for (const fault of source.contents.faults) faults.push({ ...fault, server, node: source.node })
   }
   const collisions: Collision[] = []
   const shared = (names: readonly ServerName[], at: { path: string; naming: Naming }): CatalogScope => {
-    const here = names.flatMap((name) => offered.get(name) ?? [])
+    const here = names.flatMap((name) => selected.get(name) ?? [])
     const merged = publicLists(
-      here.flatMap(({ speaker }) => speaker ?? []),
+      here.flatMap(({ source }) => source ?? []),
       at,
     )
     for (const collision of merged.collisions) collisions.push(collision)
-    const capabilities = sharedCapabilities(here.flatMap(({ said }) => (said === null ? [] : [said.capabilities])))
+    const capabilities = sharedCapabilities(here.flatMap(({ declared }) => (declared === null ? [] : [declared.capabilities])))
     return { ...merged.lists, servers: new Set(names), capabilities, naming: at.naming }
   }
   return {
@@ -176,7 +176,7 @@ export const emptyScope: CatalogScope = {
 }
 
 /** The replica whose listings are shown, and what the server declared when it was last ready. */
-type Offered = { readonly speaker: Speaker | null; readonly said: ListingContents | null }
+type SelectedListings = { readonly source: ListingSource | null; readonly declared: ListingContents | null }
 
 function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> {
   const groups = new Map<ServerName, Replica[]>()
@@ -192,35 +192,35 @@ function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> 
  * Chooses the ready replica with the smallest node id, or else the first whose listings are kept while it is
  * unavailable. Even if there is none, the last known capabilities tell new sessions what to expect.
  */
-function findOffered(own: readonly Replica[]): Offered {
-  const isSpeaking = (replica: Replica): boolean => replica.offer !== null && replica.status === 'ready'
+function selectListings(own: readonly Replica[]): SelectedListings {
+  const isServing = (replica: Replica): boolean => replica.offer !== null && replica.status === 'ready'
   const isKept = (replica: Replica): boolean => replica.offer !== null && replica.whenUnavailable === 'keep'
   // A replica is ready even if its tools/list failed, and must not hide the tools of the others.
-  const withTools = own.find((replica) => isSpeaking(replica) && replica.offer?.tools !== '[]')
-  const chosen = withTools ?? own.find(isSpeaking) ?? own.find(isKept)
+  const withTools = own.find((replica) => isServing(replica) && replica.offer?.tools !== '[]')
+  const chosen = withTools ?? own.find(isServing) ?? own.find(isKept)
   const past = (chosen ?? own.find((replica) => replica.offer !== null))?.offer ?? null
-  const said = past === null ? null : listingContents(past)
-  if (chosen === undefined || said === null) return { speaker: null, said }
-  return { speaker: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: said }, said }
+  const declared = past === null ? null : listingContents(past)
+  if (chosen === undefined || declared === null) return { source: null, declared }
+  return { source: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: declared }, declared }
 }
 
 function serverCatalog(
   server: ServerName,
-  { speaker, said }: Offered,
+  { source, declared }: SelectedListings,
 ): Omit<ServerCatalog, 'priority' | 'status' | 'isolations'> {
   return {
-    ...(speaker === null ? emptyLists : ownLists(speaker)),
+    ...(source === null ? emptyLists : ownLists(source)),
     server,
     servers: new Set([server]),
     naming: 'never',
-    node: speaker?.node ?? null,
-    capabilities: serverCapabilities(said?.capabilities ?? null),
-    instructions: said?.instructions ?? null,
-    initialize: said?.initialize ?? null,
+    node: source?.node ?? null,
+    capabilities: serverCapabilities(declared?.capabilities ?? null),
+    instructions: declared?.instructions ?? null,
+    initialize: declared?.initialize ?? null,
   }
 }
 
-function ownLists({ server, priority, contents }: Speaker): PublicLists {
+function ownLists({ server, priority, contents }: ListingSource): PublicLists {
   const listing = (list: ListKind): Listing =>
     new Listing(
       list,

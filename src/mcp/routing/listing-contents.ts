@@ -45,13 +45,13 @@ const known = new WeakMap<Offer, ListingContents>()
 export function listingContents(offer: Offer): ListingContents {
   let contents = known.get(offer)
   if (contents === undefined) {
-    contents = takeApart(offer)
+    contents = parseListings(offer)
     known.set(offer, contents)
   }
   return contents
 }
 
-function takeApart(offer: Offer): ListingContents {
+function parseListings(offer: Offer): ListingContents {
   const faults: ListingFault[] = []
   const report = (fault: ListingFault): void => {
     if (faults.length < faultsMax) faults.push(fault)

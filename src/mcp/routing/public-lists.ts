@@ -21,7 +21,7 @@ import { fittedName, publicName, literalName } from './public-name.ts'
 export type PublicLists = Readonly<Record<ListKind, Listing>>
 
 /** The replica whose listings represent its server. */
-export type Speaker = {
+export type ListingSource = {
   readonly server: ServerName
   readonly node: NodeId
   readonly priority: number
@@ -40,12 +40,12 @@ export type Collision = {
 }
 
 export function publicLists(
-  speakers: readonly Speaker[],
+  sources: readonly ListingSource[],
   at: { readonly path: string; readonly naming: Naming },
 ): { readonly lists: PublicLists; readonly collisions: readonly Collision[] } {
   const collisions: Collision[] = []
   // The first server in this order keeps a contested name.
-  const ordered = [...speakers].sort(comparePriority)
+  const ordered = [...sources].sort(comparePriority)
   const schemasById = new Map<string, string>()
   const merged = (list: ListKind, nameOf: (server: ServerName, own: string) => string): Listing => {
     const shown = new Map<string, ListingEntry>()
@@ -68,10 +68,10 @@ export function publicLists(
   }
   const unchanged = (_: ServerName, own: string): string => own
   const lists = {
-    tools: merged('tools', names('tools', speakers, at.naming)),
+    tools: merged('tools', names('tools', sources, at.naming)),
     resources: merged('resources', unchanged),
     resourceTemplates: merged('resourceTemplates', unchanged),
-    prompts: merged('prompts', names('prompts', speakers, at.naming)),
+    prompts: merged('prompts', names('prompts', sources, at.naming)),
   }
   return { lists, collisions }
 }
@@ -88,7 +88,7 @@ function withoutClashingSchema(tool: JsonText, ids: readonly string[], schemasBy
 
 function names(
   list: 'tools' | 'prompts',
-  speakers: readonly Speaker[],
+  sources: readonly ListingSource[],
   naming: Naming,
 ): (server: ServerName, own: string) => string {
   switch (naming) {
@@ -98,7 +98,7 @@ function names(
       return (_, own) => fittedName(own)
     case 'conditional': {
       const holders = new Map<string, number>()
-      for (const { contents } of speakers)
+      for (const { contents } of sources)
         for (const { own } of contents.lists[list]) holders.set(own, (holders.get(own) ?? 0) + 1)
       return (server, own) => ((holders.get(own) ?? 0) > 1 ? publicName(server, own) : fittedName(own))
     }

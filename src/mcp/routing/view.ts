@@ -66,7 +66,7 @@ export class View {
   }
 }
 
-const untold = { status: 'failed', reason: 'its node has restarted and has not reported it yet' } as const
+const unreported = { status: 'failed', reason: 'its node has restarted and has not reported it yet' } as const
 
 function presentReplicas(
   members: readonly Member[],
@@ -77,7 +77,7 @@ function presentReplicas(
   for (const replica of replicas) {
     const generation = generations.get(replica.node)
     if (generation === undefined) continue
-    const now = generation === replica.generation ? replica : { ...replica, ...untold }
+    const now = generation === replica.generation ? replica : { ...replica, ...unreported }
     const group = present.get(replica.server)
     if (group === undefined) present.set(replica.server, [now])
     else group.push(now)

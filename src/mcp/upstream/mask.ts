@@ -102,6 +102,6 @@ function unnamedSecrets(args: readonly string[], nodeEnv: Environment): string[]
 }
 
 /** Short lower-case words joined by separators are a name, such as that of a package. */
-function looksGenerated(message: string): boolean {
-  return /\d/.test(message) && /[a-z]/i.test(message) && /[A-Z]|[a-z\d]{12}/.test(message)
+function looksGenerated(word: string): boolean {
+  return /\d/.test(word) && /[a-z]/i.test(word) && /[A-Z]|[a-z\d]{12}/.test(word)
 }

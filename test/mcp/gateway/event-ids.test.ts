@@ -41,7 +41,7 @@ const callEvent = fc.record({
 })
 const digest = fc.stringMatching(/^[0-9a-f]{8}([0-9a-f]{8})?$/)
 const feedEvent = fc.record({
-  told: fc.record({ tools: digest, resources: digest, prompts: digest }),
+  announced: fc.record({ tools: digest, resources: digest, prompts: digest }),
   positions: fc
     .array(fc.tuple(node, fc.record({ epoch: whole, seq: whole })), { maxLength: positionsMax })
     .map((entries) => new Map(entries)),

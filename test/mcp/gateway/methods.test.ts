@@ -34,7 +34,7 @@ const empty = { kind: 'result', result: asJsonText('{}') } as const
 
 describe('a list', () => {
   it('is as new as any other node can have told of, where that can be found out soon', async () => {
-    const { url, sessions, show } = await startGateway({ replicas: [filesReplica], limits: { newestMs: 50 } })
+    const { url, sessions, show } = await startGateway({ replicas: [filesReplica], limits: { catchUpMs: 50 } })
     const session = await openSession(url)
     const list = async (): Promise<string> => (await session.post(request('1', 'tools/list'))).text()
     sessions.catchingUp = async () => show([filesReplica, sqlReplica])

@@ -92,14 +92,14 @@ it.each(['not-sent', 'rejected', 'unknown'] as const)(
 )
 
 it('the catalog answers where nothing is heard of the upstream in time, and the call is cancelled', async () => {
-  const test = await start({ limits: { ownListMs: 20 } })
+  const test = await start({ limits: { sessionListMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(pageOf(await list(session)).tools).toHaveLength(listingPageEntries)
   expect(test.calls[0]?.signal.aborted).toBe(true)
 })
 
 it('a later page that does not come in time is told as one to ask for again', async () => {
-  const test = await start({ limits: { ownPageMs: 20 } })
+  const test = await start({ limits: { sessionPageMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(JSON.parse(await list(session, '{"cursor":"own"}'))).toMatchObject({
     error: {

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../../std/clock.ts'
 import { EventStream } from '../shared/event-stream.ts'
 import type { StreamLimits } from '../shared/event-stream.ts'
-import type { Gone, Reply } from './reply.ts'
+import type { DisconnectReason, Reply } from './reply.ts'
 
 /**
  * Sends the responses to a batch (revision 2025-03-26) on one event stream, each as it completes. The stream cannot be
@@ -11,7 +11,7 @@ import type { Gone, Reply } from './reply.ts'
 export class BatchReply {
   readonly #res: ServerResponse
   readonly #stream: EventStream
-  readonly #open = new Set<(why: Gone) => void>()
+  readonly #open = new Set<(why: DisconnectReason) => void>()
   #unanswered: number
 
   constructor(options: BatchReplyOptions) {
@@ -25,7 +25,7 @@ export class BatchReply {
   /** Call it once for each request of the batch. */
   reply(): Reply {
     let done = false
-    let lose: ((why: Gone) => void) | null = null
+    let lose: ((why: DisconnectReason) => void) | null = null
     const end = (): boolean => {
       if (done) return false
       done = true
@@ -33,9 +33,9 @@ export class BatchReply {
       this.#unanswered -= 1
       return true
     }
-    const endAnd = (said: () => void): void => {
+    const endAnd = (send: () => void): void => {
       if (!end()) return
-      said()
+      send()
       if (this.#unanswered === 0) this.#stream.end()
     }
     return {
@@ -60,7 +60,7 @@ export class BatchReply {
     }
   }
 
-  #lose(why: Gone): void {
+  #lose(why: DisconnectReason): void {
     for (const lose of this.#open) lose(why)
   }
 }

@@ -13,9 +13,9 @@ import type { CallEventId } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
-import type { LocalSession, RequestUnderWay } from './local-session.ts'
+import type { LocalSession, InFlightRequest } from './local-session.ts'
 import { performList } from './session-listings.ts'
-import type { OwnList } from './session-listings.ts'
+import type { SessionList } from './session-listings.ts'
 import type { Reply } from './reply.ts'
 import { refusalOf, searchResource } from '../shared/resource-search.ts'
 import type { Candidate, ResourceSearch } from '../shared/resource-search.ts'
@@ -53,7 +53,7 @@ export class ClientCalls {
   perform(at: ClientRequest, call: ClientCall): Promise<void> {
     const route = routeOf(this.#options.nextCallId(), call)
     if (this.#refuses(at, route.call)) return Promise.resolve()
-    return this.#wait(at, route, (caller, isKept) => this.#ask(call, { id: route.call, at, isKept }, caller))
+    return this.#wait(at, route, (caller, isKept) => this.#callServer(call, { id: route.call, at, isKept }, caller))
   }
 
   /** Like `perform`, for a resource that any of several servers may have. */
@@ -70,7 +70,7 @@ export class ClientCalls {
             const asked = { id, at, isKept }
             return call.method === 'resources/subscribe'
               ? this.#subscribeIfThere({ call, notFound, has }, asked, own)
-              : this.#ask(call, asked, own)
+              : this.#callServer(call, asked, own)
           },
           found() {
             route.call = id
@@ -84,7 +84,7 @@ export class ClientCalls {
   }
 
   /** Like `perform`, for a list request that a per-session connection answers. */
-  list(at: ClientRequest, { instead, wantsEvents, ...asked }: ListCall): Promise<void> {
+  list(at: ClientRequest, { fallback, wantsEvents, ...asked }: ListCall): Promise<void> {
     const { session, id, reply } = at
     const { limits } = this.#options
     const callId = this.#options.nextCallId()
@@ -92,23 +92,23 @@ export class ClientCalls {
     if (overload !== undefined) {
       const refusal = (): JsonText =>
         errorMessage(id, outcomeError('rejected', overload, traceIdOf(at.context) ?? callId))
-      reply.finish(instead === null ? refusal() : resultMessage(id, instead()))
+      reply.finish(fallback === null ? refusal() : resultMessage(id, fallback()))
       return Promise.resolve()
     }
     const route = routeOf(callId, { server: asked.server, result: 'plain', wantsEvents, confirm: null })
     return this.#wait(at, route, (caller, isKept) => {
       const origin: CallOrigin = { session: session.id, requestId: id.text, isKept, isContinued: false }
       const call: Call = { ...asked, id: callId, timeoutMs: null, origin, context: at.context }
-      const withinMs = instead === null ? limits.ownPageMs : limits.ownListMs
-      return performList(this.#options, { call, caller, instead, withinMs })
+      const withinMs = fallback === null ? limits.sessionPageMs : limits.sessionListMs
+      return performList(this.#options, { call, caller, fallback, withinMs })
     })
   }
 
-  #ask({ server, method, params, first }: ClientCall, { id, at, isKept }: AskedFor, caller: Caller): Promise<Outcome> {
+  #callServer({ server, method, params, first }: ClientCall, { id, at, isKept }: CallIdentity, caller: Caller): Promise<Outcome> {
     const origin: CallOrigin = { session: at.session.id, requestId: at.id.text, isKept, isContinued: false }
     const call: Call = { id, server, method, params, timeoutMs: null, origin, context: at.context }
     const before = first()
-    return before === null ? this.#options.calls.call(call, caller) : this.#askAfter(before, call, caller)
+    return before === null ? this.#options.calls.call(call, caller) : this.#callAfter(before, call, caller)
   }
 
   /**
@@ -116,12 +116,12 @@ export class ClientCalls {
    */
   async #subscribeIfThere(
     { call, notFound, has }: { readonly call: ClientCall; readonly has: () => void } & Pick<SearchCall, 'notFound'>,
-    asked: AskedFor,
+    asked: CallIdentity,
     caller: Caller,
   ): Promise<Outcome> {
     const reading = { id: this.#options.nextCallId(), at: asked.at, isKept: false }
     const { cancelled } = caller
-    const read = await this.#ask({ ...call, method: 'resources/read' }, reading, {
+    const read = await this.#callServer({ ...call, method: 'resources/read' }, reading, {
       onEvent: () => undefined,
       cancelled,
       left: null,
@@ -130,14 +130,14 @@ export class ClientCalls {
     if (read.kind === 'cancelled') return read
     // End the search before subscribing, so that no second server subscribes and duplicates the updates.
     has()
-    return this.#ask(call, asked, caller)
+    return this.#callServer(call, asked, caller)
   }
 
   /**
    * Makes a preliminary call first. Its outcome is ignored unless the client cancelled it, possibly through another
    * node.
    */
-  async #askAfter(before: OutboundCall, call: Call, caller: Caller): Promise<Outcome> {
+  async #callAfter(before: ServerCall, call: Call, caller: Caller): Promise<Outcome> {
     const { cancelled } = caller
     const asked = { ...call, ...before, id: this.#options.nextCallId(), timeoutMs: gatherMs }
     const first = await this.#options.calls.call(asked, { onEvent: () => undefined, cancelled, left: null })
@@ -146,24 +146,24 @@ export class ClientCalls {
   }
 
   /** Answers a request with the response that `work` builds from several short calls. */
-  async gather(at: ClientRequest, work: (ask: Ask) => Promise<JsonText>): Promise<void> {
+  async gather(at: ClientRequest, work: (callServer: CallServer) => Promise<JsonText>): Promise<void> {
     const { session, id, reply } = at
     const traceId = this.#options.nextCallId()
     if (this.#refuses(at, traceId)) return
     const cancelled = new LightSignal()
-    const underWay = this.#underWay(at, { call: traceId }, { cancelled, letGo: () => false })
+    const inFlight = this.#inFlight(at, { call: traceId }, { cancelled, handOver: () => false })
     const origin: CallOrigin = { session: session.id, requestId: id.text, isKept: false, isContinued: false }
     const caller: Caller = { onEvent: () => undefined, cancelled, left: null }
-    const ask: Ask = (call) =>
+    const callServer: CallServer = (call) =>
       this.#options.calls.call(
         { ...call, id: this.#options.nextCallId(), timeoutMs: gatherMs, origin, context: at.context },
         caller,
       )
     await this.#during(
       at,
-      underWay,
+      inFlight,
       { call: traceId, server: null },
-      { reply, wait: async () => reply.finish(await work(ask)) },
+      { reply, wait: async () => reply.finish(await work(callServer)) },
     )
   }
 
@@ -182,12 +182,12 @@ export class ClientCalls {
   /** Waits for `ready` before a request starts. Returns false if the request was cancelled or ended in the meantime. */
   async isWantedAfter(at: ClientRequest, ready: Promise<void>): Promise<boolean> {
     const cancelled = new LightSignal()
-    const underWay = this.#underWay(at, { call: this.#options.nextCallId() }, { cancelled, letGo: () => false })
-    at.session.begin(underWay)
+    const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, handOver: () => false })
+    at.session.begin(inFlight)
     try {
       await ready
     } finally {
-      at.session.end(underWay)
+      at.session.end(inFlight)
     }
     return !cancelled.aborted
   }
@@ -229,13 +229,13 @@ export class ClientCalls {
       else this.counters.clientsLeft += 1
       left.abort()
     })
-    const letGo = (): boolean => {
+    const handOver = (): boolean => {
       // A call that runs on this node cannot outlive it.
-      const isLetGo = route.node !== null && route.node !== this.#options.node && reply.release()
-      if (isLetGo) left.abort()
-      return isLetGo
+      const isHandedOver = route.node !== null && route.node !== this.#options.node && reply.release()
+      if (isHandedOver) left.abort()
+      return isHandedOver
     }
-    const underWay = this.#underWay(at, route, { cancelled, letGo })
+    const inFlight = this.#inFlight(at, route, { cancelled, handOver })
     const caller: Caller = {
       onEvent: ({ seq, message }, flow) =>
         reply.onEvent(
@@ -258,15 +258,15 @@ export class ClientCalls {
       const failure = confirm !== null && isDone ? await failureOf(confirm) : null
       this.#settle(at, route, failure ?? outcome)
     }
-    return this.#during(at, underWay, route, { reply, wait })
+    return this.#during(at, inFlight, route, { reply, wait })
   }
 
   /** `handOver` tells the client to resume on another node, and returns false if it cannot. */
-  #underWay(
+  #inFlight(
     { context, id, reply }: ClientRequest,
     route: Pick<Route, 'call'>,
-    { cancelled, letGo }: { readonly cancelled: LightSignal; readonly letGo: () => boolean },
-  ): RequestUnderWay {
+    { cancelled, handOver }: { readonly cancelled: LightSignal; readonly handOver: () => boolean },
+  ): InFlightRequest {
     const fail = (error: OperatingError): void => {
       reply.finish(errorMessage(id, outcomeError('unknown', error, traceIdOf(context) ?? route.call)))
       cancelled.abort()
@@ -283,18 +283,18 @@ export class ClientCalls {
         fail(sessionEndedError)
       },
       abandon: () => {
-        if (!letGo()) fail(abandonedError)
+        if (!handOver()) fail(abandonedError)
       },
     }
   }
 
   async #during(
     { session, context }: ClientRequest,
-    underWay: RequestUnderWay,
+    inFlight: InFlightRequest,
     { call, server }: Pick<Route, 'call'> & { readonly server: ServerName | null },
     { reply, wait }: { readonly reply: Reply; readonly wait: () => Promise<void> },
   ): Promise<void> {
-    session.begin(underWay)
+    session.begin(inFlight)
     this.#active += 1
     try {
       await wait()
@@ -303,9 +303,9 @@ export class ClientCalls {
       this.counters.internalErrors += 1
       const traceId = traceIdOf(context) ?? call
       this.#options.log.error('mcp-call-accident', { traceId, server, error })
-      reply.finish(errorMessage(underWay.id, internalError(traceId)))
+      reply.finish(errorMessage(inFlight.id, internalError(traceId)))
     } finally {
-      session.end(underWay)
+      session.end(inFlight)
       this.#options.sessions.touch(session.id)
       this.#active -= 1
       if (this.#active === 0) this.#idle?.resolve()
@@ -317,8 +317,8 @@ export class ClientCalls {
       case 'result': {
         const revision = this.#options.sessions.find(session.id)?.protocolVersion
         const result = revision === undefined ? outcome.result : downgradeResult(outcome.result, revision)
-        const told = hasNames(session.scope) ? resultToClient(route.server, route.result, result) : result
-        return reply.finish(resultMessage(id, told))
+        const translated = hasNames(session.scope) ? resultToClient(route.server, route.result, result) : result
+        return reply.finish(resultMessage(id, translated))
       }
       case 'error':
         return reply.finish(errorMessage(id, outcome.error))
@@ -371,13 +371,13 @@ export type ClientRequest = {
   readonly reply: Reply
 }
 
-export type ClientCall = OutboundCall &
+export type ClientCall = ServerCall &
   Pick<Route, 'result' | 'wantsEvents' | 'confirm'> & {
     /** Returns a preliminary call to make first, if any. Invoked just before the call is sent. */
-    readonly first: () => OutboundCall | null
+    readonly first: () => ServerCall | null
   }
 
-export type ListCall = OutboundCall & Pick<Route, 'wantsEvents'> & Pick<OwnList, 'instead'>
+export type ListCall = ServerCall & Pick<Route, 'wantsEvents'> & Pick<SessionList, 'fallback'>
 
 export type SearchCall = {
   /** In search order. */
@@ -385,8 +385,8 @@ export type SearchCall = {
 } & Pick<ResourceSearch, 'notFound'>
 
 /** Makes one of the calls whose results are combined into a response. */
-export type Ask = (call: OutboundCall) => Promise<Outcome>
-export type OutboundCall = Pick<Call, 'server' | 'method' | 'params'>
+export type CallServer = (call: ServerCall) => Promise<Outcome>
+export type ServerCall = Pick<Call, 'server' | 'method' | 'params'>
 
 /** The timeout of each such call. */
 const gatherMs = 5000
@@ -413,7 +413,7 @@ function routeOf(
 }
 
 /** Identifies a call and the request that it serves. */
-type AskedFor = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean }
+type CallIdentity = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean }
 
 /** Whether the scope combines several servers, so that names must be translated. */
 function hasNames({ server }: Scope): boolean {

@@ -10,12 +10,12 @@ import { answerToServer } from '../shared/translation.ts'
  * Converts a client's notification or response into a control message, which is routed to the node that needs it.
  * Returns undefined if the message is irrelevant or has been handled here.
  */
-export function wordOf(
+export function controlMessageOf(
   session: LocalSession,
   message: Notification | Response,
   hasServer: (name: string) => boolean,
 ): ControlMessage | undefined {
-  if (message.kind === 'response') return wordOfAnswer(session, message, hasServer)
+  if (message.kind === 'response') return controlMessageOfResponse(session, message, hasServer)
   const { method, params } = message
   switch (method) {
     // Each upstream connection sends its own.
@@ -39,16 +39,16 @@ export function wordOf(
   }
 }
 
-function wordOfAnswer(
+function controlMessageOfResponse(
   session: LocalSession,
   { id, result, error }: Response,
   hasServer: (name: string) => boolean,
 ): ControlMessage | undefined {
   // Server-initiated requests always carry generated ids, which are strings.
   if (typeof id !== 'string') return undefined
-  const question = id as ServerRequestId
-  if (error !== null) return { kind: 'refusal', serverRequestId: question, error }
+  const serverRequestId = id as ServerRequestId
+  if (error !== null) return { kind: 'refusal', serverRequestId, error }
   if (result === null) return undefined
   const own = session.scope.server === null ? answerToServer(result, hasServer) : result
-  return { kind: 'answer', serverRequestId: question, result: own }
+  return { kind: 'answer', serverRequestId, result: own }
 }

@@ -41,7 +41,7 @@ export type Initialize = {
   readonly id?: SessionId
 }
 
-export class Initializing {
+export class SessionInitializer {
   readonly #options: EraOptions
 
   constructor(options: EraOptions) {

@@ -2,10 +2,10 @@ import type { ServerResponse } from 'node:http'
 import type { SessionRecord } from '../../../model/client-session.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import { wordOf } from './client-notifications.ts'
+import { controlMessageOf } from './client-notifications.ts'
 import type { FeedEventId } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
-import { Initializing } from './initializing.ts'
+import { SessionInitializer } from './initializing.ts'
 import type { Initialize, Opened } from './initializing.ts'
 import type { Notification, Response } from '../../protocol/client-messages.ts'
 import { LegacyRequests } from './legacy-requests.ts'
@@ -34,14 +34,14 @@ export class LegacyEra {
   readonly bodies: BodyReader
   #isStopped = false
   readonly #options: EraOptions
-  readonly #initializing: Initializing
+  readonly #initializer: SessionInitializer
   readonly #shown: ShownLists
 
   constructor(options: EraOptions) {
     this.#options = options
     this.requests = new LegacyRequests(options)
     this.bodies = new BodyReader(options.clock, options.limits)
-    this.#initializing = new Initializing(options)
+    this.#initializer = new SessionInitializer(options)
     this.#shown = new ShownLists(options)
     this.locals = new LocalSessions({
       sessions: options.sessions,
@@ -53,7 +53,7 @@ export class LegacyEra {
 
   /** Resolves once the session is committed. */
   async open(initialize: Initialize): Promise<Opened | { readonly kind: 'refused'; readonly refusal: Refusal }> {
-    const opened = await this.#initializing.open(initialize)
+    const opened = await this.#initializer.open(initialize)
     if (opened.kind === 'refused') return opened
     this.counters.sessionsOpened += 1
     const { id, path, protocolVersion, transport } = opened.opening
@@ -95,7 +95,7 @@ export class LegacyEra {
   /** Handles a client's notification or response. */
   receive(session: LocalSession, message: Notification | Response): void {
     const catalog = this.#options.catalog()
-    const control = wordOf(session, message, (name) => isServerName(name) && catalog.servers.has(name))
+    const control = controlMessageOf(session, message, (name) => isServerName(name) && catalog.servers.has(name))
     if (control !== undefined) this.#options.control.sendControl(session.id, control)
   }
 
@@ -123,7 +123,7 @@ export class LegacyEra {
   }
 
   catalogChanged(): void {
-    this.#shown.look()
+    this.#shown.refresh()
     for (const session of this.locals.all()) session.catalogChanged()
   }
 

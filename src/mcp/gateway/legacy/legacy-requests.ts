@@ -10,7 +10,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { ClientCalls } from './client-calls.ts'
-import type { Ask, OutboundCall, ClientCall, ClientRequest } from './client-calls.ts'
+import type { CallServer, ServerCall, ClientCall, ClientRequest } from './client-calls.ts'
 import { findTarget } from '../shared/call-targets.ts'
 import type { TargetCall } from '../shared/call-targets.ts'
 import { failureOf, outcomeError } from '../shared/errors.ts'
@@ -52,7 +52,7 @@ export class LegacyRequests {
   }
 
   /** Resolves when the reply has ended. `isCaughtUp`: this node has caught up since the request arrived. */
-  answer(asked: RequestInSession, isNewest = false): Promise<void> {
+  answer(asked: RequestInSession, isCaughtUp = false): Promise<void> {
     const { session, request, reply } = asked
     const { id, method, params } = request
     const context = withTraceFromMeta(asked.context, params)
@@ -65,9 +65,9 @@ export class LegacyRequests {
     }
     if (list !== undefined) {
       const isFirstPage = cursorOf(params) === undefined
-      const own = lists && this.#listOwn({ session, context, id, reply }, request, list)
+      const own = lists && this.#listPerSession({ session, context, id, reply }, request, list)
       if (own !== undefined) return own
-      if (isFirstPage && !isNewest) return this.#answerAsNewest(asked)
+      if (isFirstPage && !isCaughtUp) return this.#answerAfterCatchUp(asked)
       const initialize = session.scope.server && catalog.servers.get(session.scope.server)?.initialize
       const isModernServer = jsonScalarAt(initialize ?? '{}', 'protocolVersion') === modernRevision
       return finish(listMessage(id, { lists, list, params, isModernServer }))
@@ -90,11 +90,11 @@ export class LegacyRequests {
       const callOf = (each: TargetCall): ClientCall => this.#callOf(session, request, each, wantsEvents)
       return this.calls.search(at, { calls: [callOf(first), ...others.map(callOf)], notFound: target.notFound })
     }
-    if (target?.kind === 'unknown' && !isNewest) return this.#answerAsNewest(asked, target.missing)
+    if (target?.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
     if (target?.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
     if (target !== undefined) return finish(errorMessage(id, target.error))
-    const together = this.#together(session, request, shown)
-    if (together !== undefined) return this.calls.gather(at, together)
+    const fanOut = this.#fanOut(session, request, shown)
+    if (fanOut !== undefined) return this.calls.gather(at, fanOut)
     return finish(errorMessage(id, rpcError(rpcCodes.methodNotFound, 'Method not found')))
   }
 
@@ -102,17 +102,17 @@ export class LegacyRequests {
    * Catches up before answering. A node that was ahead may have given the client this name, or announced a list change
    * that is not repeated. Without a leader, local state is used.
    */
-  async #answerAsNewest(asked: RequestInSession, missing?: UnknownName): Promise<void> {
+  async #answerAfterCatchUp(asked: RequestInSession, missing?: UnknownName): Promise<void> {
     const { sessions, limits, refreshMissing } = this.#options
     const { session, context, request, reply } = asked
-    const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(limits.newestMs))
+    const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(limits.catchUpMs))
     const caughtUp = missing && refreshMissing ? refreshMissing(missing).then(catchUp) : catchUp()
     if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
       return this.answer(asked, true)
   }
 
   /** Lists from the per-session connection. Returns undefined if the catalog should answer. */
-  #listOwn(at: ClientRequest, { method, params }: Request, list: ListKind): Promise<void> | undefined {
+  #listPerSession(at: ClientRequest, { method, params }: Request, list: ListKind): Promise<void> | undefined {
     const { id, scope } = at.session
     const shown = scope.server === null ? undefined : this.#options.catalog().servers.get(scope.server)
     const cursor = cursorOf(params)
@@ -121,13 +121,13 @@ export class LegacyRequests {
     const asks = this.#options.sessions.asks(id)
     if (!shown.isolations.some((isolation) => isIsolated(isolation, { asks }))) return undefined
     const { server } = shown
-    const instead = (): JsonText => this.#options.catalog().servers.get(server)?.[list].page(null) ?? emptyPage(list)
+    const fallback = (): JsonText => this.#options.catalog().servers.get(server)?.[list].page(null) ?? emptyPage(list)
     return this.calls.list(at, {
       server,
       method,
       params: paramsOfPage(params),
       wantsEvents: hasProgressToken(params),
-      instead: cursor === undefined ? instead : null,
+      fallback: cursor === undefined ? fallback : null,
     })
   }
 
@@ -143,7 +143,7 @@ export class LegacyRequests {
     wantsEvents: boolean,
   ): ClientCall & Setting {
     const { before, confirm } = settingOf(this.#options.sessions, session, { method, params }, server)
-    const first = (): OutboundCall | null => this.#levelFirst(session, server)
+    const first = (): ServerCall | null => this.#levelFirst(session, server)
     return { server, method, params: own, result, wantsEvents, before, first, confirm }
   }
 
@@ -155,7 +155,7 @@ export class LegacyRequests {
   }
 
   /** On an endpoint with several servers, the `logging/setLevel` call that this server has not received yet. */
-  #levelFirst({ scope, levels }: LocalSession, server: ServerName): OutboundCall | null {
+  #levelFirst({ scope, levels }: LocalSession, server: ServerName): ServerCall | null {
     const level = scope.server === null ? levels.call(server) : null
     const own = level === null ? undefined : this.#options.catalog().servers.get(server)
     if (level === null || own === undefined || !canLog(own)) return null
@@ -163,18 +163,18 @@ export class LegacyRequests {
   }
 
   /** The handler of a request that fans out to several servers, or undefined if the method does not. */
-  #together(
+  #fanOut(
     session: LocalSession,
     request: Request,
     lists: CatalogScope,
-  ): ((ask: Ask) => Promise<JsonText>) | undefined {
+  ): ((callServer: CallServer) => Promise<JsonText>) | undefined {
     const { sessions } = this.#options
     const record = sessions.find(session.id)
     if (request.method === 'logging/setLevel' && canLog(lists) && record !== undefined)
-      return (ask) => setLevelOfAll(this.#options, { session, record, request, lists, ask })
+      return (callServer) => setLevelOfAll(this.#options, { session, record, request, lists, callServer })
     if (request.method !== 'tasks/list') return undefined
     const servers = serversWithTasks(this.#options.catalog(), lists)
-    return servers.length === 0 ? undefined : (ask) => listTasks(request, servers, ask)
+    return servers.length === 0 ? undefined : (callServer) => listTasks(request, servers, callServer)
   }
 }
 

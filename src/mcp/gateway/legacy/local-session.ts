@@ -4,7 +4,7 @@ import type { JsonText } from '../../../std/json-text.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { ListDigests } from '../shared/event-ids.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
-import { LevelsTold } from './log-levels.ts'
+import { SentLogLevels } from './log-levels.ts'
 import { scopeOfPath } from '../shared/scope.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { Since } from './shown-lists.ts'
@@ -18,7 +18,7 @@ import type { Since } from './shown-lists.ts'
 export type SessionPlace = Pick<SessionRecord, 'id' | 'path'>
 
 /** A request of the session that has no response yet. */
-export type RequestUnderWay = {
+export type InFlightRequest = {
   readonly id: RequestId
   /** The client cancelled the request with these params. No response is sent. */
   cancel(params: JsonText): void
@@ -43,12 +43,12 @@ export class LocalSession {
   readonly id: SessionId
   readonly scope: Scope
   /** The lists that this node last announced to the client, or null if none. See `ShownLists`. */
-  told: { readonly lists: ListDigests; readonly since: Since } | null = null
-  readonly levels = new LevelsTold()
+  announced: { readonly lists: ListDigests; readonly since: Since } | null = null
+  readonly levels = new SentLogLevels()
   /** Whether the session's record was missing at the last sweep. */
   isMissing = false
   /** Usually holds one request and changes with each, so a Set would be reallocated every time. */
-  readonly #requests: RequestUnderWay[] = []
+  readonly #requests: InFlightRequest[] = []
   #stream: ListeningStream | null = null
 
   constructor(record: SessionPlace) {
@@ -66,20 +66,20 @@ export class LocalSession {
     return this.#stream !== null
   }
 
-  begin(request: RequestUnderWay): void {
+  begin(request: InFlightRequest): void {
     this.#requests.push(request)
   }
 
-  end(request: RequestUnderWay): void {
+  end(request: InFlightRequest): void {
     const at = this.#requests.indexOf(request)
     if (at !== -1) this.#requests.splice(at, 1)
   }
 
   /** Cancels the requests with this id and returns their number. */
   cancel(key: RequestId['key'], params: JsonText): number {
-    const meant = this.#requests.filter((request) => request.id.key === key)
-    for (const request of meant) request.cancel(params)
-    return meant.length
+    const matching = this.#requests.filter((request) => request.id.key === key)
+    for (const request of matching) request.cancel(params)
+    return matching.length
   }
 
   /** Replaces the previous stream, if any. */
@@ -89,7 +89,7 @@ export class LocalSession {
     before?.end()
   }
 
-  hungUp(stream: ListeningStream): void {
+  detach(stream: ListeningStream): void {
     if (this.#stream === stream) this.#stream = null
   }
 

@@ -5,15 +5,15 @@ import type { ServerName } from '../../../model/ids.ts'
  * Tracks which servers of a combined endpoint have received the log level that a session set on this node. The session
  * record reaches all of them, but possibly after the session's next call.
  */
-export class LevelsTold {
+export class SentLogLevels {
   /** The params of the last `logging/setLevel`. */
   #wanted: JsonText | null = null
   /** The level last sent to each server called through this node, or null if none was. At most `serversMax` entries. */
-  readonly #told = new Map<ServerName, JsonText | null>()
+  readonly #sent = new Map<ServerName, JsonText | null>()
 
   /** The servers called through this node, which may have a per-session connection. */
   get called(): Iterable<ServerName> {
-    return this.#told.keys()
+    return this.#sent.keys()
   }
 
   /**
@@ -21,14 +21,14 @@ export class LevelsTold {
    */
   want(params: JsonText): void {
     this.#wanted = params
-    for (const server of this.#told.keys()) this.#told.set(server, params)
+    for (const server of this.#sent.keys()) this.#sent.set(server, params)
   }
 
   /** Records a call to the server. Returns the level params to send first, if any. */
   call(server: ServerName): JsonText | null {
-    if (this.#told.get(server) === this.#wanted && this.#told.has(server)) return null
-    if (this.#told.size >= serversMax) this.#told.clear()
-    this.#told.set(server, this.#wanted)
+    if (this.#sent.get(server) === this.#wanted && this.#sent.has(server)) return null
+    if (this.#sent.size >= serversMax) this.#sent.clear()
+    this.#sent.set(server, this.#wanted)
     return this.#wanted
   }
 }

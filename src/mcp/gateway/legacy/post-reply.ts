@@ -8,7 +8,7 @@ import { EventStream } from '../shared/event-stream.ts'
 import type { StreamLimits } from '../shared/event-stream.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
 import type { GatewayLimits } from '../shared/limits.ts'
-import type { CallPlace, Gone, Reply } from './reply.ts'
+import type { CallPlace, DisconnectReason, Reply } from './reply.ts'
 import { sendJson } from '../shared/send-json.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
@@ -29,7 +29,7 @@ export type PostReplyOptions = {
 }
 
 /** The reconnection delay for a client that this node hands over. */
-const comeBackMs = 500
+const reconnectDelayMs = 500
 
 /** A rate limit is the only failed call that also fails at the HTTP level. */
 export function httpStatusOf({ code, retryAfterMs = 1000 }: OperatingError): Parameters<typeof sendJson>[2] {
@@ -41,10 +41,10 @@ export function httpStatusOf({ code, retryAfterMs = 1000 }: OperatingError): Par
 export class PostReply implements Reply {
   readonly #options: PostReplyOptions
   #wantsEvents = false
-  #gone: ((why: Gone) => void) | null = null
+  #gone: ((why: DisconnectReason) => void) | null = null
   #place: CallPlace | null = null
   #stream: EventStream | null = null
-  #patience: Timer | null = null
+  #streamTimer: Timer | null = null
   #hasIds = false
   #done = false
 
@@ -55,11 +55,11 @@ export class PostReply implements Reply {
     this.#hasIds = true
   }
 
-  begin(wantsEvents: boolean, gone: (why: Gone) => void): boolean {
+  begin(wantsEvents: boolean, gone: (why: DisconnectReason) => void): boolean {
     const { res, clock, limits, resumed } = this.#options
     this.#wantsEvents = wantsEvents
     this.#gone = gone
-    if (resumed === undefined) this.#patience = clock.after(limits.streamAfterMs, () => this.#openStream())
+    if (resumed === undefined) this.#streamTimer = clock.after(limits.streamAfterMs, () => this.#openStream())
     else this.#openStream()
     // The client may have disconnected before the request started.
     if (res.destroyed) this.#lose('closed')
@@ -101,7 +101,7 @@ export class PostReply implements Reply {
 
   release(): boolean {
     if (!this.#options.primes || !this.#hasIds || !this.#end()) return false
-    this.#stream?.retry(comeBackMs)
+    this.#stream?.retry(reconnectDelayMs)
     this.#stream?.end()
     return true
   }
@@ -113,7 +113,7 @@ export class PostReply implements Reply {
   /** Sends the response headers immediately. */
   #openStream(): void {
     if (this.#done || this.#stream !== null) return
-    this.#patience?.cancel()
+    this.#streamTimer?.cancel()
     this.#stream = this.#makeStream()
     if (this.#options.resumed === undefined) this.#prime()
   }
@@ -137,7 +137,7 @@ export class PostReply implements Reply {
     return printCallEventId({ ...this.#place, seq, request: this.#options.request })
   }
 
-  #lose(why: Gone): void {
+  #lose(why: DisconnectReason): void {
     if (this.#end()) this.#gone?.(why)
   }
 
@@ -145,7 +145,7 @@ export class PostReply implements Reply {
   #end(): boolean {
     if (this.#done) return false
     this.#done = true
-    this.#patience?.cancel()
+    this.#streamTimer?.cancel()
     return true
   }
 }

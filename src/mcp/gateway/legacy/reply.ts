@@ -13,7 +13,7 @@ export type Reply = {
    * called at most once, before the reply ends. Returns whether the client gets event ids from the start, so that the
    * call must be resumable from the start.
    */
-  begin(wantsEvents: boolean, gone: (why: Gone) => void): boolean
+  begin(wantsEvents: boolean, gone: (why: DisconnectReason) => void): boolean
   /** Called before each attempt, with the call and its executing node. */
   routed(place: CallPlace): void
   /** The event already uses the client's names. */
@@ -30,4 +30,4 @@ export type Reply = {
 export type CallPlace = Pick<CallEventId, 'node' | 'call' | 'server' | 'result'>
 
 /** Why a reply lost its client. A disconnect does not cancel the call; only an explicit cancellation does. */
-export type Gone = 'closed' | 'slow'
+export type DisconnectReason = 'closed' | 'slow'

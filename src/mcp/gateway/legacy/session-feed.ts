@@ -22,7 +22,7 @@ export type SessionFeedOptions = {
   readonly context: RequestContext
   readonly access: Pick<GatewayAccess, 'mayReceive'>
   readonly notifications: NotificationSource
-  readonly shown: Pick<ShownLists, 'digestsOf' | 'knownTo' | 'noteTold'>
+  readonly shown: Pick<ShownLists, 'digestsOf' | 'knownTo' | 'markAnnounced'>
   /** Resolves once this node has caught up with the cluster. Rejects if that takes too long. */
   catchUp(): Promise<void>
   /** Translates a server's message to the client's names. */
@@ -44,21 +44,21 @@ export type FeedSink = {
 export class SessionFeed implements ListeningStream {
   readonly #options: SessionFeedOptions
   readonly #positions: Map<NodeId, QueuePosition>
-  #told: ListDigests
+  #announced: ListDigests
   #stopReading: (() => void) | null = null
   /** Whether list changes are being announced yet. */
-  #isTelling = false
+  #isAnnouncing = false
   #closed = false
 
   constructor(options: SessionFeedOptions) {
     this.#options = options
     this.#positions = new Map(options.from?.positions)
-    this.#told = options.from?.told ?? options.shown.knownTo(options.session, options.context)
+    this.#announced = options.from?.announced ?? options.shown.knownTo(options.session, options.context)
   }
 
   /** The client's current position. */
   get eventId(): string {
-    return printFeedEventId({ told: this.#told, positions: this.#positions })
+    return printFeedEventId({ announced: this.#announced, positions: this.#positions })
   }
 
   /** Makes this the session's only stream on this node. Nothing is sent until `open`. */
@@ -71,9 +71,9 @@ export class SessionFeed implements ListeningStream {
     if (this.#closed) return
     const { session, context, notifications, from, shown } = this.#options
     // The session may have been initialized since the feed was created.
-    if (from === null) this.#told = shown.knownTo(session, context)
-    if (from === null || this.#changed().length === 0) this.#tellLists()
-    else void this.#tellWhenCaughtUp()
+    if (from === null) this.#announced = shown.knownTo(session, context)
+    if (from === null || this.#changed().length === 0) this.#announceLists()
+    else void this.#announceAfterCatchUp()
     this.#stopReading = notifications.read(session.id, new Map(this.#positions), {
       at: (node, position) => {
         this.#move(node, position)
@@ -86,34 +86,34 @@ export class SessionFeed implements ListeningStream {
 
   /** Announces each list that differs from the one that the client last knew. */
   catalogChanged(): void {
-    if (!this.#isTelling || this.#closed) return
+    if (!this.#isAnnouncing || this.#closed) return
     const { session, context, shown } = this.#options
     const now = shown.digestsOf(session, context)
     for (const list of this.#changed()) {
-      this.#told = { ...this.#told, [list]: now[list] }
+      this.#announced = { ...this.#announced, [list]: now[list] }
       this.#send(notificationText(`notifications/${list}/list_changed`))
     }
-    shown.noteTold(session, context)
+    shown.markAnnounced(session, context)
   }
 
   #changed(): readonly ChangingList[] {
     const { session, context, shown } = this.#options
     const now = shown.digestsOf(session, context)
-    return changingLists.filter((list) => now[list] !== this.#told[list])
+    return changingLists.filter((list) => now[list] !== this.#announced[list])
   }
 
-  #tellLists(): void {
-    this.#isTelling = true
+  #announceLists(): void {
+    this.#isAnnouncing = true
     this.catalogChanged()
   }
 
   /**
    * The client's previous node may have been ahead of this one, so an apparent change may be one that it already knows.
    */
-  async #tellWhenCaughtUp(): Promise<void> {
+  async #announceAfterCatchUp(): Promise<void> {
     // If catching up fails, a redundant notification is better than a missing one.
     await ignoreRefusal(this.#options.catchUp())
-    this.#tellLists()
+    this.#announceLists()
   }
 
   /** Closes the feed and the client's stream. */
@@ -126,7 +126,7 @@ export class SessionFeed implements ListeningStream {
     if (this.#closed) return false
     this.#closed = true
     this.#stopReading?.()
-    this.#options.session.hungUp(this)
+    this.#options.session.detach(this)
     return true
   }
 

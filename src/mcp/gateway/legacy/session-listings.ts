@@ -13,24 +13,24 @@ import { OperatingError } from '../../../model/operating-error.ts'
  * server can delay a list. Each continues only its own cursors: the catalog's have a prefix, and a server's pass
  * through.
  */
-export type OwnList = {
+export type SessionList = {
   readonly call: Call
   readonly caller: Caller
   /** Returns the catalog's page. Null for a later page, which only the server can supply. */
-  readonly instead: (() => JsonText) | null
+  readonly fallback: (() => JsonText) | null
   /** The server's time limit, including opening the connection. */
   readonly withinMs: number
 }
 
 type Ports = { readonly calls: Calls; readonly clock: Pick<Clock, 'after'> }
 
-export async function performList(ports: Ports, list: OwnList): Promise<Outcome> {
-  const { call, instead } = list
+export async function performList(ports: Ports, list: SessionList): Promise<Outcome> {
+  const { call, fallback } = list
   const outcome = await callWithin(ports, list)
   if (outcome.kind === 'result') return { kind: 'result', result: pageToClient(outcome.result) }
   const hasNone = outcome.kind === 'not-sent' || outcome.kind === 'rejected' || outcome.kind === 'unknown'
   if (!hasNone) return outcome
-  if (instead !== null) return { kind: 'result', result: instead() }
+  if (fallback !== null) return { kind: 'result', result: fallback() }
   if (outcome.kind !== 'unknown' || outcome.error.code === 'internal') return outcome
   // Listing has no side effects, so the outcome need not be reported as unknown.
   const message = `server ${call.server} did not return the page; retry with the same cursor`
@@ -42,18 +42,18 @@ export async function performList(ports: Ports, list: OwnList): Promise<Outcome>
 /** Restores the server's original cursor. */
 export function paramsOfPage(params: JsonText): JsonText {
   const cursor = jsonScalarAt(params, 'cursor')
-  if (typeof cursor !== 'string' || !cursor.startsWith(ownMark)) return params
-  return withJsonMember(params, 'cursor', toJsonText(cursor.slice(ownMark.length)))
+  if (typeof cursor !== 'string' || !cursor.startsWith(serverCursorPrefix)) return params
+  return withJsonMember(params, 'cursor', toJsonText(cursor.slice(serverCursorPrefix.length)))
 }
 
-async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: OwnList): Promise<Outcome> {
+async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: SessionList): Promise<Outcome> {
   const cancelled = new LightSignal()
   const cancel = (): void => cancelled.abort(cancellationOf(caller.cancelled))
   caller.cancelled.addEventListener('abort', cancel, { once: true })
   if (caller.cancelled.aborted) cancel()
   // A backstop in case the executing node, which enforces the timeout, does not respond.
   let isLate = false
-  const timer = clock.after(withinMs + onItsWayMs, () => {
+  const timer = clock.after(withinMs + transitMs, () => {
     isLate = true
     cancelled.abort()
   })
@@ -66,14 +66,14 @@ async function callWithin({ calls, clock }: Ports, { call, caller, withinMs }: O
 
 function pageToClient(page: JsonText): JsonText {
   const cursor = jsonScalarAt(page, 'nextCursor')
-  if (typeof cursor !== 'string' || !(cursor.startsWith(ownMark) || isCatalogCursor(cursor))) return page
-  return withJsonMember(page, 'nextCursor', toJsonText(ownMark + cursor))
+  if (typeof cursor !== 'string' || !(cursor.startsWith(serverCursorPrefix) || isCatalogCursor(cursor))) return page
+  return withJsonMember(page, 'nextCursor', toJsonText(serverCursorPrefix + cursor))
 }
 
 /** Escapes a server's cursor that looks like one of ours. The server may itself be a Quorate cluster. */
-const ownMark = 'own~'
+const serverCursorPrefix = 'own~'
 /** Allowance for the response to travel from the executing node. */
-const onItsWayMs = 250
+const transitMs = 250
 const tooLate: Outcome = {
   kind: 'unknown',
   error: new OperatingError('outcome-unknown', 'the list request timed out'),

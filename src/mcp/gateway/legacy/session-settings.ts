@@ -6,7 +6,7 @@ import type { JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { isLogLevel } from '../../../model/log-level.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
-import type { Ask } from './client-calls.ts'
+import type { CallServer } from './client-calls.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { failureOf, outcomeError } from '../shared/errors.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
@@ -52,7 +52,7 @@ const noSetting: Setting = { before: null, confirm: null }
  */
 export async function setLevelOfAll(
   { sessions, catalog, nextCallId }: Pick<EraOptions, 'sessions' | 'catalog' | 'nextCallId'>,
-  { session, record, request, lists, ask }: LevelForAll,
+  { session, record, request, lists, callServer }: LevelForAll,
 ): Promise<JsonText> {
   const { id, method, params } = request
   const level = jsonScalarAt(params, 'level')
@@ -66,7 +66,7 @@ export async function setLevelOfAll(
     const own = catalog().servers.get(server)
     return lists.servers.has(server) && own !== undefined && canLog(own)
   })
-  await Promise.all(servers.map((server) => ask({ server, method, params })))
+  await Promise.all(servers.map((server) => callServer({ server, method, params })))
   return resultMessage(id, asJsonText('{}'))
 }
 
@@ -75,7 +75,7 @@ export type LevelForAll = {
   readonly record: SessionRecord
   readonly request: Request
   readonly lists: CatalogScope
-  readonly ask: Ask
+  readonly callServer: CallServer
 }
 
 export function canLog({ capabilities }: CatalogScope): boolean {

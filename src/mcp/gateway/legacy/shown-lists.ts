@@ -37,27 +37,27 @@ export class ShownLists {
   }
 
   /** The digests assumed for a client that opens a stream without an event id. */
-  knownTo({ id, scope, told }: LocalSession, context: RequestContext): ListDigests {
+  knownTo({ id, scope, announced }: LocalSession, context: RequestContext): ListDigests {
     const now = this.digestsOf({ id, scope }, context)
     const since = this.#sinceOf(scope)
     const opened = this.#options.sessions.find(id)?.revision ?? Infinity
     const hasDefaultMounts = this.#options.unmounted?.(id) === undefined
     const isKnown = (list: ChangingList): boolean =>
-      told === null
+      announced === null
         ? hasDefaultMounts && Math.max(since[list], this.#options.access.rolesRevision()) <= opened
-        : told.since[list] === since[list] && told.lists[list] === now[list]
+        : announced.since[list] === since[list] && announced.lists[list] === now[list]
     const known = { ...now }
     for (const list of changingLists) if (!isKnown(list)) known[list] = unknown
     return known
   }
 
   /** Records that the client knows the current lists. */
-  noteTold(session: LocalSession, context: RequestContext): void {
-    session.told = { lists: this.digestsOf(session, context), since: this.#sinceOf(session.scope) }
+  markAnnounced(session: LocalSession, context: RequestContext): void {
+    session.announced = { lists: this.digestsOf(session, context), since: this.#sinceOf(session.scope) }
   }
 
   /** Records which lists changed, if the catalog did. */
-  look(): void {
+  refresh(): void {
     const before = this.#catalog
     const catalog = this.#options.catalog()
     if (catalog === before) return

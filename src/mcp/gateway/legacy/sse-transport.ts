@@ -90,11 +90,11 @@ export class SseTransport {
     answer: (answer: HandoffResponse) => void,
   ): Promise<void> {
     const { limits } = this.#options
-    const tell = (refusal: Refusal | null): void => answer(refusal === null ? accepted : answerOf(refusal))
-    if (bytes.length > limits.bodyBytesMax) return tell(refusalOfBody('too-large', limits))
+    const respond = (refusal: Refusal | null): void => answer(refusal === null ? accepted : answerOf(refusal))
+    if (bytes.length > limits.bodyBytesMax) return respond(refusalOfBody('too-large', limits))
     const release = this.#era.bodies.hold(bytes.length)
-    if (release === null) return tell(refusalOfBody('overloaded', limits))
-    return this.take(id, bytes, context, tell).finally(release)
+    if (release === null) return respond(refusalOfBody('overloaded', limits))
+    return this.take(id, bytes, context, respond).finally(release)
   }
 
   /** The local session exists before the session record does. */
@@ -125,7 +125,7 @@ export class SseTransport {
       move: () => undefined,
       end: () => stream.end(),
     })
-    this.#streams.set(id, { session, stream, feed, hasBegun: false })
+    this.#streams.set(id, { session, stream, feed, isInitialized: false })
     res.once('close', () => {
       this.#streams.delete(id)
       feed.close()
@@ -198,11 +198,11 @@ export class SseTransport {
     const { session, stream } = open
     if (!this.#era.accepts('everything')) return answer({ ...drainingRefusal, id })
     this.#era.counters.messages += 1
-    if (open.hasBegun) {
+    if (open.isInitialized) {
       answer(null)
       return stream.send(errorMessage(id, rpcError(rpcCodes.invalidRequest, 'the session is already initialized')))
     }
-    open.hasBegun = true
+    open.isInitialized = true
     const opened = await this.#era.open({ scope: allServers, context, transport: 'sse', params, id: session.id })
     // The client may have disconnected in the meantime.
     if (!this.#streams.has(session.id)) {
@@ -214,7 +214,7 @@ export class SseTransport {
       stream.send(resultMessage(id, opened.result))
       return open.feed.open()
     }
-    open.hasBegun = false
+    open.isInitialized = false
     const { refusal } = opened
     if (refusal.status !== 200) return answer({ ...refusal, id })
     answer(null)
@@ -228,7 +228,7 @@ type OpenStream = {
   /** Opened once the client has the `initialize` response. */
   readonly feed: SessionFeed
   /** Also true while `initialize` is in progress, so that it runs only once. */
-  hasBegun: boolean
+  isInitialized: boolean
 }
 
 const streamPath = '/sse'

@@ -16,7 +16,7 @@ import type { JsonText } from '../../../std/json-text.ts'
 import { compareIds } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
-import type { Ask } from './client-calls.ts'
+import type { CallServer } from './client-calls.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
 import type { Request } from '../../protocol/client-messages.ts'
 import { resultToClient } from '../shared/translation.ts'
@@ -36,7 +36,7 @@ export function serversWithTasks({ servers }: Catalog, scope: CatalogScope): rea
 export async function listTasks(
   { id, method, params }: Request,
   servers: readonly ServerName[],
-  ask: Ask,
+  callServer: CallServer,
 ): Promise<JsonText> {
   const given = jsonScalarAt(params, 'cursor')
   const cursor = given === undefined ? firstPage : readCursor(given)
@@ -46,7 +46,7 @@ export async function listTasks(
   const waiting = servers.filter((server) => from === null || compareIds(server, from) >= 0)
   for (const [at, server] of waiting.entries()) {
     const own = server === from ? cursor.own : null
-    const outcome = await ask({
+    const outcome = await callServer({
       server,
       method,
       params: own === null ? first : withJsonMember(params, 'cursor', toJsonText(own)),

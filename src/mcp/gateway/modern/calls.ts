@@ -65,7 +65,7 @@ export class ModernCalls {
     if ('error' in target) {
       if (target.kind === 'unknown' && !isCaughtUp) {
         if (target.missing !== undefined) await refreshMissing?.(target.missing)
-        await ignoreRefusal(sessions.catchUp(limits.newestMs))
+        await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
         return this.call(exchange, true)
       }
       if (target.missing !== undefined) access.reportUnknown(context, target.missing)

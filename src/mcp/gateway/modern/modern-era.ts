@@ -63,7 +63,7 @@ export class ModernEra {
     const request = this.#reader.read(body, res.req.headers)
     if ('status' in request) return shared.refuse(res, { ...request, id })
     if (this.#listsOf(sender) === undefined) {
-      await ignoreRefusal(sessions.catchUp(limits.newestMs))
+      await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
       if (this.#listsOf(sender) === undefined)
         return shared.refuse(res, {
           status: 404,
@@ -126,7 +126,7 @@ export class ModernEra {
     const { sessions, limits } = this.#options
     const cursor = cursorOf(exchange.request.params)
     // A node that is ahead of this one may have announced the change.
-    if (cursor === undefined) await ignoreRefusal(sessions.catchUp(limits.newestMs))
+    if (cursor === undefined) await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
     const lists = this.#listsOf(exchange) ?? emptyScope
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)

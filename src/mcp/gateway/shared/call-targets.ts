@@ -29,7 +29,7 @@ export type Target =
 
 export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
 
-export type Place = {
+export type TargetContext = {
   readonly catalog: Pick<Catalog, 'servers'>
   /** The lists of the endpoint. */
   readonly lists: CatalogScope
@@ -39,21 +39,21 @@ export type Place = {
   readonly subscriptions: () => readonly Subscription[]
 }
 
-type Asked = Pick<Request, 'method' | 'params'>
+type RoutedRequest = Pick<Request, 'method' | 'params'>
 
 /** Returns undefined for methods that are not routed to a single server. */
-export function findTarget({ method, params }: Asked, place: Place): Target | undefined {
-  const { lists } = place
+export function findTarget({ method, params }: RoutedRequest, context: TargetContext): Target | undefined {
+  const { lists } = context
   switch (method) {
     case 'tools/call':
-      return named(place, 'tools', params)
+      return named(context, 'tools', params)
     case 'prompts/get':
-      return named(place, 'prompts', params)
+      return named(context, 'prompts', params)
     case 'resources/read':
     case 'resources/subscribe':
-      return resource(place, { method, params })
+      return resource(context, { method, params })
     case 'resources/unsubscribe':
-      return unsubscribed(place, { method, params })
+      return unsubscribed(context, { method, params })
     case 'completion/complete':
       return completed(lists, params)
     case 'tasks/get':
@@ -66,7 +66,7 @@ export function findTarget({ method, params }: Asked, place: Place): Target | un
   }
 }
 
-function named({ catalog, lists }: Place, list: 'tools' | 'prompts', params: JsonText): Target {
+function named({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {
   const name = jsonScalarAt(params, 'name')
   if (typeof name !== 'string') return refused(rpcCodes.invalidParams, 'params.name must be a string')
   const entry = lists[list].find(name)
@@ -80,12 +80,12 @@ function named({ catalog, lists }: Place, list: 'tools' | 'prompts', params: Jso
   return call(entry.server, renamed(params, ['name'], { from: name, to: entry.own }), result)
 }
 
-function resource(place: Place, { method, params }: Asked): Target {
-  const { catalog, lists, searchServersMax } = place
+function resource(context: TargetContext, { method, params }: RoutedRequest): Target {
+  const { catalog, lists, searchServersMax } = context
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
   const subscribes = method === 'resources/subscribe'
-  const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(place, uri) : undefined)
+  const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(context, uri) : undefined)
   const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
   const [first, ...others] = servers.slice(0, searchServersMax).map((server) => resourceCall(server, method, params))
   if (first === undefined) return { kind: 'unknown', error: notFoundError(uri) }
@@ -95,15 +95,15 @@ function resource(place: Place, { method, params }: Asked): Target {
 }
 
 /** Prefers the server on which the session subscribed, even if the lists have changed since. */
-function unsubscribed(place: Place, { method, params }: Asked): Target {
+function unsubscribed(context: TargetContext, { method, params }: RoutedRequest): Target {
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
-  const server = subscribedAt(place, uri) ?? findResource(place.lists, uri)
+  const server = subscribedAt(context, uri) ?? findResource(context.lists, uri)
   if (server === undefined) return { kind: 'unknown', error: notFoundError(uri) }
   return { kind: 'call', ...resourceCall(server, method, params) }
 }
 
-function subscribedAt({ subscriptions }: Place, uri: string): ServerName | undefined {
+function subscribedAt({ subscriptions }: TargetContext, uri: string): ServerName | undefined {
   return subscriptions().findLast((each) => each.uri === uri)?.server
 }
 

@@ -32,7 +32,7 @@ export function outcomeError(
 }
 
 export function internalError(traceId: string): JsonText {
-  return rpcError(rpcCodes.accident, 'internal error', { code: 'internal', retry: 'never', traceId })
+  return rpcError(rpcCodes.nodeInternalError, 'internal error', { code: 'internal', retry: 'never', traceId })
 }
 
 /** Runs a change to a session record. Returns the request's outcome if it fails, and null if it succeeds. */

@@ -28,7 +28,7 @@ export type CallEventId = {
 }
 
 export type FeedEventId = {
-  readonly told: ListDigests
+  readonly announced: ListDigests
   readonly positions: ReadonlyMap<NodeId, QueuePosition>
 }
 
@@ -44,8 +44,8 @@ export function printCallEventId({ node, call, seq, server, result, request }: C
   return `c~${node}~${call}~${seq}~${server}~${result}~${Buffer.from(request.text).toString('base64url')}`
 }
 
-export function printFeedEventId({ told, positions }: FeedEventId): string {
-  let text = `s~${told.tools}~${told.resources}~${told.prompts}`
+export function printFeedEventId({ announced, positions }: FeedEventId): string {
+  let text = `s~${announced.tools}~${announced.resources}~${announced.prompts}`
   for (const [node, { epoch, seq }] of positions) text += `~${node}:${epoch}:${seq}`
   return text
 }
@@ -86,5 +86,5 @@ function readFeedEventId(text: string): { readonly kind: 'feed' } & FeedEventId 
     const [node = '', epoch, seq] = position.split(':')
     if (isNodeId(node)) positions.set(node, { epoch: Number(epoch), seq: Number(seq) })
   }
-  return { kind: 'feed', told: { tools, resources, prompts }, positions }
+  return { kind: 'feed', announced: { tools, resources, prompts }, positions }
 }

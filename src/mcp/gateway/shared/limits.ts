@@ -34,11 +34,11 @@ export type GatewayLimits = {
   /** A call that takes longer is answered as a stream, so that intermediaries do not time it out. */
   readonly streamAfterMs: number
   /** How long a list request or an unknown name waits for this node to catch up. Then local state is used. */
-  readonly newestMs: number
+  readonly catchUpMs: number
   /** How long a per-session connection may take to open and return a first page. Then the catalog answers. */
-  readonly ownListMs: number
+  readonly sessionListMs: number
   /** The same for a later page, which only the server can supply. Then the client is told to retry. */
-  readonly ownPageMs: number
+  readonly sessionPageMs: number
   /** Maximum number of servers searched for an unlisted resource. */
   readonly searchServersMax: number
   /** How long a search waits for one server before it also asks the next. */
@@ -64,9 +64,9 @@ export const defaultLimits: GatewayLimits = {
   streamStalledMs: 60_000,
   keepAliveMs: 5000,
   streamAfterMs: 500,
-  newestMs: 500,
-  ownListMs: 1000,
-  ownPageMs: 5000,
+  catchUpMs: 500,
+  sessionListMs: 1000,
+  sessionPageMs: 5000,
   searchServersMax: 16,
   searchNextMs: 1000,
   searchMs: 30_000,

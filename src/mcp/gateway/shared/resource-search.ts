@@ -33,10 +33,10 @@ export type Candidate = {
 }
 
 export function searchResource(search: ResourceSearch): Promise<Outcome> {
-  return new Searching(search).outcome
+  return new SearchRun(search).outcome
 }
 
-type Asked = {
+type Probe = {
   readonly candidate: Candidate
   readonly cancelled: LightSignal
   readonly left: LightSignal
@@ -47,17 +47,17 @@ type Asked = {
   heldLength: number
 }
 
-class Searching {
+class SearchRun {
   readonly #search: ResourceSearch
   readonly #end = deferred<Outcome>()
   readonly #deadline: Timer
   /** The calls that are still pending and relevant. */
-  readonly #open = new Set<Asked>()
+  readonly #open = new Set<Probe>()
   #count = 0
   #next: Timer | null = null
-  #found: Asked | null = null
+  #found: Probe | null = null
   /** The first refusal that may have had a cause other than a missing resource. */
-  #doubtful: { readonly asked: Asked; readonly outcome: Outcome } | null = null
+  #doubtful: { readonly probe: Probe; readonly outcome: Outcome } | null = null
 
   constructor(search: ResourceSearch) {
     const { caller, clock, limits } = search
@@ -67,14 +67,14 @@ class Searching {
     caller.left?.addEventListener('abort', this.#onLeft)
     if (caller.cancelled.aborted) this.#onCancelled()
     else if (caller.left?.aborted === true) this.#onLeft()
-    else this.#askNext()
+    else this.#probeNext()
   }
 
   get outcome(): Promise<Outcome> {
     return this.#end.promise
   }
 
-  #askNext(): void {
+  #probeNext(): void {
     const { candidates, notFound, caller, clock, limits } = this.#search
     this.#next?.cancel()
     const candidate = candidates[this.#count]
@@ -83,91 +83,91 @@ class Searching {
       return
     }
     this.#count += 1
-    this.#next = clock.after(limits.searchNextMs, () => this.#askNext())
+    this.#next = clock.after(limits.searchNextMs, () => this.#probeNext())
     const [cancelled, left] = [new LightSignal(), new LightSignal()]
-    const asked: Asked = { candidate, cancelled, left, node: null, held: [], heldLength: 0 }
-    this.#open.add(asked)
+    const probe: Probe = { candidate, cancelled, left, node: null, held: [], heldLength: 0 }
+    this.#open.add(probe)
     const own: Caller = {
-      onEvent: (event, flow) => this.#onEvent(asked, event, flow),
+      onEvent: (event, flow) => this.#onEvent(probe, event, flow),
       routed: (node) => {
-        asked.node = node
-        if (this.#found === asked) caller.routed?.(node)
+        probe.node = node
+        if (this.#found === probe) caller.routed?.(node)
       },
       cancelled,
       left,
     }
     const has = (): void => {
-      if (this.#found === null && this.#open.has(asked)) this.#choose(asked)
+      if (this.#found === null && this.#open.has(probe)) this.#choose(probe)
     }
     candidate.ask(own, has).then(
-      (outcome) => this.#answered(asked, outcome),
+      (outcome) => this.#answered(probe, outcome),
       (error: unknown) => {
-        this.#stopAsking()
+        this.#stopProbing()
         this.#end.reject(error)
       },
     )
   }
 
-  #onEvent(asked: Asked, event: CallEvent, flow: Flow): void {
-    if (this.#found === asked) return this.#search.caller.onEvent(event, flow)
-    if (!this.#open.has(asked)) return
-    asked.held.push({ event, flow })
-    asked.heldLength += event.message.length
-    if (!isLogMessage(event.message) || asked.heldLength > heldLengthMax) this.#choose(asked)
+  #onEvent(probe: Probe, event: CallEvent, flow: Flow): void {
+    if (this.#found === probe) return this.#search.caller.onEvent(event, flow)
+    if (!this.#open.has(probe)) return
+    probe.held.push({ event, flow })
+    probe.heldLength += event.message.length
+    if (!isLogMessage(event.message) || probe.heldLength > heldLengthMax) this.#choose(probe)
   }
 
-  #answered(asked: Asked, outcome: Outcome): void {
-    if (!this.#open.delete(asked)) return
-    const refusal = this.#found === asked ? null : refusalOf(outcome)
-    if (refusal === null) return this.#settle(asked, outcome)
-    if (refusal === 'doubtful') this.#doubtful ??= { asked, outcome }
-    this.#askNext()
+  #answered(probe: Probe, outcome: Outcome): void {
+    if (!this.#open.delete(probe)) return
+    const refusal = this.#found === probe ? null : refusalOf(outcome)
+    if (refusal === null) return this.#settle(probe, outcome)
+    if (refusal === 'doubtful') this.#doubtful ??= { probe, outcome }
+    this.#probeNext()
   }
 
-  #choose(asked: Asked): void {
+  #choose(probe: Probe): void {
     const { caller } = this.#search
-    this.#found = asked
-    this.#stopAsking()
-    asked.candidate.found()
-    if (asked.node !== null) caller.routed?.(asked.node)
-    for (const { event, flow } of asked.held) caller.onEvent(event, flow)
-    asked.held = []
+    this.#found = probe
+    this.#stopProbing()
+    probe.candidate.found()
+    if (probe.node !== null) caller.routed?.(probe.node)
+    for (const { event, flow } of probe.held) caller.onEvent(event, flow)
+    probe.held = []
   }
 
-  #settle(asked: Asked, outcome: Outcome): void {
-    if (this.#found === null) this.#choose(asked)
+  #settle(probe: Probe, outcome: Outcome): void {
+    if (this.#found === null) this.#choose(probe)
     this.#close(outcome)
   }
 
   /** Ends the search without a winner. */
   #giveUp(otherwise: Outcome): void {
     if (this.#doubtful === null) this.#close(otherwise)
-    else this.#settle(this.#doubtful.asked, this.#doubtful.outcome)
+    else this.#settle(this.#doubtful.probe, this.#doubtful.outcome)
   }
 
   #close(outcome: Outcome): void {
     const { caller } = this.#search
-    this.#stopAsking()
+    this.#stopProbing()
     caller.cancelled.removeEventListener('abort', this.#onCancelled)
     caller.left?.removeEventListener('abort', this.#onLeft)
     this.#end.resolve(outcome)
   }
 
   /** Cancels all calls except the winner's. */
-  #stopAsking(said: JsonText | null = null): void {
+  #stopProbing(cancellation: JsonText | null = null): void {
     this.#next?.cancel()
     this.#deadline.cancel()
-    for (const asked of this.#open) {
-      if (asked === this.#found) continue
-      this.#open.delete(asked)
-      asked.cancelled.abort(said)
+    for (const probe of this.#open) {
+      if (probe === this.#found) continue
+      this.#open.delete(probe)
+      probe.cancelled.abort(cancellation)
     }
   }
 
   readonly #onCancelled = (): void => {
-    const said = cancellationOf(this.#search.caller.cancelled)
-    if (this.#found !== null) return this.#found.cancelled.abort(said)
-    this.#stopAsking(said)
+    const cancellation = cancellationOf(this.#search.caller.cancelled)
+    if (this.#found !== null) return this.#found.cancelled.abort(cancellation)
+    this.#stopProbing(cancellation)
     this.#close({ kind: 'cancelled' })
   }
 

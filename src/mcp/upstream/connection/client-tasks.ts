@@ -4,7 +4,7 @@ import { FadingMap, type FadingMapOptions } from '../../../std/fading-map.ts'
 import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { paramOf, type ServerRequest } from '../../protocol/server-messages.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
-import type { Asker } from './server-requests.ts'
+import type { Requester } from './server-requests.ts'
 import { withTasks } from './task-list.ts'
 
 /**
@@ -21,11 +21,11 @@ export class ClientTasks {
   }
 
   /** Records the task if the client's result created one. */
-  answered(id: ServerRequestId, { asker, session, serverToken }: TaskRequest, result: JsonText): void {
+  answered(id: ServerRequestId, { requester, session, serverToken }: TaskRequest, result: JsonText): void {
     const taskId = jsonScalarAt(result, 'task', 'taskId')
     if (typeof taskId !== 'string' || taskId.length + (serverToken?.length ?? 0) > idsLengthMax) return
     const token = serverToken === null ? null : detachJson(serverToken)
-    this.#byRequest.set(id, { asker, session, serverToken: token, taskId })
+    this.#byRequest.set(id, { requester, session, serverToken: token, taskId })
   }
 
   /** Looks up a task by the id of the request that created it, which is also its progress token. */
@@ -37,7 +37,7 @@ export class ClientTasks {
   tellStatus(session: SessionId, params: JsonText): void {
     const taskId = jsonScalarAt(params, 'taskId')
     const asked = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
-    asked?.asker.notify(notificationText('notifications/tasks/status', params))
+    asked?.requester.notify(notificationText('notifications/tasks/status', params))
   }
 
   /**
@@ -45,24 +45,24 @@ export class ClientTasks {
    * carried the request. A request about a task goes to the task's owner. Returns undefined if the owner is unknown or
    * ambiguous.
    */
-  addressee(asker: Asker, request: ServerRequest, near: SessionId | undefined): SessionId | undefined {
+  addressee(requester: Requester, request: ServerRequest, near: SessionId | undefined): SessionId | undefined {
     if (!isOfTask(request)) return near
     const taskId = paramOf(request, 'taskId')
-    const matches = this.#all().filter((task) => task.asker === asker && task.taskId === taskId)
+    const matches = this.#all().filter((task) => task.requester === requester && task.taskId === taskId)
     const owners = new Set(matches.map(({ session }) => session))
     if (near !== undefined && owners.has(near)) return near
     return owners.size === 1 ? matches[0]?.session : undefined
   }
 
   /** Filters a client's `tasks/list` result down to the tasks that this connection requested. */
-  onlyOf(asker: Asker, session: SessionId, result: JsonText): JsonText {
-    const own = this.#all().filter((task) => task.asker === asker && task.session === session)
+  onlyOf(requester: Requester, session: SessionId, result: JsonText): JsonText {
+    const own = this.#all().filter((task) => task.requester === requester && task.session === session)
     return withTasks(result, (taskId) => own.some((task) => task.taskId === taskId))
   }
 
   /** Forgets the tasks of a closed connection. */
-  lost(asker: Asker): void {
-    this.#forget((task) => task.asker === asker)
+  lost(requester: Requester): void {
+    this.#forget((task) => task.requester === requester)
   }
 
   sessionsEnded(ended: ReadonlySet<SessionId>): void {
@@ -80,7 +80,7 @@ export class ClientTasks {
 
 /** The part of a server-initiated request that is retained while its task runs. */
 export type TaskRequest = {
-  readonly asker: Asker
+  readonly requester: Requester
   readonly session: SessionId
   /** The server's original progress token, or null if it did not request progress. */
   readonly serverToken: JsonText | null

@@ -38,7 +38,7 @@ export class Clients {
   }
 
   /** Whether the session sees the listings of its per-session connection. Only sessions at `/mcp/SERVER` do. */
-  isShownOwnLists(id: SessionId, server: ServerName): boolean {
+  seesSessionListings(id: SessionId, server: ServerName): boolean {
     return this.#sessions.find(id)?.path === `/mcp/${server}`
   }
 

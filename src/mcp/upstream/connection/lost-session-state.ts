@@ -10,7 +10,7 @@ import { unknownOutcome } from './unanswered.ts'
  * The outcome that tells a session that its server process was lost and replaced. It is `unknown` because that is the
  * only kind that is never retried automatically: the client must learn that the state is gone.
  */
-export function lostMemory(server: string): Outcome {
+export function lostState(server: string): Outcome {
   const what = "lost this session's state when its process or node stopped"
   return unknownOutcome(server, `${what}; this call was not sent, and the next call starts with fresh state`)
 }
@@ -23,7 +23,7 @@ export function lostTask(server: string): Outcome {
  * Whether the result may depend on session state in the server. Listings and completions do not. Log levels and
  * subscriptions are restored. Task requests are forwarded, because the server may store its tasks elsewhere.
  */
-export function restsOnMemory({ method }: Call): boolean {
+export function dependsOnState({ method }: Call): boolean {
   return method === 'tools/call' || method === 'resources/read' || method === 'prompts/get'
 }
 

@@ -22,9 +22,9 @@ import type { UpstreamLimits } from '../limits.ts'
 import type { Mask } from '../mask.ts'
 import type { Link, LinkEnd, LinkEvents } from './link.ts'
 import { LogBudget } from '../stdio/log-budget.ts'
-import { offerTooLarge, type ListReply } from '../listings/listings.ts'
-import type { Asker } from './server-requests.ts'
-import { Requests, type CallTime, type ConnectionOutcome, type Party, type UnderWay } from './requests.ts'
+import { listingsTooLarge, type ListReply } from '../listings/listings.ts'
+import type { Requester } from './server-requests.ts'
+import { Requests, type CallTime, type ConnectionOutcome, type Party, type InFlightCall } from './requests.ts'
 import { maskFailure, maskMessage } from './mask-message.ts'
 import { TaskOwners } from './task-owners.ts'
 import { notSent } from './unanswered.ts'
@@ -66,30 +66,30 @@ export function nodeIdentity(version: string): Identity {
 
 /** Receives server-initiated messages. `on` is the call whose stream carried the message, or null if unknown. */
 export type Audience = {
-  notified(connection: McpConnection, notification: ServerNotification, on: UnderWay | null): void
-  asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void
+  notified(connection: McpConnection, notification: ServerNotification, on: InFlightCall | null): void
+  asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void
   /** Progress of a task whose originating call has already returned. */
   taskProgress(session: SessionId, message: JsonText): void
   /** Messages that belong to no request may have been missed. */
   missed(): void
   /** The server can no longer receive responses. May be called more than once. */
-  deaf(connection: McpConnection): void
+  disconnected(connection: McpConnection): void
 }
 
 const methodNotFound = -32_601
-const rubbishShownMax = 200
+const malformedShownMax = 200
 /** Bounds the cost of masking. A secret that this limit splits lies beyond the logged prefix. */
-const rubbishReadMax = 8192
+const malformedReadMax = 8192
 
 export class McpConnection {
   /** Holds this connection's pending server-initiated requests. */
-  readonly asker: Asker
+  readonly requester: Requester
   readonly tasks: TaskOwners
   readonly #options: ConnectionOptions
   readonly #link: Link
   readonly #requests: Requests
-  readonly #rubbishBudget: LogBudget
-  #rubbish = 0
+  readonly #malformedBudget: LogBudget
+  #malformedCount = 0
   #responses = 0
   #end: LinkEnd | null = null
   #isClosing = false
@@ -99,7 +99,7 @@ export class McpConnection {
   constructor(options: ConnectionOptions) {
     const { server, clock, random, limits } = options
     this.#options = options
-    this.#rubbishBudget = new LogBudget(clock, limits.logLinesPerSecond)
+    this.#malformedBudget = new LogBudget(clock, limits.logLinesPerSecond)
     this.tasks = new TaskOwners(limits.taskOwnersMax)
     this.#link = options.openLink({
       message: (text, requestId) => this.#onText(text, requestId),
@@ -109,7 +109,7 @@ export class McpConnection {
       ended: (end) => this.#onEnded(end),
     })
     this.#requests = new Requests({ server, clock, random, answered: (call) => this.tasks.answered(call) }, this.#link)
-    this.asker = {
+    this.requester = {
       open: new Map(),
       answer: (text) => this.#link.answer(text),
       notify: (text) => void this.#link.notify(text),
@@ -120,7 +120,7 @@ export class McpConnection {
    * Performs the handshake and returns the `initialize` result. After an OperatingError, the connection is unusable.
    */
   async start(): Promise<JsonText> {
-    const initialize = await this.#shakeHands()
+    const initialize = await this.#handshake()
     await this.#link.notify(notificationText('notifications/initialized'))
     const rootsChanged = (): void => this.notify(notificationText('notifications/roots/list_changed'))
     if (this.#end === null) this.#unwatchRoots = this.#options.roots?.onChange(rootsChanged)
@@ -183,16 +183,16 @@ export class McpConnection {
     this.#link.answer(errorText(id, rpcError(methodNotFound, 'Method not found')))
   }
 
-  callsUnderWay(): readonly UnderWay[] {
-    return this.#requests.allUnderWay()
+  callsInFlight(): readonly InFlightCall[] {
+    return this.#requests.allInFlight()
   }
 
-  newestCall(): UnderWay | null {
+  newestCall(): InFlightCall | null {
     return this.#requests.newest()
   }
 
   /** The call that a stdio server's log message belongs to, if it can belong to no other session. */
-  callOfLogMessage(): UnderWay | null {
+  callOfLogMessage(): InFlightCall | null {
     return this.#requests.ownerOfLogMessage()
   }
 
@@ -235,14 +235,14 @@ export class McpConnection {
     return new OperatingError('server-failed', message, { said })
   }
 
-  async #shakeHands(): Promise<JsonText> {
+  async #handshake(): Promise<JsonText> {
     const { identity, limits, server, roots } = this.#options
     const { protocolVersion: offered, capabilities: given, clientInfo } = identity
     const capabilities = roots ? withJsonMember(given, 'roots', toJsonText({ listChanged: true })) : given
     const params = `{"protocolVersion":${JSON.stringify(offered)},"capabilities":${capabilities},"clientInfo":${clientInfo}}`
     const answer = await this.#ask('initialize', asJsonText(params))
     if (answer.kind === 'error') throw this.#refusal('initialize', answer.error)
-    if (Buffer.byteLength(answer.result) > limits.offerBytesMax) throw offerTooLarge(server, limits)
+    if (Buffer.byteLength(answer.result) > limits.offerBytesMax) throw listingsTooLarge(server, limits)
     const result = parseObject(answer.result)
     const protocolVersion = result?.['protocolVersion']
     if (typeof protocolVersion !== 'string' || !isObject(result?.['capabilities']))
@@ -270,7 +270,7 @@ export class McpConnection {
   }
 
   #onMessage(message: ServerMessage, text: string, requestId: number | null): void {
-    const on = requestId === null ? null : this.#requests.underWay(requestId)
+    const on = requestId === null ? null : this.#requests.inFlight(requestId)
     switch (message.kind) {
       case 'result':
         this.#responses += 1
@@ -291,11 +291,11 @@ export class McpConnection {
         else this.#options.audience.notified(this, message, on)
         return
       case 'rubbish':
-        this.#onRubbish(text)
+        this.#onMalformed(text)
     }
   }
 
-  #onRequest(request: ServerRequest, on: UnderWay | null): void {
+  #onRequest(request: ServerRequest, on: InFlightCall | null): void {
     const { roots, audience, log } = this.#options
     if (request.method === 'ping') return this.#link.answer(resultText(request.id, asJsonText('{}')))
     if (request.method !== 'roots/list' || roots === undefined) return audience.asked(this, request, on)
@@ -310,16 +310,16 @@ export class McpConnection {
     if (progress !== null) this.#options.audience.taskProgress(progress.session, progress.message)
   }
 
-  #onRubbish(text: string): void {
-    this.#rubbish += 1
-    const suppressed = this.#rubbishBudget.take()
+  #onMalformed(text: string): void {
+    this.#malformedCount += 1
+    const suppressed = this.#malformedBudget.take()
     if (suppressed === null) return
     const { log, mask } = this.#options
-    const start = text.slice(0, rubbishReadMax)
+    const start = text.slice(0, malformedReadMax)
     const cutSecret = start.length < text.length ? mask.inLogs?.().findUnfinished(start) : null
     log.warn('upstream-rubbish', {
-      text: mask(start.slice(0, cutSecret ?? undefined)).slice(0, rubbishShownMax),
-      total: this.#rubbish,
+      text: mask(start.slice(0, cutSecret ?? undefined)).slice(0, malformedShownMax),
+      total: this.#malformedCount,
     })
   }
 
@@ -330,7 +330,7 @@ export class McpConnection {
       this.#options.ended(this, end)
     }
     // A server that is merely unreachable may still be waiting for responses within its calls in flight.
-    if (end.kind !== 'unreachable') this.#options.audience.deaf(this)
+    if (end.kind !== 'unreachable') this.#options.audience.disconnected(this)
     if (end.kind === 'dead') this.#requests.end(this.#end)
   }
 }

@@ -44,7 +44,7 @@ export type Party = { readonly origin: CallOrigin | null; readonly listener: Cal
 export type ConnectionOutcome = Outcome | { readonly kind: 'session-lost' }
 
 /** A call in flight, as seen by the code that attributes server messages to calls. */
-export type UnderWay = {
+export type InFlightCall = {
   /** The upstream request id. */
   readonly id: number
   readonly party: Party
@@ -92,11 +92,11 @@ export class Requests {
     this.#nextId = 1 + options.random.below(firstIdMax)
     this.#events = {
       timedOut: (pending) =>
-        this.#abandon(pending, toJsonText({ requestId: pending.id, reason: 'timed out' }), (way) =>
-          this.#timedOut(way, pending),
+        this.#abandon(pending, toJsonText({ requestId: pending.id, reason: 'timed out' }), (delivery) =>
+          this.#timedOut(delivery, pending),
         ),
-      cancelled: (pending, said) =>
-        this.#abandon(pending, cancelParams(pending.id, said), () => ({ kind: 'cancelled' })),
+      cancelled: (pending, clientParams) =>
+        this.#abandon(pending, cancelParams(pending.id, clientParams), () => ({ kind: 'cancelled' })),
       held: ({ id }, isHeld) => this.#link.setHeld(id, isHeld),
       settled: ({ id, party }) => {
         this.#pending.delete(id)
@@ -160,26 +160,26 @@ export class Requests {
     this.#pending.get(id)?.settle(failure)
   }
 
-  underWay(id: number): UnderWay | null {
+  inFlight(id: number): InFlightCall | null {
     return asCall(this.#pending.get(id))
   }
 
   /** Excludes internal requests. */
-  allUnderWay(): readonly UnderWay[] {
+  allInFlight(): readonly InFlightCall[] {
     return [...this.#pending.values()].flatMap((pending) => asCall(pending) ?? [])
   }
 
   /** The most recent call. Prefers calls with an attached caller, since a message to any other might never be read. */
-  newest(): UnderWay | null {
-    const calls = this.allUnderWay()
+  newest(): InFlightCall | null {
+    const calls = this.allInFlight()
     return calls.findLast(({ party }) => party.listener.hasCaller) ?? calls.at(-1) ?? null
   }
 
   /** The newest call in flight, unless the server may be working for another session or principal. */
-  ownerOfLogMessage(): UnderWay | null {
+  ownerOfLogMessage(): InFlightCall | null {
     const newest = this.newest()
     if (newest === null || !this.#attribution.allows(sessionOf(newest.party))) return null
-    return this.allUnderWay().every((call) => call === newest || isOfSameSession(newest, call)) ? newest : null
+    return this.allInFlight().every((call) => call === newest || isOfSameSession(newest, call)) ? newest : null
   }
 
   /** Resolves when no request is in flight. */
@@ -194,13 +194,13 @@ export class Requests {
     for (const pending of this.#pending.values()) pending.settle(this.#unknown(`${end.reason} during`, pending.id))
   }
 
-  #abandon(pending: Pending, params: JsonText, outcome: (way: 'withdrawn' | 'sent') => ConnectionOutcome): void {
+  #abandon(pending: Pending, params: JsonText, outcome: (delivery: 'withdrawn' | 'sent') => ConnectionOutcome): void {
     // MCP does not allow cancelling `initialize`. The connection is closed instead.
     if (pending.method === 'initialize') return pending.settle(outcome('sent'))
     const cancelText = notificationText('notifications/cancelled', params)
-    const way = this.#link.abandon(pending.id, cancelText)
-    if (way === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))
-    pending.settle(outcome(way))
+    const delivery = this.#link.abandon(pending.id, cancelText)
+    if (delivery === 'sent' && pending.party !== null) this.#attribution.lingers(sessionOf(pending.party))
+    pending.settle(outcome(delivery))
   }
 
   #unknown(clause: string, id: number): ConnectionOutcome {
@@ -208,10 +208,10 @@ export class Requests {
     return unknownOutcome(this.#options.server, `${clause} ${label}`)
   }
 
-  #timedOut(way: 'withdrawn' | 'sent', pending: Pending): ConnectionOutcome {
+  #timedOut(delivery: 'withdrawn' | 'sent', pending: Pending): ConnectionOutcome {
     const { server } = this.#options
     const [label, ms] = [pending.label(), pending.tookMs()]
-    if (way === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
+    if (delivery === 'withdrawn') return notSent(server, `did not accept ${label} within ${ms} ms`)
     const hint = pending.method === 'initialize' ? '; raise startTimeoutMs if it needs longer' : ''
     return unknownOutcome(server, `did not answer ${label} within ${ms} ms${hint}`)
   }
@@ -224,17 +224,17 @@ export class Requests {
 const firstIdMax = 2 ** 30
 
 /** The client's cancellation params, with the request id replaced by the upstream id. */
-function cancelParams(id: number, said: JsonText | null): JsonText {
-  const range = said === null ? undefined : jsonMember(said, 'requestId')
-  return said === null || range === undefined
+function cancelParams(id: number, clientParams: JsonText | null): JsonText {
+  const range = clientParams === null ? undefined : jsonMember(clientParams, 'requestId')
+  return clientParams === null || range === undefined
     ? toJsonText({ requestId: id, reason: 'cancelled by the client' })
-    : editJson(said, [{ ...range, text: String(id) }])
+    : editJson(clientParams, [{ ...range, text: String(id) }])
 }
 
 /** Shared by all pending requests, to avoid allocating callbacks per call. */
 type PendingEvents = {
   timedOut(pending: Pending): void
-  cancelled(pending: Pending, said: JsonText | null): void
+  cancelled(pending: Pending, clientParams: JsonText | null): void
   held(pending: Pending, isHeld: boolean): void
   settled(pending: Pending): void
 }
@@ -346,8 +346,8 @@ class Pending implements Flow {
   }
 
   readonly #onAbort = (): void => {
-    const said = this.#cancelled === null ? null : cancellationOf(this.#cancelled)
-    this.#options.events.cancelled(this, said)
+    const clientParams = this.#cancelled === null ? null : cancellationOf(this.#cancelled)
+    this.#options.events.cancelled(this, clientParams)
   }
 
   readonly #onTimer = (): void => {
@@ -358,14 +358,14 @@ class Pending implements Flow {
   }
 }
 
-function asCall(pending: Pending | undefined): UnderWay | null {
-  return pending === undefined || pending.party === null ? null : (pending as UnderWay)
+function asCall(pending: Pending | undefined): InFlightCall | null {
+  return pending === undefined || pending.party === null ? null : (pending as InFlightCall)
 }
 
 function sessionOf({ origin }: Party): SessionId | null {
   return origin?.session ?? null
 }
 
-function isOfSameSession({ party: { origin } }: UnderWay, { party }: UnderWay): boolean {
+function isOfSameSession({ party: { origin } }: InFlightCall, { party }: InFlightCall): boolean {
   return origin !== null && origin.session === party.origin?.session
 }

@@ -16,7 +16,7 @@ import {
   type ServerRequest,
 } from '../../protocol/server-messages.ts'
 import { rpcError, errorText, notificationText, resultText } from '../../protocol/json-rpc.ts'
-import type { UnderWay } from './requests.ts'
+import type { InFlightCall } from './requests.ts'
 import type { ClientTasks } from './client-tasks.ts'
 
 /**
@@ -38,17 +38,17 @@ export class ServerRequests {
   }
 
   ask(request: ServerRequest, route: RequestRoute): void {
-    const { asker, calls } = route
+    const { requester, calls } = route
     const id = this.#nextId()
     const key = keyOf(request.id, route.on)
-    const duplicate = asker.open.get(key)
+    const duplicate = requester.open.get(key)
     if (duplicate !== undefined) this.#withdraw(duplicate, 'the server reused the request id')
-    const [oldest] = asker.open.values()
-    if (oldest !== undefined && asker.open.size >= this.#openMax) {
+    const [oldest] = requester.open.values()
+    if (oldest !== undefined && requester.open.size >= this.#openMax) {
       const reason = `${this.#openMax} newer server-initiated requests are pending`
       const serverId = this.#open.get(oldest)?.serverId
       this.#withdraw(oldest, reason)
-      if (serverId !== undefined) asker.answer(errorText(serverId, rpcError(unanswered, reason)))
+      if (serverId !== undefined) requester.answer(errorText(serverId, rpcError(unanswered, reason)))
     }
     const idRange = request.members.get('id')
     const token = tokenRange(request)
@@ -57,7 +57,7 @@ export class ServerRequests {
     const serverToken = token === undefined ? null : detachJson(sliceJson(request.text, token))
     const wantsTask = paramRange(request, 'task') !== undefined
     this.#open.set(id, { ...route, key, method: request.method, wantsTask, serverId, serverToken })
-    asker.open.set(key, id)
+    requester.open.set(key, id)
     for (const call of calls) call.pause()
     route.deliver(
       edited(
@@ -82,10 +82,10 @@ export class ServerRequests {
     const pending = this.#open.get(id)
     if (pending?.session !== session) return
     if ('result' in answer && pending.wantsTask) this.tasks.answered(id, pending, answer.result)
-    this.#close(id, ({ method, asker, serverId }) => {
+    this.#close(id, ({ method, requester, serverId }) => {
       if ('error' in answer) return errorText(serverId, answer.error)
       const { result } = answer
-      return resultText(serverId, method === 'tasks/list' ? this.tasks.onlyOf(asker, session, result) : result)
+      return resultText(serverId, method === 'tasks/list' ? this.tasks.onlyOf(requester, session, result) : result)
     })
   }
 
@@ -95,16 +95,16 @@ export class ServerRequests {
     const range = jsonMember(params, 'progressToken')
     if (pending?.session !== session || pending.serverToken === null || range === undefined) return
     const restored = editJson(params, [{ ...range, text: pending.serverToken }])
-    pending.asker.notify(notificationText('notifications/progress', restored))
+    pending.requester.notify(notificationText('notifications/progress', restored))
   }
 
   /** Forwards the server's cancellation of its request to the client. */
-  cancelled(asker: Asker, notification: ServerNotification, on: UnderWay | null): void {
+  cancelled(requester: Requester, notification: ServerNotification, on: InFlightCall | null): void {
     const range = paramRange(notification, 'requestId')
     if (range === undefined) return
     const serverId = sliceJson(notification.text, range)
     const key = keyOf(serverId, null)
-    const id = asker.open.get(keyOf(serverId, on)) ?? asker.open.get(key) ?? onlyOf(asker, key)
+    const id = requester.open.get(keyOf(serverId, on)) ?? requester.open.get(key) ?? onlyOf(requester, key)
     const pending = id === undefined ? undefined : this.#open.get(id)
     if (id === undefined || pending === undefined) return
     this.#close(id, null)
@@ -112,9 +112,9 @@ export class ServerRequests {
   }
 
   /** Cancels the pending requests of a connection that can no longer receive responses. */
-  lost(asker: Asker): void {
-    for (const id of asker.open.values()) this.#withdraw(id, 'the server disconnected')
-    this.tasks.lost(asker)
+  lost(requester: Requester): void {
+    for (const id of requester.open.values()) this.#withdraw(id, 'the server disconnected')
+    this.tasks.lost(requester)
   }
 
   /** Fails the pending requests of sessions that have ended. */
@@ -141,9 +141,9 @@ export class ServerRequests {
     const pending = this.#open.get(id)
     if (pending === undefined) return
     this.#open.delete(id)
-    pending.asker.open.delete(pending.key)
+    pending.requester.open.delete(pending.key)
     for (const call of pending.calls) call.resume()
-    if (answer !== null) pending.asker.answer(answer(pending))
+    if (answer !== null) pending.requester.answer(answer(pending))
   }
 }
 
@@ -155,7 +155,7 @@ export type ServerRequestsOptions = {
 }
 
 /** A connection in its role as the source of server-initiated requests. */
-export type Asker = {
+export type Requester = {
   /** Keyed by the server's request id and the stream that carried the request. */
   readonly open: Map<string, ServerRequestId>
   answer(text: string): void
@@ -163,12 +163,12 @@ export type Asker = {
 }
 
 export type RequestRoute = {
-  readonly asker: Asker
+  readonly requester: Requester
   /** The call whose stream carried the request. */
-  readonly on: UnderWay | null
+  readonly on: InFlightCall | null
   readonly session: SessionId
   /** Calls that may be blocked on the response. Their deadlines keep extending until it arrives. */
-  readonly calls: readonly UnderWay[]
+  readonly calls: readonly InFlightCall[]
   /** Delivers the request, and any later cancellation, to the client. */
   deliver(message: JsonText): void
 }
@@ -187,8 +187,8 @@ type PendingRequest = RequestRoute & {
 const unanswered = -32_603
 
 /** A cancellation may arrive on a different stream than its request. It counts if the id is unambiguous. */
-function onlyOf(asker: Asker, key: string): ServerRequestId | undefined {
-  const [only, ...others] = [...asker.open].filter(([known]) => known.endsWith(key))
+function onlyOf(requester: Requester, key: string): ServerRequestId | undefined {
+  const [only, ...others] = [...requester.open].filter(([known]) => known.endsWith(key))
   return others.length === 0 ? only?.[1] : undefined
 }
 
@@ -197,6 +197,6 @@ function onlyOf(asker: Asker, key: string): ServerRequestId | undefined {
  * the stream, because servers without sessions restart their ids on each one. A non-scalar id is used verbatim, since
  * it may be too deeply nested to serialize.
  */
-function keyOf(id: JsonText, on: UnderWay | null): string {
+function keyOf(id: JsonText, on: InFlightCall | null): string {
   return `${on?.id ?? ''} ${jsonKind(id) === 'scalar' ? JSON.stringify(JSON.parse(id)) : id}`
 }

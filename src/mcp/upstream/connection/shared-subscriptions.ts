@@ -52,8 +52,8 @@ export class SharedSubscriptions {
   }
 
   /** The subscribers to notify of an update. The URI may name a sub-resource of the subscribed one. */
-  hearersOf(uri: string): readonly Hearer[] {
-    const subscribers: Hearer[] = []
+  subscribersOf(uri: string): readonly Subscriber[] {
+    const subscribers: Subscriber[] = []
     const add = (subscribed: string): void => {
       for (const session of this.#byUri.get(subscribed) ?? []) subscribers.push({ session, uri: subscribed })
     }
@@ -70,7 +70,7 @@ export class SharedSubscriptions {
   }
 }
 
-export type Hearer = { readonly session: SessionId; readonly uri: string }
+export type Subscriber = { readonly session: SessionId; readonly uri: string }
 
 /** Limits on the search for parent URIs, because each level costs time proportional to the URI's length. */
 const partLengthMax = 16 * 1024

@@ -4,7 +4,7 @@ import { within } from '../../../std/within.ts'
 import type { Call } from '../../calls/call.ts'
 import { modernCodes } from '../../protocol/modern.ts'
 import { latestSessionRevision, modernRevision } from '../../protocol/revisions.ts'
-import { errorCodeOf, errorOfNobody, readServerMessages } from '../../protocol/server-messages.ts'
+import { errorCodeOf, errorWithoutId, readServerMessages } from '../../protocol/server-messages.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure, LinkSource, RequestTransport } from '../connection/link.ts'
 import { notSent } from '../connection/unanswered.ts'
 import { InternalRequests } from './own-requests.ts'
@@ -228,7 +228,7 @@ class EraLink implements Link {
     const [message] = readServerMessages(text)
     if (message?.kind === 'result' && message.id === this.#initializeId) this.#initializeResult = message.result
     if (message?.kind === 'error') return this.#onRefused(message.id, message.error, report)
-    return streamId === null ? report() : this.#onRefused(streamId, errorOfNobody(text), report)
+    return streamId === null ? report() : this.#onRefused(streamId, errorWithoutId(text), report)
   }
 
   #onFailed(id: number, failure: LinkFailure): void {

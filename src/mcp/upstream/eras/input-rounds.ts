@@ -22,7 +22,7 @@ import {
   withMeta,
 } from '../../protocol/modern.ts'
 import { errorCodeOf, readServerMessages } from '../../protocol/server-messages.ts'
-import type { Asker, ServerRequests } from '../connection/server-requests.ts'
+import type { Requester, ServerRequests } from '../connection/server-requests.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 
 /** A legacy client's call to a modern server: each `input_required` result becomes server-initiated requests and a retry. */
@@ -99,7 +99,7 @@ async function askClient(
   const { questions, listener, clock, cancelled } = rounds
   const responses = new Map<string, JsonText>()
   const done = deferred<Outcome>()
-  const asker: Asker = {
+  const requester: Requester = {
     open: new Map(),
     notify: () => undefined,
     answer(text) {
@@ -118,10 +118,10 @@ async function askClient(
     let params = objectAt(input, 'params') ?? emptyObject
     if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(randomUUID()) })
     const [request] = readServerMessages(requestText(index, String(jsonScalarAt(input, 'method')), params))
-    if (request?.kind === 'request') questions.ask(request, { asker, on: null, session, calls: [], deliver })
+    if (request?.kind === 'request') questions.ask(request, { requester, on: null, session, calls: [], deliver })
   }
   const outcome = await within(done.promise, { clock, ms, cancelled })
-  questions.lost(asker)
+  questions.lost(requester)
   if (cancelled.aborted) return { kind: 'cancelled' }
   return outcome === 'late' ? failure(`the client did not provide input within ${rounds.timeoutMs} ms`) : outcome
 }

@@ -43,13 +43,13 @@ export class PooledCalls {
     const known = this.#sessions.get(id)
     if (known === undefined) return false
     const { session, subscriptions } = known
-    const question = jsonScalarAt(message, 'id')
+    const serverRequestId = jsonScalarAt(message, 'id')
     if (jsonScalarAt(message, 'method') === 'notifications/resources/updated')
       for (const stream of subscriptions.streamsFor(String(jsonScalarAt(message, 'params', 'uri'))))
         this.#options.notifyStream?.(stream, message)
     else if (session.holder !== null) session.holder.onEvent(message, unpacedFlow)
-    else if (typeof question === 'string')
-      this.#options.questions.answer(id, question as ServerRequestId, { error: noCaller })
+    else if (typeof serverRequestId === 'string')
+      this.#options.questions.answer(id, serverRequestId as ServerRequestId, { error: noCaller })
     return true
   }
 
@@ -86,7 +86,7 @@ export class PooledCalls {
   async #subscribe(profile: Profile, call: Call, stream: StreamAddress): Promise<Outcome> {
     const { subscriptions } = profile
     const uri = String(jsonScalarAt(call.params, 'uri'))
-    return this.#inTurn(profile, async (send) => {
+    return this.#serialized(profile, async (send) => {
       if (call.method === 'resources/unsubscribe') return subscriptions.remove(uri, stream) ? send(call) : done
       const outcome = subscriptions.has(uri) ? done : await send(call)
       if (outcome.kind === 'result') subscriptions.renew(uri, stream, this.#options.clock.monotonic())
@@ -95,7 +95,7 @@ export class PooledCalls {
   }
 
   /** Serializes changes, so that a closing stream's unsubscription cannot overtake its successor's subscription. */
-  #inTurn(profile: Profile, change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>): Promise<Outcome> {
+  #serialized(profile: Profile, change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>): Promise<Outcome> {
     const listener = { onEvent: () => undefined, hasCaller: false }
     const run = (): Promise<Outcome> =>
       change((call) => this.#options.perform(inSession(call, profile.pool.sessions[0]), listener, new LightSignal()))
@@ -162,7 +162,7 @@ export class PooledCalls {
           timeoutMs: null,
           origin: null,
         }
-        void this.#inTurn(profile, (send) => (profile.subscriptions.has(uri) ? Promise.resolve(done) : send(call)))
+        void this.#serialized(profile, (send) => (profile.subscriptions.has(uri) ? Promise.resolve(done) : send(call)))
       }
       if (isIdle(profile) && nowMs - profile.usedAtMs >= idleMs) this.#end(profile)
     }

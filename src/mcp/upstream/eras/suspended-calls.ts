@@ -57,7 +57,7 @@ export class SuspendedCalls {
 
 type SuspendedOptions = {
   readonly node: NodeId
-  readonly respond: (question: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
+  readonly respond: (serverRequestId: ServerRequestId, response: { result: JsonText } | { error: JsonText }) => void
   /** Makes a drain wait for recently suspended calls. */
   readonly unattended: { begin(): void; end(): void }
   readonly clock: Clock
@@ -116,11 +116,11 @@ class OpenCall implements CallListener {
   resume(round: Round): void {
     this.#unsuspend()
     this.#attach(round)
-    for (const question of this.#inputs?.keys() ?? []) {
-      const result = objectAt(round.call.params, 'inputResponses', question)
+    for (const serverRequestId of this.#inputs?.keys() ?? []) {
+      const result = objectAt(round.call.params, 'inputResponses', serverRequestId)
       if (result === undefined) continue
-      this.#inputs?.delete(question)
-      this.#options.respond(question, { result })
+      this.#inputs?.delete(serverRequestId)
+      this.#options.respond(serverRequestId, { result })
     }
     if (this.#outcome === null) this.#suspend()
     else this.#finish(this.#outcome)
@@ -144,15 +144,15 @@ class OpenCall implements CallListener {
       listener.onEvent(patched(message, { params: patched(params, { progressToken }) }), flow)
   }
 
-  #ask(question: ServerRequestId, method: unknown, params: JsonText): void {
+  #ask(serverRequestId: ServerRequestId, method: unknown, params: JsonText): void {
     const capability = capabilityFor(method)
     if (capability === undefined || !isWork(this.#call.method) || this.#cancelled.aborted)
-      return this.#options.respond(question, { error: rpcError(rpcCodes.methodNotFound, 'Method not found') })
+      return this.#options.respond(serverRequestId, { error: rpcError(rpcCodes.methodNotFound, 'Method not found') })
     const modern = withMeta(patched(params, { elicitationId: undefined, task: undefined }), {
       progressToken: undefined,
     })
     this.#inputs ??= new Map()
-    this.#inputs.set(question, asJsonText(`{"method":${JSON.stringify(method)},"params":${modern}}`))
+    this.#inputs.set(serverRequestId, asJsonText(`{"method":${JSON.stringify(method)},"params":${modern}}`))
     if (objectAt(this.#call.client?.capabilities ?? emptyObject, capability) === undefined)
       return this.#abort({ kind: 'error', error: missingCapabilityError({ [capability]: {} }) })
     // Requests that the server sends together go out in one result.
@@ -205,7 +205,7 @@ class OpenCall implements CallListener {
   }
 
   #finish(outcome: Outcome): void {
-    for (const question of this.#inputs?.keys() ?? []) this.#options.respond(question, { error: noInput })
+    for (const serverRequestId of this.#inputs?.keys() ?? []) this.#options.respond(serverRequestId, { error: noInput })
     this.#inputs = null
     this.#reply(outcome)
   }

@@ -41,7 +41,7 @@ export class HttpLink implements Link {
   /** The event id from which the GET stream can be resumed. */
   #lastEventId: string | null = null
   #hasEnded = false
-  #isForgotten = false
+  #wasSessionLost = false
   #lacksStream = false
   /** The running session check, or the one that found the session lost. */
   #check: Promise<HttpRefusal | null> | null = null
@@ -184,7 +184,7 @@ export class HttpLink implements Link {
   }
 
   async close(): Promise<void> {
-    const endsSession = this.#sessionId !== null && !this.#isForgotten
+    const endsSession = this.#sessionId !== null && !this.#wasSessionLost
     this.#hasEnded = true
     this.#isClosed = true
     this.#notifications.close()
@@ -343,7 +343,7 @@ export class HttpLink implements Link {
   #end(end: LinkEnd): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
-    this.#isForgotten = end === sessionLost
+    this.#wasSessionLost = end === sessionLost
     this.#events.ended(end)
   }
 

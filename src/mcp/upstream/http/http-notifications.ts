@@ -23,7 +23,7 @@ export class HttpNotifications {
   /** Queued responses. */
   #waiting: string[] = []
   #waitingBytes = 0
-  #underWay = 0
+  #inFlight = 0
   #isClosed = false
 
   constructor(options: HttpNotificationsOptions) {
@@ -36,7 +36,7 @@ export class HttpNotifications {
       this.#options.log.warn('upstream-message-dropped', { reason: 'too many messages are in flight' })
       return
     }
-    this.#underWay += 1
+    this.#inFlight += 1
     await this.#options.post(text)
     this.#freed()
   }
@@ -63,12 +63,12 @@ export class HttpNotifications {
   }
 
   get #isFull(): boolean {
-    return this.#underWay >= this.#options.limits.notificationsInFlightMax
+    return this.#inFlight >= this.#options.limits.notificationsInFlightMax
   }
 
   async #deliver(text: string): Promise<void> {
     const { limits, log, post, pause } = this.#options
-    this.#underWay += 1
+    this.#inFlight += 1
     for (let attempt = 1; ; attempt += 1) {
       const delivery = deliveryOf(await post(text))
       if (this.#isClosed) return
@@ -91,7 +91,7 @@ export class HttpNotifications {
   }
 
   #freed(): void {
-    this.#underWay -= 1
+    this.#inFlight -= 1
     const next = this.#waiting.shift()
     if (next === undefined) return
     this.#waitingBytes -= Buffer.byteLength(next)

@@ -8,7 +8,7 @@ import type { Random } from '../../../std/random.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusal } from './http-exchange.ts'
-import { errorOfNobody } from '../../protocol/server-messages.ts'
+import { errorWithoutId } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { LinkFailure } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
@@ -99,7 +99,7 @@ export class HttpServer {
       tokens !== undefined && !('authorization' in this.#headers) && link.oauth?.grant !== 'client_credentials'
     const hint = status === 401 && mayLogIn ? `; if it uses OAuth, run "quorate server login ${server.name}"` : ''
     const message = `server ${server.name} refused with ${describeStatus(status)}${hint}`
-    const said = isJson ? errorOfNobody(body) : undefined
+    const said = isJson ? errorWithoutId(body) : undefined
     return {
       kind: 'rejected',
       error: new OperatingError('server-failed', message, { retry: 'elsewhere', said }),

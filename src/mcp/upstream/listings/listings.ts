@@ -186,7 +186,7 @@ function overLimit({ offerItemsMax, offerBytesMax }: UpstreamLimits): string {
   return `exceeds ${offerItemsMax} entries or the server's ${offerBytesMax} bytes, so entries are omitted; narrow it with allow or deny`
 }
 
-export function offerTooLarge(server: string, { offerBytesMax }: UpstreamLimits): OperatingError {
+export function listingsTooLarge(server: string, { offerBytesMax }: UpstreamLimits): OperatingError {
   return new OperatingError(
     'too-large',
     `server ${server} sent capabilities or a list of more than ${offerBytesMax} bytes`,

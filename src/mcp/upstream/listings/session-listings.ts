@@ -51,7 +51,7 @@ export class SessionListings {
     const outcome = await perform()
     // After a server error or an explicit cancellation, the session has received no list at all.
     const sawList = outcome.kind !== 'error' && (outcome.kind !== 'cancelled' || cancellationOf(cancelled) === null)
-    if (sawList) void this.#ended(known, kind, outcome).then(() => this.lookAgain(session))
+    if (sawList) void this.#ended(known, kind, outcome).then(() => this.recheck(session))
     return outcome
   }
 
@@ -62,11 +62,11 @@ export class SessionListings {
       known.stale.add(kind)
       known.unmeasured.delete(kind)
     }
-    this.lookAgain(session)
+    this.recheck(session)
   }
 
   /** Schedules a check of the session's stale lists, for example once its connection has opened. */
-  lookAgain(session: SessionId): void {
+  recheck(session: SessionId): void {
     const known = this.#bySession.get(session)
     if (known === undefined || known.stale.size === 0 || known.isChecking || known.timer !== null) return
     const { clock, limits } = this.#options
@@ -137,13 +137,13 @@ export class SessionListings {
       const { offer } = composeListings(source, initialize, fetched)
       if (this.#bySession.get(session) === known) this.#notify(session, known, { kinds, offer, shared })
       known.isChecking = false
-      this.lookAgain(session)
+      this.recheck(session)
     } catch (error) {
       // The lists stay stale until the connection announces another change or is replaced.
       log.debug('own-lists-unknown', { error })
       for (const kind of kinds) known.stale.add(kind)
       known.isChecking = false
-      if (this.#options.find(session)?.connection !== connection) this.lookAgain(session)
+      if (this.#options.find(session)?.connection !== connection) this.recheck(session)
     }
   }
 

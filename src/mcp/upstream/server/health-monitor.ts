@@ -79,7 +79,7 @@ export class HealthMonitor {
     this.#report(`health check failed: ${failure.reason}`)
     if (!failure.isSilent) return
     // Closing takes one more failed check, which also gives the cluster time to learn that the replica is unhealthy.
-    if (this.#blockingCalls === null) this.#blockingCalls = [...connection.callsUnderWay(), ...(otherCalls ?? [])]
+    if (this.#blockingCalls === null) this.#blockingCalls = [...connection.callsInFlight(), ...(otherCalls ?? [])]
     else if (this.#blockingCalls.every(({ isOver }) => isOver)) void connection.close('stopped responding to health checks')
   }
 
@@ -97,7 +97,7 @@ export type PendingCall = { readonly isOver: boolean }
 
 export type MonitorOptions = Pick<ProbeOptions, 'links' | 'ping' | 'clock'> & {
   readonly server: Pick<ConfiguredServer, 'healthCheck' | 'link'>
-  readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'callsUnderWay' | 'close'>
+  readonly connection: Pick<McpConnection, 'probe' | 'responses' | 'callsInFlight' | 'close'>
   /** Calls that reach the same process over other connections. */
   readonly otherCalls?: ReadonlySet<PendingCall>
   readonly changed?: (reason: string) => void

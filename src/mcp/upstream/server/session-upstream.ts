@@ -10,7 +10,7 @@ import type { LinkEnd } from '../connection/link.ts'
 import { McpConnection, type Audience } from '../connection/mcp-connection.ts'
 import { listsChangedBy, type ListKind } from '../listings/listings.ts'
 import type { SessionUpstreamsOptions } from './session-upstreams.ts'
-import type { UnderWay } from '../connection/requests.ts'
+import type { InFlightCall } from '../connection/requests.ts'
 import type { ClientSession } from './upstream.ts'
 
 /**
@@ -27,7 +27,7 @@ export class SessionUpstream implements Audience {
   /** Whether it replaces an earlier connection of the session, whose server state is lost. */
   readonly isSuccessor: boolean
   /** Whether the client still has to be told about that loss. */
-  owesWord: boolean
+  mustReportLoss: boolean
   readonly #options: SessionUpstreamsOptions
   readonly #events: SessionUpstreamEvents
   readonly #idleMs: number
@@ -65,7 +65,7 @@ export class SessionUpstream implements Audience {
       ended: (connection, end) => this.#onEnded(connection, end),
     })
     this.isSuccessor = isContinued
-    this.owesWord = isContinued && options.keepsState()
+    this.mustReportLoss = isContinued && options.keepsState()
     this.#startedAt = clock.monotonic()
     this.#usedAt = this.#startedAt
     this.#idleMs = client.idleMs
@@ -107,26 +107,26 @@ export class SessionUpstream implements Audience {
     return this.connection.close()
   }
 
-  notified(connection: McpConnection, notification: ServerNotification, on: UnderWay | null): void {
+  notified(connection: McpConnection, notification: ServerNotification, on: InFlightCall | null): void {
     const { method, text } = notification
     const stale = listsChangedBy(method)
     if (stale.length > 0) return this.#events.listsChanged(this, stale)
     if (method === 'notifications/cancelled')
-      return this.#options.questions.cancelled(connection.asker, notification, on)
+      return this.#options.questions.cancelled(connection.requester, notification, on)
     const isOfNoCall = method === 'notifications/resources/updated' || method === 'notifications/tasks/status'
     const call = on ?? (isOfNoCall ? null : this.#likelyCall())
     if (call === null) this.#options.notifySession(this.session, text)
     else call.onEvent(text)
   }
 
-  asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void {
+  asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
     const call = on ?? this.#likelyCall()
     this.#options.questions.ask(request, {
-      asker: connection.asker,
+      requester: connection.requester,
       on,
       session: this.session,
       // SDKs also send requests on the GET stream during a call. As with stdio, any call in flight may be the cause.
-      calls: on === null ? connection.callsUnderWay() : [on],
+      calls: on === null ? connection.callsInFlight() : [on],
       deliver: (message) => {
         if (call === null || call.isOver) this.#options.notifySession(this.session, message)
         else call.onEvent(message)
@@ -142,12 +142,12 @@ export class SessionUpstream implements Audience {
     // The shared connection tracks the listings.
   }
 
-  deaf({ asker }: McpConnection): void {
-    this.#options.questions.lost(asker)
+  disconnected({ requester }: McpConnection): void {
+    this.#options.questions.lost(requester)
   }
 
   /** Without per-request streams, a server message is attributed to the most recent call. */
-  #likelyCall(): UnderWay | null {
+  #likelyCall(): InFlightCall | null {
     return this.connection.hasStreams ? null : this.connection.newestCall()
   }
 
@@ -204,10 +204,10 @@ export class SessionUpstream implements Audience {
     else this.#idleTimer = clock.after(leftMs > 0 ? Math.min(leftMs, this.#idleMs) : this.#idleMs, () => this.#onIdle())
   }
 
-  #gone(isLost: boolean, isForgotten = false): void {
+  #gone(isLost: boolean, wasSessionLost = false): void {
     if (this.#isGone) return
     this.#isGone = true
-    this.#events.ended(this, { isLost, isForgotten, livedMs: this.#options.clock.monotonic() - this.#startedAt })
+    this.#events.ended(this, { isLost, wasSessionLost, livedMs: this.#options.clock.monotonic() - this.#startedAt })
   }
 
   #onEnded(connection: McpConnection, { kind }: LinkEnd): void {
@@ -225,18 +225,18 @@ export type SessionUser = { readonly session: SessionId; readonly client: Client
 
 export type SessionUpstreamEvents = {
   /** The connection accepts calls. */
-  opened(own: SessionUpstream): void
+  opened(upstream: SessionUpstream): void
   /** The server announced a change to its lists. */
-  listsChanged(own: SessionUpstream, kinds: readonly ListKind[]): void
+  listsChanged(upstream: SessionUpstream, kinds: readonly ListKind[]): void
   /** Called once, when the connection stops accepting calls. */
-  ended(own: SessionUpstream, end: SessionUpstreamEnd): void
+  ended(upstream: SessionUpstream, end: SessionUpstreamEnd): void
 }
 
 export type SessionUpstreamEnd = {
   /** Whether the connection ended unexpectedly. */
   readonly isLost: boolean
   /** Whether the server lost the session. A new one can be opened immediately. */
-  readonly isForgotten: boolean
+  readonly wasSessionLost: boolean
   readonly livedMs: number
 }
 

@@ -13,8 +13,8 @@ import type { PingSupport } from './health-probe.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { Mask } from '../mask.ts'
 import type { LinkSource } from '../connection/link.ts'
-import { isUnknownTask, lostMemory, lostTask, restsOnMemory } from '../connection/lost-session-state.ts'
-import { listAskedBy, offerTooLarge, type ListKind } from '../listings/listings.ts'
+import { isUnknownTask, lostState, lostTask, dependsOnState } from '../connection/lost-session-state.ts'
+import { listAskedBy, listingsTooLarge, type ListKind } from '../listings/listings.ts'
 import { SessionListings, type Listed, type SessionListingsOptions } from '../listings/session-listings.ts'
 import {
   SessionUpstream,
@@ -76,9 +76,9 @@ export class SessionUpstreams {
       find: (session) => this.#listed(session),
     })
     this.#events = {
-      opened: ({ session }) => this.#lists.lookAgain(session),
+      opened: ({ session }) => this.#lists.recheck(session),
       listsChanged: ({ session }, kinds) => this.#listsChanged(session, kinds),
-      ended: (own, end) => this.#onEnded(own, end),
+      ended: (upstream, end) => this.#onEnded(upstream, end),
     }
   }
 
@@ -98,7 +98,7 @@ export class SessionUpstreams {
     const { limits, server } = this.#options
     const outcome = await this.#perform(call, caller)
     const isTooLarge = outcome.kind === 'result' && outcome.result.length > limits.offerBytesMax
-    return isTooLarge ? { kind: 'rejected', error: offerTooLarge(server.name, limits) } : outcome
+    return isTooLarge ? { kind: 'rejected', error: listingsTooLarge(server.name, limits) } : outcome
   }
 
   async #perform(call: Call, { session, client, party, cancelled }: SessionCaller): Promise<Outcome> {
@@ -106,16 +106,16 @@ export class SessionUpstreams {
     const deadline = clock.monotonic() + timeOf(call, server)
     const isContinued = call.origin?.isContinued === true
     for (let attempt = 1; attempt <= 2; attempt += 1) {
-      const own = this.#use({ session, client, isContinued })
-      if (own instanceof OperatingError)
-        return { kind: own.code === 'overloaded' ? 'rejected' : 'not-sent', error: own }
-      if (own.owesWord && restsOnMemory(call)) {
-        own.owesWord = false
-        return lostMemory(server.name)
+      const upstream = this.#use({ session, client, isContinued })
+      if (upstream instanceof OperatingError)
+        return { kind: upstream.code === 'overloaded' ? 'rejected' : 'not-sent', error: upstream }
+      if (upstream.mustReportLoss && dependsOnState(call)) {
+        upstream.mustReportLoss = false
+        return lostState(server.name)
       }
-      own.begin()
-      const outcome = await this.#callOn(own, call, { deadline, party, cancelled })
-      own.finish()
+      upstream.begin()
+      const outcome = await this.#callOn(upstream, call, { deadline, party, cancelled })
+      upstream.finish()
       if (outcome.kind !== 'session-lost') return outcome
     }
     const message = `server ${server.name} lost two sessions in a row`
@@ -137,12 +137,12 @@ export class SessionUpstreams {
 
   /** Forwards a client notification if the session has a connection. */
   notify(session: SessionId, text: string): void {
-    const own = this.#open.get(session)
-    if (own === undefined) return
+    const upstream = this.#open.get(session)
+    if (upstream === undefined) return
     // Send synchronously if possible, so that the next call cannot overtake the notification.
-    if (own.isOpen) return own.connection.notify(text)
-    void own.opened.then((failure) => {
-      if (failure === null) own.connection.notify(text)
+    if (upstream.isOpen) return upstream.connection.notify(text)
+    void upstream.opened.then((failure) => {
+      if (failure === null) upstream.connection.notify(text)
     })
   }
 
@@ -158,28 +158,28 @@ export class SessionUpstreams {
     this.#isStopping = true
     for (const session of this.#reopenings.keys()) this.#forgetReopening(session)
     this.#lists.stop()
-    await Promise.all([...this.#open.values(), ...this.#leaving].map((own) => own.close()))
+    await Promise.all([...this.#open.values(), ...this.#leaving].map((upstream) => upstream.close()))
   }
 
   async #callOn(
-    own: SessionUpstream,
+    upstream: SessionUpstream,
     call: Call,
     { deadline, party, cancelled }: { deadline: number; party: Party; cancelled: Signal },
   ): Promise<ConnectionOutcome> {
     const { clock, server } = this.#options
-    const opened = own.isOpen ? null : await within(own.opened, { clock, ms: deadline - clock.monotonic(), cancelled })
+    const opened = upstream.isOpen ? null : await within(upstream.opened, { clock, ms: deadline - clock.monotonic(), cancelled })
     if (cancelled.aborted) return { kind: 'cancelled' }
     if (opened === 'late') return notSent(server.name, 'timed out opening a per-session connection')
     if (opened !== null) {
-      const reopening = this.#reopenings.get(own.session)
+      const reopening = this.#reopenings.get(upstream.session)
       if (reopening !== undefined) reopening.said = opened.said
       return { kind: 'not-sent', error: opened }
     }
     const time = callTime(call, server, deadline - clock.monotonic())
-    const outcome = await own.connection.call(call, time, party, cancelled)
-    const isLost = own.isSuccessor && isUnknownTask(call, outcome, own.connection.tasks)
+    const outcome = await upstream.connection.call(call, time, party, cancelled)
+    const isLost = upstream.isSuccessor && isUnknownTask(call, outcome, upstream.connection.tasks)
     if (!isLost) return outcome
-    own.owesWord = false
+    upstream.mustReportLoss = false
     return lostTask(server.name)
   }
 
@@ -205,14 +205,14 @@ export class SessionUpstreams {
       const message = `server ${server.name} serves ${server.isolatedMax} busy sessions on this node; retry later or raise isolatedMax`
       return new OperatingError('overloaded', message, { retry: 'after', retryAfterMs: limits.isolatedRetryAfterMs })
     }
-    const own = new SessionUpstream(user, this.#options, this.#events)
-    this.#open.set(session, own)
+    const upstream = new SessionUpstream(user, this.#options, this.#events)
+    this.#open.set(session, upstream)
     const reopening = this.#reopenings.get(session)
-    if (reopening?.isTold === true) {
-      own.owesWord = false
-      reopening.isTold = false
+    if (reopening?.isLossReported === true) {
+      upstream.mustReportLoss = false
+      reopening.isLossReported = false
     }
-    return own
+    return upstream
   }
 
   #listed(session: SessionId): Listed | undefined {
@@ -225,7 +225,7 @@ export class SessionUpstreams {
   #listsChanged(session: SessionId, kinds: readonly ListKind[]): void {
     const { clients, server } = this.#options
     this.#options.listsChanged(kinds)
-    if (!this.#isStopping && clients.isShownOwnLists(session, server.name)) this.#lists.changed(session, kinds)
+    if (!this.#isStopping && clients.seesSessionListings(session, server.name)) this.#lists.changed(session, kinds)
   }
 
   #makeRoom(): boolean {
@@ -233,9 +233,9 @@ export class SessionUpstreams {
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (this.#leaving.size >= isolatedMax) return false
     if (this.#open.size < isolatedMax) return true
-    const unused = [...this.#open.values()].filter((own) => own.callers === 0)
+    const unused = [...this.#open.values()].filter((upstream) => upstream.callers === 0)
     // Prefer a session without subscriptions, since eviction would stop its updates.
-    const closed = unused.find((own) => this.#subscriber(own.session) === undefined) ?? unused[0]
+    const closed = unused.find((upstream) => this.#subscriber(upstream.session) === undefined) ?? unused[0]
     if (closed === undefined) return false
     this.#options.log.debug('upstream-makes-room', { isolatedMax })
     void closed.close()
@@ -243,16 +243,16 @@ export class SessionUpstreams {
     return this.#open.size < isolatedMax
   }
 
-  #onEnded(own: SessionUpstream, end: SessionUpstreamEnd): void {
-    const { session } = own
-    if (this.#open.get(session) === own) this.#open.delete(session)
-    this.#leaving.add(own)
-    void own.connection.closed.then(() => this.#leaving.delete(own))
-    if (end.isLost && !this.#isStopping && this.#options.clients.find(session) !== undefined) this.#lost(own, end)
+  #onEnded(upstream: SessionUpstream, end: SessionUpstreamEnd): void {
+    const { session } = upstream
+    if (this.#open.get(session) === upstream) this.#open.delete(session)
+    this.#leaving.add(upstream)
+    void upstream.connection.closed.then(() => this.#leaving.delete(upstream))
+    if (end.isLost && !this.#isStopping && this.#options.clients.find(session) !== undefined) this.#lost(upstream, end)
   }
 
   /** Sets the backoff after a lost connection. The next call reopens it, or a timer does if it has subscriptions. */
-  #lost({ session, isOpen, callers, owesWord }: SessionUpstream, { isForgotten, livedMs }: SessionUpstreamEnd): void {
+  #lost({ session, isOpen, callers, mustReportLoss }: SessionUpstream, { wasSessionLost, livedMs }: SessionUpstreamEnd): void {
     const { clock, limits, log, server } = this.#options
     const { restartsMax } = limits
     const reopening = this.#reopeningOf(session)
@@ -260,13 +260,13 @@ export class SessionUpstreams {
     reopening.timer?.cancel()
     reopening.timer = null
     reopening.said = undefined
-    reopening.isTold = !owesWord && (callers > 0 || !isOpen)
-    if (isOpen && livedMs >= healthyAfter(server, limits, { isForgotten })) backoff.reset()
+    reopening.isLossReported = !mustReportLoss && (callers > 0 || !isOpen)
+    if (isOpen && livedMs >= healthyAfter(server, limits, { wasSessionLost })) backoff.reset()
     const { attempt } = backoff
     const delayMs = backoff.next()
     // A working process may have been killed by one call, so the next call need not wait.
-    const isAtOnce = isOpen && (attempt === 0 || isForgotten)
-    reopening.notBefore = isAtOnce ? 0 : clock.monotonic() + delayMs
+    const isImmediate = isOpen && (attempt === 0 || wasSessionLost)
+    reopening.notBefore = isImmediate ? 0 : clock.monotonic() + delayMs
     if (this.#subscriber(session) === undefined) return
     // Only stdio gives up. Reconnecting over HTTP is cheap.
     if (server.link.kind === 'stdio' && attempt >= restartsMax) {
@@ -297,7 +297,7 @@ export class SessionUpstreams {
     if (known !== undefined) return known
     const { restartDelayMinMs: minMs, restartDelayMaxMs: maxMs } = this.#options.limits
     const backoff = new Backoff({ minMs, maxMs }, this.#options.random)
-    const reopening: Reopening = { backoff, notBefore: 0, said: undefined, timer: null, isTold: false }
+    const reopening: Reopening = { backoff, notBefore: 0, said: undefined, timer: null, isLossReported: false }
     this.#reopenings.set(session, reopening)
     return reopening
   }
@@ -331,7 +331,7 @@ type Reopening = {
   /** Null if only a call will reopen the connection. */
   timer: Timer | null
   /** Whether the client already knows of the loss, from a failed call or from an explicit error. */
-  isTold: boolean
+  isLossReported: boolean
 }
 
 function unavailable(message: string, said?: JsonText): OperatingError {

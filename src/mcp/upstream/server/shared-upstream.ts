@@ -21,9 +21,9 @@ import type { Audience, McpConnection } from '../connection/mcp-connection.ts'
 import { isUnknownTask, lostTask } from '../connection/lost-session-state.ts'
 import { listsChangedBy, type ListKind } from '../listings/listings.ts'
 import type { ServerRequests } from '../connection/server-requests.ts'
-import type { Party, UnderWay } from '../connection/requests.ts'
+import type { Party, InFlightCall } from '../connection/requests.ts'
 import { SharedLevels } from '../connection/shared-levels.ts'
-import { SharedSubscriptions, type Hearer } from '../connection/shared-subscriptions.ts'
+import { SharedSubscriptions, type Subscriber } from '../connection/shared-subscriptions.ts'
 import { SupervisedUpstream, type SupervisedOptions } from './supervised-upstream.ts'
 import type { TaskOwners } from '../connection/task-owners.ts'
 import type { UpstreamStatus } from './upstream.ts'
@@ -48,12 +48,12 @@ export class SharedUpstream implements Audience {
    * Sessions that changed their subscriptions through this node. For them, local state is authoritative, because the
    * replicated record may lag behind.
    */
-  readonly #sayers = new Set<SessionId>()
+  readonly #locallyManaged = new Set<SessionId>()
   readonly #elicitations: ElicitationOwners
   /** The URIs that the connection is subscribed to. */
   readonly #subscribed = new Set<string>()
   /** The last pending subscribe or unsubscribe request for each URI. */
-  readonly #turns = new Map<string, Promise<unknown>>()
+  readonly #pendingByUri = new Map<string, Promise<unknown>>()
   /** The log level set on the connection, or null if none was set. */
   #level: LogLevel | null = null
 
@@ -111,7 +111,7 @@ export class SharedUpstream implements Audience {
       case 'tasks/get':
       case 'tasks/result':
       case 'tasks/cancel':
-        return this.#askOfTask(call, session, { listener, cancelled })
+        return this.#callOnTask(call, session, { listener, cancelled })
       case 'tasks/list':
         return this.#listTasks(call, session, { listener, cancelled })
       default:
@@ -121,16 +121,16 @@ export class SharedUpstream implements Audience {
 
   /** Subscribes according to the session's record, unless local state is authoritative for the session. */
   adopt(session: SessionId): void {
-    if (this.#sayers.has(session)) return
+    if (this.#locallyManaged.has(session)) return
     const { server, clients } = this.#options
     for (const { server: of, uri } of clients.find(session)?.subscriptions ?? [])
-      if (of === server.name && this.#subscriptions.add(session, uri)) this.#saySubscribed(uri)
+      if (of === server.name && this.#subscriptions.add(session, uri)) this.#syncSubscribe(uri)
   }
 
   /** Drops the session's subscriptions, because it has ended or another node holds them. */
   release(session: SessionId): void {
-    this.#sayers.delete(session)
-    for (const uri of this.#subscriptions.removeSession(session)) this.#sayUnsubscribed(uri)
+    this.#locallyManaged.delete(session)
+    for (const uri of this.#subscriptions.removeSession(session)) this.#syncUnsubscribe(uri)
   }
 
   markStale(kinds: readonly ListKind[]): void {
@@ -149,16 +149,16 @@ export class SharedUpstream implements Audience {
       this.#levels.remove(session)
       this.release(session)
     }
-    this.#sayLevel()
+    this.#syncLevel()
   }
 
-  notified(connection: McpConnection, notification: ServerNotification, on: UnderWay | null): void {
+  notified(connection: McpConnection, notification: ServerNotification, on: InFlightCall | null): void {
     const { method, text } = notification
     const stale = listsChangedBy(method)
     if (stale.length > 0) return this.#supervised.markStale(stale)
     switch (method) {
       case 'notifications/cancelled':
-        return this.#options.questions.cancelled(connection.asker, notification, on)
+        return this.#options.questions.cancelled(connection.requester, notification, on)
       case 'notifications/resources/updated':
         return this.#resourceUpdated(notification)
       case 'notifications/elicitation/complete': {
@@ -182,10 +182,10 @@ export class SharedUpstream implements Audience {
     else this.#options.log.debug('upstream-notification-dropped', { method: method.slice(0, 100) })
   }
 
-  asked(connection: McpConnection, request: ServerRequest, on: UnderWay | null): void {
+  asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
     const { clients, questions } = this.#options
     const near = on?.party.origin?.session
-    const session = questions.tasks.addressee(connection.asker, request, near)
+    const session = questions.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
     if (session === undefined || client === undefined || !clients.asks(client)) {
       connection.refuse(request)
@@ -194,7 +194,7 @@ export class SharedUpstream implements Audience {
     const call = session === near ? on : null
     this.#elicitations.asked(request, session)
     questions.ask(request, {
-      asker: connection.asker,
+      requester: connection.requester,
       on,
       session,
       calls: call === null ? [] : [call],
@@ -213,30 +213,30 @@ export class SharedUpstream implements Audience {
     this.#supervised.markStale(['tools', 'resources', 'resourceTemplates', 'prompts'])
   }
 
-  deaf({ asker }: McpConnection): void {
-    this.#options.questions.lost(asker)
+  disconnected({ requester }: McpConnection): void {
+    this.#options.questions.lost(requester)
   }
 
   #resourceUpdated(notification: ServerNotification): void {
     const uri = paramOf(notification, 'uri')
     if (typeof uri !== 'string') return
-    const told = new Set<SessionId>()
-    for (const hearer of this.#subscriptions.hearersOf(uri)) {
-      const { session } = hearer
-      if (told.has(session) || !this.#isSubscribed(hearer)) continue
-      told.add(session)
+    const notified = new Set<SessionId>()
+    for (const subscriber of this.#subscriptions.subscribersOf(uri)) {
+      const { session } = subscriber
+      if (notified.has(session) || !this.#isSubscribed(subscriber)) continue
+      notified.add(session)
       this.#options.notifySession(session, notification.text)
     }
   }
 
   /** Checks local state if it is authoritative. Otherwise rechecks the record, whose changes are not all announced. */
-  #isSubscribed({ session, uri }: Hearer): boolean {
-    if (this.#sayers.has(session)) return true
+  #isSubscribed({ session, uri }: Subscriber): boolean {
+    if (this.#locallyManaged.has(session)) return true
     const { server, clients } = this.#options
     const recorded = clients.find(session)?.subscriptions ?? []
     if (recorded.some((subscription) => subscription.server === server.name && subscription.uri === uri)) return true
     this.#subscriptions.remove(session, uri)
-    if (!this.#subscriptions.isWanted(uri)) this.#sayUnsubscribed(uri)
+    if (!this.#subscriptions.isWanted(uri)) this.#syncUnsubscribe(uri)
     return false
   }
 
@@ -244,7 +244,7 @@ export class SharedUpstream implements Audience {
     const record = this.#options.clients.find(session)
     if (record === undefined) return
     this.#levels.learn(session, record.level)
-    this.#sayLevel()
+    this.#syncLevel()
   }
 
   #passesLevel({ origin }: Party, notification: ServerNotification): boolean {
@@ -260,7 +260,7 @@ export class SharedUpstream implements Audience {
   /**
    * Tasks die with a stdio process. If the session used the server before, an unknown task may have been lost that way.
    */
-  async #askOfTask(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
+  async #callOnTask(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
     const { name, link } = this.#options.server
     const mayBeLost = call.origin?.isContinued === true && link.kind === 'stdio'
     if (this.#tasks?.isForeign(jsonScalarAt(call.params, 'taskId'), session) === true)
@@ -296,17 +296,17 @@ export class SharedUpstream implements Audience {
       if (before !== null) this.#levels.set(session, before, recorded)
     }
     // Another session may already have received a result that assumed this level was set.
-    this.#sayLevel()
+    this.#syncLevel()
     return outcome
   }
 
   async #subscribe(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
     const uri = jsonScalarAt(call.params, 'uri')
     if (typeof uri !== 'string') return this.#supervised.call(call, listener, cancelled)
-    this.#listenTo(session)
+    this.#manageLocally(session)
     const isNew = !this.#subscriptions.has(session, uri)
     if (!this.#subscriptions.add(session, uri)) return { kind: 'rejected', error: this.#tooManySubscriptions() }
-    const outcome = await this.#inTurn(uri, async () => {
+    const outcome = await this.#serialized(uri, async () => {
       if (this.#subscribed.has(uri)) return done
       const said = await this.#supervised.call(call, listener, cancelled)
       if (said.kind === 'result') this.#subscribed.add(uri)
@@ -314,16 +314,16 @@ export class SharedUpstream implements Audience {
     })
     if (outcome.kind !== 'result' && isNew) this.#subscriptions.remove(session, uri)
     // The session may have ended in the meantime.
-    if (!this.#subscriptions.isWanted(uri)) this.#sayUnsubscribed(uri)
+    if (!this.#subscriptions.isWanted(uri)) this.#syncUnsubscribe(uri)
     return outcome
   }
 
   async #unsubscribe(call: Call, session: SessionId, { listener, cancelled }: Caller): Promise<Outcome> {
     const uri = jsonScalarAt(call.params, 'uri')
     if (typeof uri === 'string') {
-      this.#listenTo(session)
+      this.#manageLocally(session)
       this.#subscriptions.remove(session, uri)
-      return this.#inTurn(uri, async () => {
+      return this.#serialized(uri, async () => {
         if (this.#subscriptions.isWanted(uri)) return done
         this.#subscribed.delete(uri)
         return this.#supervised.call(call, listener, cancelled)
@@ -333,21 +333,21 @@ export class SharedUpstream implements Audience {
   }
 
   /** Serializes requests per URI. HTTP requests can be reordered, so an unsubscribe could cancel a later subscribe. */
-  async #inTurn(uri: string, sendControl: () => Promise<Outcome>): Promise<Outcome> {
-    const before = this.#turns.get(uri)
-    const turn = before === undefined ? sendControl() : before.then(sendControl, sendControl)
-    this.#turns.set(uri, turn)
+  async #serialized(uri: string, send: () => Promise<Outcome>): Promise<Outcome> {
+    const before = this.#pendingByUri.get(uri)
+    const request = before === undefined ? send() : before.then(send, send)
+    this.#pendingByUri.set(uri, request)
     try {
-      return await turn
+      return await request
     } finally {
-      if (this.#turns.get(uri) === turn) this.#turns.delete(uri)
+      if (this.#pendingByUri.get(uri) === request) this.#pendingByUri.delete(uri)
     }
   }
 
   /** Makes local state authoritative for the session, starting from the subscriptions in its record. */
-  #listenTo(session: SessionId): void {
+  #manageLocally(session: SessionId): void {
     this.adopt(session)
-    this.#sayers.add(session)
+    this.#locallyManaged.add(session)
   }
 
   #tooManySubscriptions(): OperatingError {
@@ -363,29 +363,29 @@ export class SharedUpstream implements Audience {
 
   /** Restores the log level and the subscriptions on a new connection. */
   #restore(): void {
-    this.#sayLevel()
-    for (const uri of this.#subscriptions.uris()) this.#saySubscribed(uri)
+    this.#syncLevel()
+    for (const uri of this.#subscriptions.uris()) this.#syncSubscribe(uri)
   }
 
-  #sayLevel(): void {
+  #syncLevel(): void {
     const { wanted } = this.#levels
     if (wanted === null || wanted === this.#level || this.#supervised.connection === null) return
     this.#level = wanted
-    this.#sendControl('logging/setLevel', toJsonText({ level: wanted }))
+    this.#sendDetached('logging/setLevel', toJsonText({ level: wanted }))
   }
 
-  #saySubscribed(uri: string): void {
+  #syncSubscribe(uri: string): void {
     if (this.#subscribed.has(uri) || this.#supervised.connection === null) return
     this.#subscribed.add(uri)
-    this.#sendControl('resources/subscribe', toJsonText({ uri }))
+    this.#sendDetached('resources/subscribe', toJsonText({ uri }))
   }
 
-  #sayUnsubscribed(uri: string): void {
-    if (this.#subscribed.delete(uri)) this.#sendControl('resources/unsubscribe', toJsonText({ uri }))
+  #syncUnsubscribe(uri: string): void {
+    if (this.#subscribed.delete(uri)) this.#sendDetached('resources/unsubscribe', toJsonText({ uri }))
   }
 
   /** Sends a request without waiting. A failure is only logged, since the original requester got its own response. */
-  #sendControl(method: string, params: JsonText): void {
+  #sendDetached(method: string, params: JsonText): void {
     const { connection } = this.#supervised
     connection?.ask(method, params).catch((error: unknown) => {
       this.#options.log.warn('upstream-restore-failed', { method, error })

@@ -167,18 +167,18 @@ export class SupervisedUpstream {
 
   async #run(): Promise<void> {
     while (!this.#isStopping) {
-      await this.#live()
+      await this.#runConnection()
       if (this.#isStopping) return
       const isRenewal = this.#renewal !== null
       const isFirst = this.#backoff.attempt === 0
-      const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#restMs())
+      const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#pauseMs())
       // The first renewal of a lost session is immediate. Repeated ones back off.
       if (!(isRenewal && isFirst)) await pause(delayMs, { signal: this.#stopping, clock: this.#options.clock })
     }
   }
 
   /** Runs one connection until it ends. */
-  async #live(): Promise<void> {
+  async #runConnection(): Promise<void> {
     const ended = deferred<LinkEnd>()
     const connection = this.#connect((end) => ended.resolve(end))
     this.#connection = connection
@@ -197,7 +197,7 @@ export class SupervisedUpstream {
     }
     const end = await ended.promise
     const { clock, server, limits } = this.#options
-    if (clock.monotonic() - readyAt >= healthyAfter(server, limits, { isForgotten: end.kind === 'session-lost' })) {
+    if (clock.monotonic() - readyAt >= healthyAfter(server, limits, { wasSessionLost: end.kind === 'session-lost' })) {
       this.#backoff.reset()
       this.#restarts = []
     }
@@ -207,14 +207,14 @@ export class SupervisedUpstream {
 
   #track(connection: McpConnection): ListingTracker {
     const { server, log, clock, limits } = this.#options
-    const allowance = new ListingFilter(server)
+    const filter = new ListingFilter(server)
     this.#tracker = new ListingTracker({
       server: server.name,
       log,
       clock,
       limits,
       isRemote: server.link.kind === 'http',
-      isListed: (kind, name) => allowance.isListed(kind, name),
+      isListed: (kind, name) => filter.isListed(kind, name),
       ask: (method, params) => connection.ask(method, params),
       changed: (offer) => this.#publish({ status: 'ready', reason: this.#monitor?.reason ?? '', offer }),
     })
@@ -289,21 +289,21 @@ export class SupervisedUpstream {
    * The extra delay before a restart once a stdio server exceeds `restartsMax` within the window. HTTP servers have no
    * such limit, because reconnecting is cheap.
    */
-  #restMs(): number {
+  #pauseMs(): number {
     const { server, clock, limits, log } = this.#options
     const { restartsMax, restartsWindowMs } = limits
     if (server.link.kind !== 'stdio') return 0
     const now = clock.monotonic()
     this.#restarts = this.#restarts.filter((at) => now - at < restartsWindowMs)
     const oldest = this.#restarts.length < restartsMax ? undefined : this.#restarts[0]
-    const restMs = oldest === undefined ? 0 : oldest + restartsWindowMs - now
-    this.#restarts.push(now + restMs)
+    const pauseMs = oldest === undefined ? 0 : oldest + restartsWindowMs - now
+    this.#restarts.push(now + pauseMs)
     if (oldest === undefined) return 0
     const limit = `${restartsMax} restarts within ${restartsWindowMs / 60_000} minutes`
     const reason = `${this.#status.reason}; restarts are paused after ${limit} and resume automatically`
     log.error('upstream-resting', { reason })
     this.#publish({ status: 'failed', reason, offer: null })
-    return restMs
+    return pauseMs
   }
 
   #publish(known: Omit<UpstreamStatus, 'isolation'>): void {
@@ -339,9 +339,9 @@ export class SupervisedUpstream {
 export function healthyAfter(
   { link }: Pick<ConfiguredServer, 'link'>,
   { healthyAfterMs, httpHealthyAfterMs }: UpstreamLimits,
-  { isForgotten }: { readonly isForgotten: boolean },
+  { wasSessionLost }: { readonly wasSessionLost: boolean },
 ): number {
-  return link.kind === 'http' && !isForgotten ? httpHealthyAfterMs : healthyAfterMs
+  return link.kind === 'http' && !wasSessionLost ? httpHealthyAfterMs : healthyAfterMs
 }
 
 /** The timeout of a call in ms. `tasks/result` gets the maximum, because it blocks until the task ends. */

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { asJsonText, toJsonText } from '../../../../src/std/json-text.ts'
 import { ClientTasks } from '../../../../src/mcp/upstream/connection/client-tasks.ts'
-import type { Asker } from '../../../../src/mcp/upstream/connection/server-requests.ts'
+import type { Requester } from '../../../../src/mcp/upstream/connection/server-requests.ts'
 import type { ServerRequestId, SessionId } from '../../../../src/model/ids.ts'
 
 const [a, b] = ['a' as SessionId, 'b' as SessionId]
@@ -9,7 +9,7 @@ const [a, b] = ['a' as SessionId, 'b' as SessionId]
 function make() {
   let now = 0
   const tasks = new ClientTasks({ clock: { monotonic: () => now }, max: 3, keptMs: 1000 })
-  const connect = (): Asker & { readonly told: string[] } => {
+  const connect = (): Requester & { readonly told: string[] } => {
     const told: string[] = []
     return { open: new Map(), told, answer: () => undefined, notify: (text) => void told.push(text) }
   }
@@ -18,9 +18,9 @@ function make() {
     tasks,
     connect,
     wait: (ms: number) => (now += ms),
-    begin: (asker: Asker, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): ServerRequestId => {
+    begin: (requester: Requester, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): ServerRequestId => {
       const id = `q${(questions += 1)}` as ServerRequestId
-      tasks.answered(id, { asker, session, serverToken }, toJsonText({ task: { taskId } }))
+      tasks.answered(id, { requester, session, serverToken }, toJsonText({ task: { taskId } }))
       return id
     },
     /** How many words about it reach the connection. */

@@ -10,7 +10,7 @@ subscriptions.add(b, 'x://folder/file')
 
 it('a resource that has changed is heard of by whoever is subscribed to it, or to what it is a part of', () => {
   const heard = (uri: string): string[] =>
-    subscriptions.hearersOf(uri).map(({ session, uri: of }) => `${session} ${of}`)
+    subscriptions.subscribersOf(uri).map(({ session, uri: of }) => `${session} ${of}`)
   expect(heard('x://folder/file#1')).toEqual(['b x://folder/file', 'a x://folder', 'b x://folder/'])
   expect(heard('x://folder')).toEqual(['a x://folder'])
   expect(heard('x://folders/file')).toEqual([])
@@ -18,6 +18,6 @@ it('a resource that has changed is heard of by whoever is subscribed to it, or t
 
 it('who is to hear of it is found at once, whatever a server takes for a URI', () => {
   for (let length = 16_000; length < 16_100; length += 1)
-    expect(subscriptions.hearersOf(`x://${'/'.repeat(length)}`)).toEqual([])
-  expect(subscriptions.hearersOf(`x://${'a'.repeat(16 * 1024 * 1024)}`)).toEqual([])
+    expect(subscriptions.subscribersOf(`x://${'/'.repeat(length)}`)).toEqual([])
+  expect(subscriptions.subscribersOf(`x://${'a'.repeat(16 * 1024 * 1024)}`)).toEqual([])
 })

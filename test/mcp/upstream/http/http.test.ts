@@ -210,16 +210,16 @@ describe('a Streamable HTTP server', () => {
 
   it('that says 400 of a forgotten session gets a new one; a 400 that means the request does not', async () => {
     let sessions = 0
-    let isForgotten = false
+    let wasSessionLost = false
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method, params }) => {
         if (method === 'initialize') {
-          isForgotten = false
+          wasSessionLost = false
           response.setHeader('mcp-session-id', `session-${(sessions += 1)}`)
           return answerInitialize(response, id)
         }
         if (request.method !== 'POST') return response.writeHead(405).end()
-        if (isForgotten || params?.name === 'refused')
+        if (wasSessionLost || params?.name === 'refused')
           return response.writeHead(400).end('No valid session ID provided')
         return answerResult(response, id, {})
       })
@@ -233,7 +233,7 @@ describe('a Streamable HTTP server', () => {
         'server http refused with HTTP status 400',
         1,
       ])
-      isForgotten = true
+      wasSessionLost = true
       const outcomes = await Promise.all([1, 2, 3].map(() => test.call('http', 'echo')))
       expect([...outcomes.map((outcome) => outcome.kind), sessions]).toEqual(['result', 'result', 'result', 2])
       expect(test.statuses.map((status) => status.status)).toEqual(['starting', 'ready'])

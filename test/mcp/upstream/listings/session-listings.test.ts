@@ -233,7 +233,7 @@ it("a session's lists are looked at again when its upstream was replaced while i
   lists.changed(one, ['tools'])
   await asked.promise
   test.upstream = upstreamThat(itsTools)
-  lists.lookAgain(one)
+  lists.recheck(one)
   lost.reject(new Error('its session is lost'))
   await waitFor('the change', () => test.mails.length === 1)
   lists.stop()

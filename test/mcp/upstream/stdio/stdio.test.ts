@@ -404,13 +404,13 @@ describe('a stdio server', () => {
   it('that closes its stdin is ended and started again', async () => {
     const test = await start([stdioServer('failing')], { drainMs: 50 })
     await test.ready('failing')
-    const deaf = test.call('failing', 'deaf')
+    const disconnected = test.call('failing', 'deaf')
     // The pipe breaks with the first message that meets it closed.
     await waitFor('the pipe to break', async () => {
-      await Promise.race([test.call('failing', 'silent', {}, { timeoutMs: 50 }), deaf])
+      await Promise.race([test.call('failing', 'silent', {}, { timeoutMs: 50 }), disconnected])
       return test.statuses.some((status) => status.reason === 'server failing closed its stdin')
     })
-    expect((await deaf).kind).toBe('unknown')
+    expect((await disconnected).kind).toBe('unknown')
     await waitFor('the restart', () => test.statuses.filter((status) => status.status === 'ready').length === 2)
   })
 
