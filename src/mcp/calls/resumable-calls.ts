@@ -78,7 +78,8 @@ export class ResumableCalls implements Calls, Resumable {
     this.#counters.resumed += 1
     this.#counters.eventsLost += Math.max(0, resumable.droppedSeq - ref.after)
     this.#attend(resumable)
-    if (this.#ended.delete(resumable.id)) this.#ended.set(resumable.id, { call: resumable, usedAtMs: this.#options.clock.monotonic() })
+    if (this.#ended.delete(resumable.id))
+      this.#ended.set(resumable.id, { call: resumable, usedAtMs: this.#options.clock.monotonic() })
     return resumable.attach(caller, ref.after)
   }
 

@@ -149,7 +149,8 @@ export class OutboundCalls implements Peers {
     if (limit !== null) {
       return new OperatingError('overloaded', `${doing}: ${limit} are already in flight`, { retry: 'elsewhere' })
     }
-    if (outbound?.get(id) !== undefined) return new OperatingError('internal', `${doing}: call ${id} is already in flight`)
+    if (outbound?.get(id) !== undefined)
+      return new OperatingError('internal', `${doing}: call ${id} is already in flight`)
     if (length > sender.payloadBytesMax) {
       const message = `${doing}: ${length} bytes exceed the frame limit of ${sender.payloadBytesMax}`
       return new OperatingError('too-large', message)

@@ -84,7 +84,9 @@ export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'alw
       at,
     )
     for (const collision of merged.collisions) collisions.push(collision)
-    const capabilities = sharedCapabilities(here.flatMap(({ declared }) => (declared === null ? [] : [declared.capabilities])))
+    const capabilities = sharedCapabilities(
+      here.flatMap(({ declared }) => (declared === null ? [] : [declared.capabilities])),
+    )
     return { ...merged.lists, servers: new Set(names), capabilities, naming: at.naming }
   }
   return {
@@ -201,7 +203,10 @@ function selectListings(own: readonly Replica[]): SelectedListings {
   const past = (chosen ?? own.find((replica) => replica.offer !== null))?.offer ?? null
   const declared = past === null ? null : listingContents(past)
   if (chosen === undefined || declared === null) return { source: null, declared }
-  return { source: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: declared }, declared }
+  return {
+    source: { server: chosen.server, node: chosen.node, priority: chosen.priority, contents: declared },
+    declared,
+  }
 }
 
 function serverCatalog(

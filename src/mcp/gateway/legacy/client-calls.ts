@@ -104,7 +104,11 @@ export class ClientCalls {
     })
   }
 
-  #callServer({ server, method, params, first }: ClientCall, { id, at, isKept }: CallIdentity, caller: Caller): Promise<Outcome> {
+  #callServer(
+    { server, method, params, first }: ClientCall,
+    { id, at, isKept }: CallIdentity,
+    caller: Caller,
+  ): Promise<Outcome> {
     const origin: CallOrigin = { session: at.session.id, requestId: at.id.text, isKept, isContinued: false }
     const call: Call = { id, server, method, params, timeoutMs: null, origin, context: at.context }
     const before = first()

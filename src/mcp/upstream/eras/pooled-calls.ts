@@ -95,7 +95,10 @@ export class PooledCalls {
   }
 
   /** Serializes changes, so that a closing stream's unsubscription cannot overtake its successor's subscription. */
-  #serialized(profile: Profile, change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>): Promise<Outcome> {
+  #serialized(
+    profile: Profile,
+    change: (send: (call: Call) => Promise<Outcome>) => Promise<Outcome>,
+  ): Promise<Outcome> {
     const listener = { onEvent: () => undefined, hasCaller: false }
     const run = (): Promise<Outcome> =>
       change((call) => this.#options.perform(inSession(call, profile.pool.sessions[0]), listener, new LightSignal()))

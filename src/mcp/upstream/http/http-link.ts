@@ -173,7 +173,8 @@ export class HttpLink implements Link {
           settle()
           // Reset only after a long-lived stream, because some servers always close it immediately.
           if (clock.monotonic() - openedAt >= limits.restartDelayMaxMs) this.#listenBackoff.reset()
-          this.#lastEventId = end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
+          this.#lastEventId =
+            end.kind === 'refused' || end.kind === 'too-large' ? null : (exchange.lastEventId ?? after)
           this.#listenAgain(end, { retryMs: exchange.retryMs, wasResumed: after !== null })
         },
       },

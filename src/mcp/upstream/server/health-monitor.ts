@@ -80,7 +80,8 @@ export class HealthMonitor {
     if (!failure.isSilent) return
     // Closing takes one more failed check, which also gives the cluster time to learn that the replica is unhealthy.
     if (this.#blockingCalls === null) this.#blockingCalls = [...connection.callsInFlight(), ...(otherCalls ?? [])]
-    else if (this.#blockingCalls.every(({ isOver }) => isOver)) void connection.close('stopped responding to health checks')
+    else if (this.#blockingCalls.every(({ isOver }) => isOver))
+      void connection.close('stopped responding to health checks')
   }
 
   #report(reason: string): void {

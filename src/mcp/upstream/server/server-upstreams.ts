@@ -218,4 +218,8 @@ export class ServerUpstreams {
 }
 
 /** Methods that create state which lasts until the session ends. For an ended session, that state would leak. */
-const sessionStateMethods: ReadonlySet<string> = new Set(['logging/setLevel', 'resources/subscribe', 'resources/unsubscribe'])
+const sessionStateMethods: ReadonlySet<string> = new Set([
+  'logging/setLevel',
+  'resources/subscribe',
+  'resources/unsubscribe',
+])

@@ -167,7 +167,9 @@ export class SessionUpstreams {
     { deadline, party, cancelled }: { deadline: number; party: Party; cancelled: Signal },
   ): Promise<ConnectionOutcome> {
     const { clock, server } = this.#options
-    const opened = upstream.isOpen ? null : await within(upstream.opened, { clock, ms: deadline - clock.monotonic(), cancelled })
+    const opened = upstream.isOpen
+      ? null
+      : await within(upstream.opened, { clock, ms: deadline - clock.monotonic(), cancelled })
     if (cancelled.aborted) return { kind: 'cancelled' }
     if (opened === 'late') return notSent(server.name, 'timed out opening a per-session connection')
     if (opened !== null) {
@@ -252,7 +254,10 @@ export class SessionUpstreams {
   }
 
   /** Sets the backoff after a lost connection. The next call reopens it, or a timer does if it has subscriptions. */
-  #lost({ session, isOpen, callers, mustReportLoss }: SessionUpstream, { wasSessionLost, livedMs }: SessionUpstreamEnd): void {
+  #lost(
+    { session, isOpen, callers, mustReportLoss }: SessionUpstream,
+    { wasSessionLost, livedMs }: SessionUpstreamEnd,
+  ): void {
     const { clock, limits, log, server } = this.#options
     const { restartsMax } = limits
     const reopening = this.#reopeningOf(session)

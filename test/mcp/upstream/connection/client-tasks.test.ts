@@ -18,7 +18,12 @@ function make() {
     tasks,
     connect,
     wait: (ms: number) => (now += ms),
-    begin: (requester: Requester, session: SessionId, taskId: unknown, serverToken = asJsonText('1')): ServerRequestId => {
+    begin: (
+      requester: Requester,
+      session: SessionId,
+      taskId: unknown,
+      serverToken = asJsonText('1'),
+    ): ServerRequestId => {
       const id = `q${(questions += 1)}` as ServerRequestId
       tasks.answered(id, { requester, session, serverToken }, toJsonText({ task: { taskId } }))
       return id

@@ -70,13 +70,13 @@ describe('the link to a Streamable HTTP server', () => {
         if (method === 'GET') {
           listening.add(session)
           sendEvent(response)
-        } else if (method === 'tools/call') answerResult(response, id, { isDelivering: listening.has(session) })
+        } else if (method === 'tools/call') answerResult(response, id, { isListening: listening.has(session) })
         else return false
         return true
       },
     })
     const outcome = await test.call('http', 'x', {}, { session: addSession(test, 'one') })
-    expect(outcome).toEqual({ kind: 'result', result: '{"isHeard":true}' })
+    expect(outcome).toEqual({ kind: 'result', result: '{"isListening":true}' })
   })
 
   it('keeps the session of a server that has no GET stream and says so with 404', async () => {

@@ -199,7 +199,9 @@ async function serveRaw(
       if (message.method === 'initialize') sendEvent(stream, { id: message.id, result })
     })
   })
-  const test = use(openLink(url, { transport: 'sse', limits: { lingerMs: 20, cancelDelayMs: 100, notifyTimeoutMs: 50 } }))
+  const test = use(
+    openLink(url, { transport: 'sse', limits: { lingerMs: 20, cancelDelayMs: 100, notifyTimeoutMs: 50 } }),
+  )
   return { url, heard, test, stream: () => stream as unknown as ServerResponse }
 }
 
