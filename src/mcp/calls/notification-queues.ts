@@ -54,7 +54,7 @@ export class NotificationQueues {
   /** The returned function does nothing if the reader was already displaced or closed. */
   open(opening: QueueOpening, reader: QueueReader): CloseQueue {
     const queue = this.#queueOf(opening.session)
-    if (queue.reader !== null && opening.isAgain) {
+    if (queue.reader !== null && opening.isReconnect) {
       reader.displaced()
       return () => undefined
     }
@@ -99,7 +99,7 @@ export class NotificationQueues {
   }
 
   /** Returns the starting `seq` and drops what the client acknowledges. A reconnect says nothing about the client. */
-  #startOf(queue: Queue, { position, isFresh, isAgain }: QueueOpening): number {
+  #startOf(queue: Queue, { position, isFresh, isReconnect }: QueueOpening): number {
     if (position === null) {
       if (isFresh) queue.freshSeq = queue.readSeq
       return queue.freshSeq
@@ -108,7 +108,7 @@ export class NotificationQueues {
     if (position.epoch !== this.#options.epoch) return oldest - 1
     const from = Math.min(position.seq, queue.lastSeq)
     queue.readSeq = Math.max(queue.readSeq, from)
-    if (!isAgain) this.#dropUpTo(queue, from)
+    if (!isReconnect) this.#dropUpTo(queue, from)
     return from
   }
 
@@ -198,7 +198,7 @@ export type QueueOpening = {
    */
   readonly isFresh: boolean
   /** Whether an existing reader reconnects after a link failure. It is displaced if another one has opened since. */
-  readonly isAgain: boolean
+  readonly isReconnect: boolean
 }
 
 /** `arrived` is the `seq` of the last message that reached the reader, if that may differ from the last one sent. */

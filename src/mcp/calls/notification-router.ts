@@ -93,8 +93,8 @@ export class NotificationRouter implements NotificationSource {
     for (const node of links.nodes()) this.#openAt(node, reading, false)
   }
 
-  #openAt(node: NodeId, reading: Reading, isAgain: boolean): void {
-    this.#options.links.open(node, reading.number, openingOf(node, reading, isAgain))
+  #openAt(node: NodeId, reading: Reading, isReconnect: boolean): void {
+    this.#options.links.open(node, reading.number, openingOf(node, reading, isReconnect))
     reading.opened.add(node)
   }
 
@@ -145,8 +145,8 @@ type Reading = {
 function openingOf(
   node: NodeId,
   { session, positions, hasPositions, opened }: Reading,
-  isAgain: boolean,
+  isReconnect: boolean,
 ): QueueOpening {
   const isFresh = !hasPositions && !opened.has(node)
-  return { session, position: positions.get(node) ?? null, isFresh, isAgain }
+  return { session, position: positions.get(node) ?? null, isFresh, isReconnect }
 }

@@ -32,12 +32,11 @@ import { InboundCalls } from './inbound-calls.ts'
 import type { ServeCalls } from './inbound-calls.ts'
 
 /**
- * The lane `calls`, put together: calls that peers perform for this node, calls that it performs for them, what clients say
- * that is no request, messages for streams of other nodes, and the mail of all nodes. Reads what comes and hands it to the
- * one whom it concerns.
+ * Assembles the `calls` lane: outbound and inbound calls, control messages, handoffs, notification queues and RPCs.
+ * Decodes each incoming frame and passes it to the component that handles it.
  */
 export class CallsLane {
-  /** Of sessions whose stream is on this node. */
+  /** Serves the sessions whose stream is on this node. */
   readonly notifications: NotificationRouter
   readonly rpc: PeerRpc
   readonly #options: CallsLaneOptions
@@ -91,14 +90,14 @@ export class CallsLane {
     return { ...this.#counters, eventsDropped, ...notification, peersBehind: peersBehind + notification.peersBehind }
   }
 
-  /** `generation`: of the peer's process. */
+  /** `generation` is that of the peer's process. */
   peerOpened(peer: NodeId, generation: number): void {
     this.#outbound.peerOpened(peer)
     this.#linkWaits.opened(peer)
     this.#peerNotifications.peerOpened(peer, generation)
   }
 
-  /** The lane to the peer is gone, and with it every question in either direction. */
+  /** The lane has closed, which ends every pending exchange with the peer in both directions. */
   peerClosed(peer: NodeId): void {
     this.#sender.closed(peer)
     this.#outbound.peerClosed(peer)
@@ -108,19 +107,19 @@ export class CallsLane {
     this.rpc.peerClosed(peer)
   }
 
-  /** Nobody waits for a link that may come back any more. */
+  /** Ends all waits for links. */
   stop(): void {
     this.#outbound.stop()
     this.#linkWaits.stop()
     this.rpc.stop()
   }
 
-  /** Ends what this node performs for its peers: they are told that the outcome is unknown. */
+  /** Ends the calls that this node executes for peers with an unknown outcome. */
   abandonServed(why: OperatingError): void {
     this.#inbound.abandon(why)
   }
 
-  /** A frame of the lane has come from the peer. */
+  /** Handles one frame from the peer. */
   receive(peer: NodeId, type: number, payload: Uint8Array): void {
     if (isControlFrame(type)) {
       const message = decodeControlMessage(type, payload)
@@ -165,7 +164,7 @@ export class CallsLane {
       case 'call-end':
         return this.#count(this.#outbound.receive(peer, message))
       case 'call-behind':
-        // Who does not wait any more does not come back either.
+        // The caller is gone and will not resume, so let the peer release the call.
         if (!this.#outbound.receive(peer, message))
           this.#sender.send(peer, encodeCallMessage({ kind: 'call-leave', id: message.id }))
         return
@@ -186,7 +185,7 @@ export class CallsLane {
 }
 
 export type CallsLaneOptions = CallLimits & {
-  /** This one. */
+  /** This node's id. */
   readonly node: NodeId
   readonly transport: Pick<Transport, 'send' | 'isOpen'>
   /** Whether the peer understands RPC frames. Default: every peer does. */
@@ -196,20 +195,20 @@ export type CallsLaneOptions = CallLimits & {
   /** The longest such wait. Default: 1 s. */
   readonly rpcLinkWaitMs?: number
   readonly serve: ServeCalls
-  /** Of this node. */
+  /** This node's queues. */
   readonly notificationQueues: Pick<NotificationQueues, 'open'>
-  /** What clients of other nodes say to this one. */
+  /** Receives the control messages that peers send to this node. */
   readonly control: ControlSink
   readonly log: Log
   readonly clock: Clock
-  /** Of the lane `calls`: wire/limits. */
+  /** The limits of the `calls` lane, from `net/wire/limits.ts`. */
   readonly limits: LaneLimits
   /**
-   * What may wait for one peer besides the socket's own buffer. A result beyond it becomes `unknown`; what comes again later
-   * stops at half of it.
+   * Maximum bytes queued for one peer beyond the socket's buffer. A result that does not fit becomes `unknown`. Frames
+   * that can be requested again may use only half of it.
    */
   readonly outboxBytesMax: number
-  /** So long the link to a node is waited for that has or had a call which can be resumed. */
+  /** How long a resumable call waits for the link to its executing node. */
   readonly linkWaitMs: (node: NodeId) => number
 }
 
@@ -221,17 +220,17 @@ export const callsLaneDefaults = {
   outboxBytesMax: 64 * MiB,
 } as const
 
-/** Monotone. */
+/** Counters since the node started. */
 export type CallsLaneCounters = {
-  /** Frames of calls that nobody waits for, as after a cancellation. */
+  /** Frames for calls that nobody waits for, such as after a cancellation. */
   readonly framesIgnored: number
   readonly framesMalformed: number
-  /** Events too large for a frame, or of calls that can not be resumed. */
+  /** Events that were too large for a frame, or found no room and could not be resumed. */
   readonly eventsDropped: number
-  /** Mail too large for a frame. */
+  /** Notifications that were too large for a frame. */
   readonly notificationsDropped: number
-  /** Too large, too many, or for a node whose process was not there again in time. */
+  /** Control messages that were too large, found no room, or whose peer did not reconnect in time. */
   readonly controlMessagesDropped: number
-  /** Times that a peer was told to come again, because it took events or mail too slowly. */
+  /** How often a peer had to resume because it consumed events or notifications too slowly. */
   readonly peersBehind: number
 }

@@ -20,7 +20,7 @@ export type QueueMessage =
       readonly session: SessionId
       readonly position: QueuePosition | null
       readonly isFresh: boolean
-      readonly isAgain: boolean
+      readonly isReconnect: boolean
     }
   /** The response to `mail-open`. It gives the starting position and precedes all notifications. */
   | { readonly kind: 'mail-opened'; readonly reading: number; readonly position: QueuePosition }
@@ -52,8 +52,8 @@ export function decodeQueueMessage(type: number, payload: Uint8Array): QueueMess
 function fieldsOf(message: QueueMessage): readonly PackedValue[] {
   switch (message.kind) {
     case 'mail-open': {
-      const { session, position, isFresh, isAgain } = message
-      return [session, isFresh, isAgain, position?.epoch ?? null, position?.seq ?? null]
+      const { session, position, isFresh, isReconnect } = message
+      return [session, isFresh, isReconnect, position?.epoch ?? null, position?.seq ?? null]
     }
     case 'mail-opened':
       return [message.position.epoch, message.position.seq]
@@ -75,7 +75,7 @@ function messageOf(type: number, reading: number, fields: readonly unknown[]): Q
     case frameTypes['mail-open']: {
       if (typeof a !== 'string' || !isSessionId(a)) return null
       if (typeof b !== 'boolean' || typeof c !== 'boolean') return null
-      const opening = { kind: 'mail-open' as const, reading, session: a, isFresh: b, isAgain: c }
+      const opening = { kind: 'mail-open' as const, reading, session: a, isFresh: b, isReconnect: c }
       if (d === null) return { ...opening, position: null }
       return isIndex(d) && isIndex(e) ? { ...opening, position: { epoch: d, seq: e } } : null
     }

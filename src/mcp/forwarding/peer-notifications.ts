@@ -15,15 +15,15 @@ import type { EncodedFrame, LaneSender } from '../../net/peers/lane-sender.ts'
 import { PendingControlMessages } from './pending-control-messages.ts'
 
 /**
- * Mail and clients' words between nodes: opens the boxes of this node to peers, and theirs to this node's mailroom. A peer
- * that does not take mail as fast as it comes is told once that it is behind, and opens the box again where it stands. What
- * a client says for a node to which there is no link waits for the next one.
+ * Carries notifications and control messages between nodes. Peers read this node's queues, and this node's router reads
+ * theirs. A peer that reads too slowly is told once that it is behind and reopens the queue at its position. Control
+ * messages for a disconnected peer wait for its next link.
  */
 export class PeerNotifications implements QueueLinks, ControlLinks {
   readonly #options: PeerNotificationsOptions
-  /** With the generation of the process that the link leads to. */
+  /** The connected peers and their generations. */
   readonly #peers = new Map<NodeId, number>()
-  /** How to close the boxes that peers read, by the peer's number of its reading; as many as there are sessions. */
+  /** The close functions of the queues that peers are reading, by peer and reader number. At most one per session. */
   readonly #opened = new Map<NodeId, Map<number, CloseQueue>>()
   readonly #waiting: PendingControlMessages
   readonly #dropped: LogThrottle
@@ -86,7 +86,7 @@ export class PeerNotifications implements QueueLinks, ControlLinks {
     const notifications = this.#options.notifications()
     switch (message.kind) {
       case 'mail-open':
-        return this.#openBox(peer, message.reading, message)
+        return this.#openQueue(peer, message.reading, message)
       case 'mail-close':
         this.#opened.get(peer)?.get(message.reading)?.(message.arrived ?? undefined)
         this.#opened.get(peer)?.delete(message.reading)
@@ -111,12 +111,12 @@ export class PeerNotifications implements QueueLinks, ControlLinks {
 
   #drop(node: NodeId, { payload }: EncodedFrame): void {
     this.#counters.controlMessagesDropped += 1
-    // Clients choose to which node they answer, and how often.
+    // Rate-limit the warning, because clients control the target node and the frequency.
     const count = this.#dropped.count()
     if (count !== null) this.#options.log.warn('client-word-dropped', { peer: node, bytes: payload.length, count })
   }
 
-  #openBox(peer: NodeId, reading: number, opening: QueueOpening): void {
+  #openQueue(peer: NodeId, reading: number, opening: QueueOpening): void {
     const opened = this.#opened.get(peer) ?? new Map<number, CloseQueue>()
     this.#opened.set(peer, opened)
     opened.get(reading)?.()
@@ -162,17 +162,17 @@ export class PeerNotifications implements QueueLinks, ControlLinks {
 
 export type PeerNotificationsOptions = {
   readonly sender: LaneSender
-  /** Of this node. */
+  /** This node's queues. */
   readonly notificationQueues: Pick<NotificationQueues, 'open'>
-  /** What clients of other nodes say to this one. */
+  /** Receives the control messages that peers send to this node. */
   readonly control: ControlSink
-  /** Known once there is a link at all: the mailroom reads over this. */
+  /** A getter, because the router is constructed with this object. It is available before any link opens. */
   notifications(): Pick<NotificationRouter, 'linked' | 'opened' | 'onNotification' | 'behind' | 'displaced'>
   readonly log: Log
   readonly clock: Pick<Clock, 'monotonic'>
 }
 
-/** Mail too large for a frame, words that could not be sent. */
+/** See `CallsLaneCounters`. */
 export type PeerNotificationsCounters = {
   controlMessagesDropped: number
   notificationsDropped: number

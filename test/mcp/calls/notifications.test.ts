@@ -27,7 +27,7 @@ function queues(limits: Partial<QueueLimits> = {}, epoch = 7) {
       displaced: 0,
       close: (() => undefined) as CloseQueue,
     }
-    const box = { session, position: null, isFresh: true, isAgain: false, ...given }
+    const box = { session, position: null, isFresh: true, isReconnect: false, ...given }
     reading.close = mailboxes.open(box, {
       at: (position) => (reading.at = position),
       onNotification: (each) => reading.heard.length < takes && reading.heard.push(each) > 0,
@@ -102,7 +102,7 @@ describe('a box', () => {
     const { put, open, at } = queues()
     const first = open()
     const second = open()
-    const again = open({ ...at(0), isAgain: true })
+    const again = open({ ...at(0), isReconnect: true })
     put('1')
     expect([first, second, again].map((each) => each.now().displaced)).toEqual([1, 0, 1])
     expect([first, second, again].map((each) => each.texts())).toEqual([[], ['1'], []])
@@ -116,7 +116,7 @@ describe('a box', () => {
     const slow = open({}, 2)
     put('1', '2', '3', '4')
     expect(slow.texts()).toEqual(['1', '2'])
-    expect(open({ ...at(2), isAgain: true }).texts()).toEqual(['3', '4'])
+    expect(open({ ...at(2), isReconnect: true }).texts()).toEqual(['3', '4'])
   })
 
   it('that was empty and is there again does not use a position twice', () => {

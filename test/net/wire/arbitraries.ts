@@ -279,7 +279,7 @@ export const mailMessage: fc.Arbitrary<QueueMessage> = fc.oneof(
     session: sessionId,
     position: fc.option(position, { nil: null }),
     isFresh: fc.boolean(),
-    isAgain: fc.boolean(),
+    isReconnect: fc.boolean(),
   }),
   fc.record({ kind: fc.constant('mail-opened' as const), reading, position }),
   fc.record({
