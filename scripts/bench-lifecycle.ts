@@ -9,7 +9,7 @@ import { waitFor } from '../test/wait.ts'
 import { startLocalCluster, type LocalCluster } from './lib/local-cluster.ts'
 import { builtCli } from './lib/node-process.ts'
 import { cpuMs, residentBytes } from './lib/processes.ts'
-import { releasedBuild, releasedCommit } from './lib/released-build.ts'
+import { lastRelease, releasedBuild } from './lib/released-build.ts'
 import { median, printTable } from './lib/table.ts'
 
 const { values } = parseArgs({
@@ -106,7 +106,7 @@ try {
   printTable(
     [
       `${nodes} nodes, ${rounds} restarts`,
-      values.baseline === undefined ? releasedCommit : 'baseline',
+      values.baseline === undefined ? lastRelease.commit : 'baseline',
       'this build',
       'ratio',
     ],

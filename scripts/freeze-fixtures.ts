@@ -1,73 +1,95 @@
 /**
- * Writes test/fixtures/releases/COMMIT/ with the released build: a data directory, a backup, and command logs with their
- * results, digests and snapshots. Run it once per release. Existing fixtures are never overwritten.
+ * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, and what the API
+ * reported about them. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdir, readFile, readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { putUntilDone } from '../test/e2e/http-json.ts'
-import { connectClient, fixture } from '../test/e2e/mcp-client.ts'
+import { frozenApi, frozenCliEnv, frozenConfig, startWebhook } from '../test/fixtures/releases/frozen-node.ts'
 import { waitFor } from '../test/wait.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
 import { repositoryRoot } from './lib/node-process.ts'
-import { releasedBuild, releasedCommit } from './lib/released-build.ts'
+import { lastRelease, releasedBuild } from './lib/released-build.ts'
 
-/** Runs inside the released checkout, on its state machine and its command generator. */
-const recordLogs = `
-import fc from 'fast-check'
-import { anyLog } from './test/state/arbitrary.ts'
-import { decodeCommand, encodeCommand } from './src/state/command-codec.ts'
-import { encodeSnapshot } from './src/state/snapshot.ts'
-import { ClusterState } from './src/state/state.ts'
-const samples = fc.sample(anyLog(), { seed: 1, numRuns: 60 })
-const logs = Array.from({ length: 6 }, (_, at) => samples.slice(at * 10, at * 10 + 10).flat().filter(({ envelope }) => envelope))
-console.log(JSON.stringify(logs.map((log) => {
-  const state = new ClusterState()
-  while (state.appliedIndex < 4096) state.apply({ index: state.appliedIndex + 1, time: 0, command: null })
-  return log.map(({ envelope, laterMs }, at) => {
-    const bytes = Buffer.from(encodeCommand(envelope))
-    const entry = { index: state.appliedIndex + 1, time: state.logTime + laterMs }
-    const result = state.apply({ ...entry, command: decodeCommand(bytes) })
-    const snapshot = at % 10 === 9 ? Buffer.concat([...encodeSnapshot(state.capture())]).toString('hex') : null
-    return { ...entry, command: bytes.toString('hex'), result, digest: state.digest(), snapshot }
-  })
-})))`
+/** An MCP server without a file, so that the fixtures hold no path. Its one tool returns a different text each time. */
+const notesServer = `require('readline').createInterface(process.stdin).on('line', (line) => {
+  const { id, method, params } = JSON.parse(line)
+  const results = {
+    initialize: () => ({ protocolVersion: '2025-06-18', capabilities: { tools: {} }, serverInfo: { name: 'notes', version: '1' } }),
+    ping: () => ({}),
+    'tools/list': () => ({ tools: [{ name: 'make', inputSchema: { type: 'object' } }] }),
+    'tools/call': () => ({ content: [{ type: 'text', text: (process.env.NOTE + ' ' + Math.random() + ' ').repeat(params.arguments.times) }] }),
+  }
+  const answer = results[method] ? { result: results[method]() } : { error: { code: -32601, message: 'Method not found' } }
+  if (id !== undefined) console.log(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
+})`
 
-const { dir, cli } = await releasedBuild()
-const target = path.join(repositoryRoot, 'test/fixtures/releases', releasedCommit)
-const freeze = (name: string, json: string | Buffer): Promise<void> =>
-  writeFile(path.join(target, `${name}.json.gz`), gzipSync(json), { flag: 'wx' })
-await mkdir(target, { recursive: true })
-await freeze(
-  'logs',
-  execFileSync(process.execPath, ['--import', 'tsx', '--input-type=module'], {
-    cwd: dir,
-    input: recordLogs,
-    maxBuffer: 2 ** 26,
-  }),
-)
+const workflow = {
+  name: 'report',
+  steps: {
+    make: { tool: 'notes__make', arguments: { times: 5000 } },
+    review: { approval: { message: 'Publish?' }, dependsOn: ['make'] },
+  },
+  outputs: { start: '${{ steps.make.output.substring(0, 12) }}' },
+}
 
-const servers = { echo: { command: process.execPath, args: [fixture('echo')] } }
-const cluster = await startLocalCluster({ nodes: 1, cli, servers, config: { consensus: { snapshotEntries: 100 } } })
+const { cli } = await releasedBuild()
+const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.commit)
+await mkdir(target)
+const webhook = await startWebhook(503)
+const cluster = await startLocalCluster({ nodes: 1, cli, config: frozenConfig(webhook.url) })
 try {
   const node = cluster.node('n1')
-  const quorate = (...args: string[]): Buffer => execFileSync(process.execPath, [cli, ...args, '--url', node.url])
-  await (await connectClient(node.mcpUrl)).close()
-  quorate('token', 'create')
-  for (let n = 0; n < 130; n += 1) await putUntilDone(`${node.url}/v1/kv/key/${n}`, { n, text: 'größe 😀' })
-  quorate('kv', 'delete', 'key/0')
+  const api = frozenApi(node)
+  const quorate = (...args: string[]): Buffer =>
+    execFileSync(process.execPath, [cli, ...args, '--url', node.url], { env: frozenCliEnv })
+  const runUntil = (id: string, status: string) =>
+    waitFor(status, async () => (await api(`GET /runs/${id}`)).status === status)
+  const answers = async (routes: string[]): Promise<Record<string, unknown>> =>
+    Object.fromEntries(await Promise.all(routes.map(async (route) => [route, await api(`GET ${route}`)])))
+  const startedAt = Date.now()
+
+  await api('POST /servers', { name: 'notes', command: 'node', args: ['-e', notesServer], env: { NOTE: 'sealed-value' } })
+  await api('POST /servers', { name: 'broken', command: 'node', args: ['-e', 'process.exit(1)'] })
+  const { key } = await api('POST /keys', { name: 'reader', roles: ['viewer'] })
+  await waitFor('the tool', async () => (await api('GET /tools')).tools.length > 0)
+  await api('PUT /workflows/report', workflow)
+  const [finishedRun, waitingRun] = [await api('POST /workflows/report/runs', {}), await api('POST /workflows/report/runs', {})].map(({ id }) => id)
+  await runUntil(waitingRun, 'waiting')
+  // The snapshot holds the state up to here, and the log holds the rest.
+  for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
+  await runUntil(finishedRun, 'waiting')
+  await api(`POST /runs/${finishedRun}/approve`, { step: 'review' })
+  await runUntil(finishedRun, 'succeeded')
+  const request = { arguments: { times: 5000 }, idempotencyKey: 'frozen' }
+  const keyedCall = { request, answer: await api('POST /tools/notes__make/call', request) }
+  const secret = await readFile(path.join(cluster.dir, 'secret'), 'utf8')
   quorate('snapshot', 'save', path.join(target, 'backup.snap'))
-  const listing: unknown = await (await fetch(`${node.url}/v1/kv?prefix=key/&limit=1000`)).json()
+  quorate('secret', 'rotate', path.join(cluster.dir, 'rotated-secret'))
+  await api('POST /tokens', {})
+  const notification = await waitFor('an alert', () => webhook.bodies[0] ?? false, 60_000)
+
+  const historyRoute = `/history?metric=throughput&from=${startedAt}&to=${Date.now()}&stepMs=2000`
+  await new Promise((resolve) => setTimeout(resolve, 5000))
+  const runs = [finishedRun, waitingRun].map((id) => `/runs/${id}/steps/make`)
+  const state = await answers(['/keys', '/tokens', '/workflows/report', `/runs/${finishedRun}`, ...runs])
+  state['/kv?prefix=key/'] = { entries: (await api('GET /kv?prefix=key/')).entries }
+  state['/servers/notes'] = { definition: (await api('GET /servers/notes')).definition }
+  const files = await answers([historyRoute, `/audit?to=${Date.now()}&limit=1000`])
+  const { outputs } = await api(`GET /runs/${finishedRun}`)
   await node.kill('SIGTERM')
-  const files: Record<string, string> = {}
+
+  const stored: Record<string, string> = {}
   for (const entry of await readdir(node.dataDir, { recursive: true, withFileTypes: true })) {
     const file = path.join(entry.parentPath, entry.name)
-    if (entry.isFile() && !entry.name.startsWith('LOG'))
-      files[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
+    if (entry.isFile() && !entry.name.startsWith('LOG')) stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
   }
-  await freeze('data-directory', JSON.stringify({ files, listing }))
+  const reported = { time: Date.now(), secret, key, state, local: files, keyedCall, waitingRun, outputs, notification }
+  await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, ...reported })))
+  console.log(Object.keys(stored).join('\n'))
 } finally {
+  webhook.close()
   await cluster.stop()
 }

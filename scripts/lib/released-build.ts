@@ -1,4 +1,4 @@
-/** A built checkout of the last release, for upgrade tests and comparisons. */
+/** Built checkouts of the releases, for upgrade tests and comparisons. */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
@@ -7,28 +7,32 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { repositoryRoot } from './node-process.ts'
 
-export const releasedCommit = '04d2e67'
+/** Oldest first. */
+export const releases = [
+  { commit: '04d2e67', version: '0.1.0', featureLevel: 1 },
+  { commit: '312fc2c', version: '0.2.0', featureLevel: 2 },
+] as const
+
+export const [firstRelease, lastRelease] = releases
 
 /**
- * Builds the release from git with its own lock file, and keeps the result in node_modules/.cache.
- * `RELEASED_BUILD_DIR` names an existing built checkout instead.
+ * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in `RELEASED_BUILDS_DIR`
+ * if that is set. A folder there that is named like the commit is used as it is.
  */
-export async function releasedBuild(): Promise<{ dir: string; cli: string }> {
-  const given = process.env['RELEASED_BUILD_DIR']
-  const dir = path.resolve(given ?? path.join(repositoryRoot, 'node_modules/.cache', `quorate-${releasedCommit}`))
+export async function releasedBuild({ commit }: { commit: string } = lastRelease): Promise<{ dir: string; cli: string }> {
+  const cache = process.env['RELEASED_BUILDS_DIR'] ?? path.join(repositoryRoot, 'node_modules/.cache/quorate-releases')
+  const dir = path.resolve(cache, commit)
   const cli = path.join(dir, 'dist/cli/main.js')
   if (existsSync(cli)) return { dir, cli }
-  if (given !== undefined)
-    throw new Error(`RELEASED_BUILD_DIR: ${cli} not found; run "npm ci && npm run build" in ${dir}`)
   await mkdir(path.dirname(dir), { recursive: true })
   // The build treats every path below node_modules as a dependency, so it runs elsewhere.
   const cwd = await mkdtemp(path.join(tmpdir(), 'quorate-release-'))
   const staged = `${dir}.${process.pid}`
   try {
-    await run('git', ['archive', '--output', path.join(cwd, 'source.tar'), releasedCommit], {
+    await run('git', ['archive', '--output', path.join(cwd, 'source.tar'), commit], {
       cwd: repositoryRoot,
     }).catch((cause: unknown) => {
-      throw new Error(`cannot export commit ${releasedCommit}; run "git fetch --unshallow" or set RELEASED_BUILD_DIR`, {
+      throw new Error(`cannot export commit ${commit}; run "git fetch --unshallow" or set RELEASED_BUILDS_DIR`, {
         cause,
       })
     })

@@ -140,7 +140,7 @@ describe('a snapshot of the state', () => {
   it('of a later format is refused, and says so', () => {
     const bytes = bytesOf(new ClusterState().capture())
     expect(bytes[6]).toBe(5)
-    bytes[6] = 7
-    expect(decodeSnapshot(bytes)).toEqual({ malformed: expect.stringContaining('needs feature level 3') })
+    bytes[6] = 8
+    expect(decodeSnapshot(bytes)).toEqual({ malformed: expect.stringContaining('needs feature level 4') })
   })
 })

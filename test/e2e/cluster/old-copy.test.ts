@@ -2,7 +2,7 @@ import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { firstRelease, releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, putUntilDone } from '../http-json.ts'
 
@@ -62,7 +62,7 @@ it('quarantines an old copy after a leader change, but not a node that crashed',
 })
 
 it('quarantines an old copy beside a released node', { tags: ['soak'] }, async () => {
-  const cluster = await startCluster((await releasedBuild()).cli)
+  const cluster = await startCluster((await releasedBuild(firstRelease)).cli)
   const [n1, n2, released] = cluster.nodes
   await Promise.all([n1.restart(builtCli), n2.restart(builtCli)])
   await expectQuarantineOfOldCopy(cluster, n1)

@@ -1,49 +1,37 @@
+import { randomUUID } from 'node:crypto'
 import { execFile } from 'node:child_process'
 import { cp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { request as httpRequest } from 'node:http'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import type { LocalCluster, LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild, releases } from '../../../scripts/lib/released-build.ts'
 import { checkInterval } from '../../../src/state/machine/checks.ts'
 import { waitFor } from '../../wait.ts'
 import { getJson, request } from '../http-json.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
 import { WriteLoad } from '../write-load.ts'
+import { api, hostsOf } from '../server-api.ts'
+import { supportedFeatureLevel } from '../../../src/model/feature-level.ts'
 
-// A cluster started by the last release is upgraded node by node while clients write keys and call a tool.
+// A cluster started by each release is upgraded node by node while clients write keys and call a tool.
 let cluster: LocalCluster
 let releasedCli: string
 const deadlineMs = 120_000
-
-beforeAll(async () => {
-  releasedCli = (await releasedBuild()).cli
-  cluster = await startLocalCluster({
-    nodes: 3,
-    joiners: 1,
-    cli: releasedCli,
-    // n3 runs no replica, so its calls cross between the two builds.
-    servers: { echo: { command: process.execPath, args: [fixture('echo')], placement: { where: { echo: 'yes' } } } },
-    labels: { n1: { echo: 'yes' }, n2: { echo: 'yes' } },
-    config: { node: { drainTimeoutMs: 3000 }, consensus: { snapshotEntries: 500 } },
-  })
-}, 600_000)
-
-afterAll(() => cluster.stop())
 
 const logOf = (node: LocalNode) => readFile(node.logFile, 'utf8')
 const statusAt = (node: LocalNode) => getJson(`${node.url}/v1/upgrade`)
 const quorate = (node: LocalNode, ...args: string[]) =>
   promisify(execFile)(process.execPath, [builtCli, ...args, '--url', node.url])
 
-async function hold(node: LocalNode) {
+async function hold(node: LocalNode, featureLevelMax: number) {
   const file = path.join(node.dataDir, '../cluster.yaml')
   const config = JSON.parse(await readFile(file, 'utf8')) as { cluster: object }
-  await writeFile(file, JSON.stringify({ ...config, cluster: { ...config.cluster, featureLevelMax: 1 } }))
+  await writeFile(file, JSON.stringify({ ...config, cluster: { ...config.cluster, featureLevelMax } }))
 }
 
 async function revisionsAt(node: LocalNode) {
@@ -94,6 +82,44 @@ async function startCalls() {
   return { calls, ended: loop() }
 }
 
+async function prepareLevel2(node: LocalNode) {
+  const definition = { name: 'relay', steps: { say: { tool: 'extra__echo', arguments: { text: '${{ inputs.text }}' } } } }
+  expect((await api(node, 'POST /servers', { name: 'extra', command: process.execPath, args: [fixture('echo')] })).status).toBe(201)
+  await hostsOf(node, 'extra', 3)
+  expect((await api(node, 'PUT /workflows/relay', definition)).status).toBeLessThan(300)
+}
+
+/** Changes a registered server, runs a workflow whose values are blobs, and repeats a keyed call through every node. */
+async function useLevel2(node: LocalNode) {
+  const text = randomUUID().repeat(4000)
+  expect((await api(node, 'PATCH /servers/extra', { env: { CHANGED_BY: node.id } })).status).toBe(200)
+  const { body: run } = await api(node, 'POST /workflows/relay/runs', { inputs: { text } })
+  const statusOf = async () => (await api(node, `GET /runs/${run.id}?values=false`)).body.status
+  await waitFor('the run to end', async () => !['queued', 'running', 'waiting'].includes(await statusOf()), deadlineMs)
+  expect(await statusOf()).toBe('succeeded')
+  const keyed = { arguments: { text }, idempotencyKey: randomUUID() }
+  for (const each of cluster.nodes) {
+    expect(JSON.stringify((await api(each, `GET /runs/${run.id}/steps/say`)).body)).toContain(text)
+    expect(JSON.stringify((await api(each, 'POST /tools/echo__echo/call', keyed)).body)).toContain(text)
+  }
+}
+
+describe.each(releases)('a cluster of $version', (release) => {
+beforeAll(async () => {
+  releasedCli = (await releasedBuild(release)).cli
+  cluster = await startLocalCluster({
+    nodes: 3,
+    joiners: 1,
+    cli: releasedCli,
+    // n3 runs no replica, so its calls cross between the two builds.
+    servers: { echo: { command: process.execPath, args: [fixture('echo')], placement: { where: { echo: 'yes' } } } },
+    labels: { n1: { echo: 'yes' }, n2: { echo: 'yes' } },
+    config: { ...(release.featureLevel >= 2 && { registry: { allowCommands: true } }), node: { drainTimeoutMs: 3000 }, consensus: { snapshotEntries: 500 } },
+  })
+}, 600_000)
+
+afterAll(() => cluster.stop())
+
 it(
   'loses no key and no session through an upgrade, a rollback, a hold and the raise',
   { timeout: 600_000 },
@@ -121,8 +147,11 @@ it(
     writes.start()
     try {
       await progress()
+      if (release.featureLevel >= 2) await prepareLevel2(n2)
       await replace(n1, builtCli)
-      expect(await statusAt(n1)).toMatchObject({ featureLevel: 1, nextSteps: ['upgrade n2, n3'] })
+      // Both builds apply commands of level 2 that either has proposed.
+      if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
+      expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
       await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
       // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
       await fillLog(n2, checkInterval)
@@ -134,12 +163,13 @@ it(
         },
         deadlineMs,
       )
-      await replace(n3, builtCli, () => hold(n3))
+      await replace(n3, builtCli, () => hold(n3, release.featureLevel))
       await replace(n2, builtCli)
-      expect(await statusAt(n1)).toMatchObject({ featureLevel: 1, nodes: [{}, { state: 'ready' }, { state: 'held' }] })
+      expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nodes: [{}, { state: 'ready' }, { state: 'held' }] })
       await replace(n1, releasedCli)
-      await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-level-1`, { recursive: true }))
+      await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
       await quorate(n2, 'upgrade', 'finalize')
+      if (release.featureLevel >= 2) await useLevel2(n3)
       await progress()
     } finally {
       calls.isRunning = false
@@ -149,7 +179,7 @@ it(
     for (const node of cluster.nodes) {
       const found = await revisionsAt(node)
       expect([...writes.acknowledged].filter(([key, revision]) => found.get(key) !== revision)).toEqual([])
-      expect(await statusAt(node)).toMatchObject({ featureLevel: 2 })
+      expect(await statusAt(node)).toMatchObject({ featureLevel: supportedFeatureLevel })
       expect((await logOf(node)).match(/.*(state-di|command-malformed|frame-rejected|frame-malformed).*/g)).toBeNull()
     }
   },
@@ -160,15 +190,17 @@ it('then refuses the release as a joiner, without using up the token', async () 
   const { body } = await request(`${cluster.node('n2').url}/v1/tokens`, { method: 'POST', body: '{}' })
   await expect(joiner.join(String(body['token']))).rejects.toThrow('upgrade Quorate on n4')
   await joiner.restart(builtCli)
-  expect(await statusAt(joiner)).toMatchObject({ featureLevel: 2 })
+  expect(await statusAt(joiner)).toMatchObject({ featureLevel: supportedFeatureLevel })
 })
 
 it('then stops a downgraded member, with upgraded data or with older data', async () => {
   const n1 = cluster.node('n1')
-  await expect(n1.restart(releasedCli)).rejects.toThrow('not of format 5')
+  await expect(n1.restart(releasedCli)).rejects.toThrow(
+release.featureLevel === 1 ? 'not of format 5' : `feature level ${supportedFeatureLevel}`)
   await n1.restart(builtCli)
   await n1.kill('SIGTERM')
   await rm(n1.dataDir, { recursive: true })
-  await rename(`${n1.dataDir}-level-1`, n1.dataDir)
+  await rename(`${n1.dataDir}-before`, n1.dataDir)
   await expect(n1.restart(releasedCli)).rejects.toThrow(/n1 ended[^]*upgrade Quorate on n1/)
+})
 })

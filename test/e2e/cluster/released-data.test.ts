@@ -1,12 +1,17 @@
 import { execFileSync } from 'node:child_process'
-import { rm } from 'node:fs/promises'
-import { expect, it, onTestFinished } from 'vitest'
+import { rm, writeFile } from 'node:fs/promises'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBackup, unpackReleasedData } from '../../fixtures/releases/read.ts'
 import { getJson } from '../http-json.ts'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/frozen-node.ts'
+import { waitFor } from '../../wait.ts'
 
-it('starts at level 2, and opens a data directory and a backup written by the release', async () => {
+it('starts at level 3, and opens a data directory and a backup of 0.1.0', async () => {
   const cluster = await startLocalCluster({ nodes: 1 })
   onTestFinished(async () => void (await cluster.stop()))
   const node = cluster.node('n1')
@@ -14,18 +19,78 @@ it('starts at level 2, and opens a data directory and a backup written by the re
     execFileSync(process.execPath, [builtCli, ...args], { encoding: 'utf8', stdio: 'pipe' })
   const keys = async () => (await getJson(`${node.url}/v1/kv?prefix=key/&limit=1000`))['entries']
   const wipe = () => node.kill('SIGKILL').then(() => rm(node.dataDir, { recursive: true }))
-  expect(await getJson(`${node.url}/v1/upgrade`)).toMatchObject({ featureLevel: 2 })
+  expect(await getJson(`${node.url}/v1/upgrade`)).toMatchObject({ featureLevel: 3 })
 
   await wipe()
-  const expected = unpackReleasedData(node.dataDir)
+  const expected = unpackReleasedData('04d2e67', node.dataDir).listing.entries
   expect(expected).toHaveLength(129)
   await node.restart()
   expect(await keys()).toEqual(expected)
-  expect(quorate('upgrade', 'status', '--url', node.url)).toMatch(/^n1\t\S+\t2\tready$/m)
+  expect(quorate('upgrade', 'status', '--url', node.url)).toMatch(/^n1\t\S+\t3\tready$/m)
 
   await wipe()
-  quorate('snapshot', 'restore', releasedBackup, '--data-dir', node.dataDir, '--node-id', 'n1')
+  quorate('snapshot', 'restore', releasedBackup('04d2e67'), '--data-dir', node.dataDir, '--node-id', 'n1')
   await node.restart()
   expect(await keys()).toEqual(expected)
-  expect(await (await fetch(`${node.url}/metrics`)).text()).toContain('quorate_feature_level 2')
+  expect(await (await fetch(`${node.url}/metrics`)).text()).toContain('quorate_feature_level 3')
+})
+
+describe('data of 0.2.0', () => {
+  const commit = '312fc2c'
+
+  /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
+  async function open(prepare?) {
+    const scratch = mkdtempSync(path.join(tmpdir(), 'quorate-frozen-'))
+    const frozen = unpackReleasedData(commit, scratch)
+    rmSync(scratch, { recursive: true })
+    const webhook = await startWebhook(200)
+    onTestFinished(webhook.close)
+    const shift = `const now = Date.now; Date.now = () => now() + ${frozen.time + 60_000 - Date.now()}`
+    const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(shift)}`]
+    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url), nodeArgs })
+    onTestFinished(async () => void (await cluster.stop()))
+    const node = cluster.node('n1')
+    await node.kill('SIGKILL')
+    await rm(node.dataDir, { recursive: true })
+    await writeFile(path.join(cluster.dir, 'secret'), frozen.secret)
+    if (prepare === undefined) unpackReleasedData(commit, node.dataDir)
+    else prepare(node)
+    await node.restart()
+    return { frozen, webhook, node, api: frozenApi(node) }
+  }
+
+  async function expectState({ frozen, node, api }) {
+    for (const [route, answer] of Object.entries(frozen.state)) expect(await api(`GET ${route}`), route).toMatchObject(answer)
+    expect(await frozenApi(node, frozen.key)('GET /whoami')).toMatchObject({ principal: 'key:reader', roles: ['viewer'] })
+    // The server receives its sealed environment.
+    await waitFor('the registered server', async () => (await api('GET /tools')).tools.length > 0)
+    const { result } = await api('POST /tools/notes__make/call', { arguments: { times: 1 } })
+    expect(result.content[0].text).toContain('sealed-value')
+    // The waiting run continues, and reads a blob that the release wrote.
+    await api(`POST /runs/${frozen.waitingRun}/approve`, { step: 'review' })
+    const finished = await waitFor('the run', async () => {
+      const run = await api(`GET /runs/${frozen.waitingRun}`)
+      return run.finishedAt && run
+    })
+    expect(finished).toMatchObject({ status: 'succeeded', outputs: frozen.outputs })
+  }
+
+  it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
+    const opened = await open()
+    const { frozen, webhook, api } = opened
+    for (const [route, answer] of Object.entries(frozen.local)) expect(await api(`GET ${route}`), route).toMatchObject(answer)
+    expect(await api('POST /tools/notes__make/call', frozen.keyedCall.request)).toEqual(frozen.keyedCall.answer)
+    await expectState(opened)
+    expect(await api('GET /audit/verify')).toMatchObject({ nodes: [{ status: 'ok' }] })
+    await waitFor('the undelivered alert', () => webhook.bodies.includes(frozen.notification))
+  })
+
+  it('restores from a backup', async () => {
+    const restore = ({ dataDir }) =>
+      execFileSync(process.execPath, [builtCli, 'snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'], { stdio: 'pipe' })
+    const opened = await open(restore)
+    // A restore starts a new cluster, which the old join tokens must not open.
+    delete opened.frozen.state['/tokens']
+    await expectState(opened)
+  })
 })

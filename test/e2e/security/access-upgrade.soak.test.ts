@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { firstRelease, releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { waitFor } from '../../wait.ts'
 import { editConfig, fixture } from '../server-api.ts'
 
@@ -15,7 +15,7 @@ const anonymousStatus = async (node) => (await fetch(`${node.url}/v1/status`)).s
 
 it('enforces authentication on one node during a rolling upgrade, and on all afterwards', async () => {
   const servers = { echo: { ...fixture('echo'), placement: { where: { node: 'n3' } } } }
-  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild()).cli })
+  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild(firstRelease)).cli })
   onTestFinished(() => cluster.stop())
   const [n1, n2, n3] = cluster.nodes
   editConfig(n1, (config) => (config.auth = { apiKeys: [{ name: 'root', key, roles: ['admin'] }] }))

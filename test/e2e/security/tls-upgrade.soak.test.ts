@@ -3,7 +3,7 @@ import path from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { firstRelease, releasedBuild } from '../../../scripts/lib/released-build.ts'
 import { ClusterSecret } from '../../../src/net/identity/secret.ts'
 import { helloOf } from '../../net/transport/rig.ts'
 import { RawPeer } from '../../net/transport/strangers.ts'
@@ -14,7 +14,7 @@ import { WriteLoad } from '../write-load.ts'
 const configOf = (node) => JSON.parse(readFileSync(path.join(node.dataDir, '../cluster.yaml'), 'utf8'))
 
 it('switches a released cluster to TLS under load, and then refuses plaintext', async () => {
-  const { cli } = await releasedBuild()
+  const { cli } = await releasedBuild(firstRelease)
   const cluster = await startLocalCluster({ nodes: 3, joiners: 1, cli, config: { node: { drainTimeoutMs: 1000 } } })
   onTestFinished(async () => void (await cluster.stop()))
   const [n1] = cluster.nodes
@@ -33,7 +33,7 @@ it('switches a released cluster to TLS under load, and then refuses plaintext', 
     const before = load.acknowledged.size
     await waitFor('more writes', () => load.acknowledged.size > before + 50)
   }
-  await waitFor('level 2', async () => (await api(n1, 'GET /upgrade')).body.featureLevel === 2)
+  await waitFor('level 2', async () => (await api(n1, 'GET /upgrade')).body.featureLevel >= 2)
   await load.stop()
   expect(load.failures).toEqual([])
 

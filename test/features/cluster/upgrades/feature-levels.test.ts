@@ -59,7 +59,8 @@ it('stays held by one node until it is finalized, then tells the watchers of mod
   const { levels, keyring, write } = makeNode()
   const enabled: boolean[] = []
   keyring.watch(() => enabled.push(keyring.isEnabled))
-  levels.peerConnected(n3, { featureLevel: 2, featureLevelMax: 1 })
+  levels.peerConnected(n2, { featureLevel: 3 })
+  levels.peerConnected(n3, { featureLevel: 3, featureLevelMax: 1 })
   await levels.reconcile(5000)
   await expect(write()).rejects.toThrow('cluster.featureLevelMax on n3')
   await levels.finalize(5000)
@@ -88,6 +89,6 @@ it('skips a known command with invalid fields, and halts on a level that it does
   await levels.reconcile(5000)
   commit(pack([2, null, 1, '', '1', null]))
   expect(failures).toEqual([])
-  commit(pack([2, null, 21, 'feature-level', 'raise', '3']))
-  expect(failures[0]?.message).toContain('does not support feature level 3')
+  commit(pack([2, null, 21, 'feature-level', 'raise', '4']))
+  expect(failures[0]?.message).toContain('does not support feature level 4')
 })

@@ -28,7 +28,7 @@ it('at level 1, commands, results, digests and snapshots are identical to those 
 })
 
 it('reads a backup of the release', async () => {
-  const { image } = await readSnapshotFile(releasedBackup)
+  const { image } = await readSnapshotFile(releasedBackup('04d2e67'))
   const { kv, members, replicas, tokens, sessions } = image
   expect([kv, members, replicas, tokens, sessions].map(({ length }) => length)).toEqual([129, 1, 1, 1, 1])
   expect(image.featureLevel).toBe(1)
