@@ -50,12 +50,20 @@ try {
     Object.fromEntries(await Promise.all(routes.map(async (route) => [route, await api(`GET ${route}`)])))
   const startedAt = Date.now()
 
-  await api('POST /servers', { name: 'notes', command: 'node', args: ['-e', notesServer], env: { NOTE: 'sealed-value' } })
+  await api('POST /servers', {
+    name: 'notes',
+    command: 'node',
+    args: ['-e', notesServer],
+    env: { NOTE: 'sealed-value' },
+  })
   await api('POST /servers', { name: 'broken', command: 'node', args: ['-e', 'process.exit(1)'] })
   const { key } = await api('POST /keys', { name: 'reader', roles: ['viewer'] })
   await waitFor('the tool', async () => (await api('GET /tools')).tools.length > 0)
   await api('PUT /workflows/report', workflow)
-  const [finishedRun, waitingRun] = [await api('POST /workflows/report/runs', {}), await api('POST /workflows/report/runs', {})].map(({ id }) => id)
+  const [finishedRun, waitingRun] = [
+    await api('POST /workflows/report/runs', {}),
+    await api('POST /workflows/report/runs', {}),
+  ].map(({ id }) => id)
   await runUntil(waitingRun, 'waiting')
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
@@ -84,7 +92,8 @@ try {
   const stored: Record<string, string> = {}
   for (const entry of await readdir(node.dataDir, { recursive: true, withFileTypes: true })) {
     const file = path.join(entry.parentPath, entry.name)
-    if (entry.isFile() && !entry.name.startsWith('LOG')) stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
+    if (entry.isFile() && !entry.name.startsWith('LOG'))
+      stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
   }
   const reported = { time: Date.now(), secret, key, state, local: files, keyedCall, waitingRun, outputs, notification }
   await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, ...reported })))

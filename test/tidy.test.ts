@@ -7,12 +7,12 @@ import { describe, expect, it } from 'vitest'
 type Folder = { imports: readonly string[]; packages?: readonly string[]; pure?: true }
 
 const base = ['std', 'model', 'std/log']
-const net = ['net/wire', 'net/identity', 'net/transport', 'net/peers']
+const net = ['net/wire', 'net/identity', 'net/transport', 'net/peers', 'net/http-client']
 const cluster = ['raft', 'gossip', 'gossip-driver', 'autopilot', 'storage', 'consensus'].map(
   (name) => `cluster/${name}`,
 )
 const mcp = ['protocol', 'routing', 'calls', 'forwarding', 'upstream', 'gateway'].map((name) => `mcp/${name}`)
-const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp]
+const belowFeatures = [...base, 'config', 'expressions', ...net, ...cluster, 'state', 'blobs', ...mcp, 'operations']
 const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },
@@ -23,6 +23,7 @@ const table: Record<string, Folder> = {
   'net/identity': { imports: base },
   'net/transport': { imports: [...base, 'net/wire', 'net/identity'], packages: ['ws'] },
   'net/peers': { imports: [...base, 'net/wire', 'net/identity', 'net/transport'] },
+  'net/http-client': { imports: base },
   'cluster/raft': { imports: base, packages: [], pure: true },
   'cluster/gossip': { imports: base, packages: [], pure: true },
   'cluster/gossip-driver': { imports: [...base, ...net, 'cluster/gossip'], packages: [] },
@@ -35,14 +36,44 @@ const table: Record<string, Folder> = {
   'mcp/routing': { imports: [...base, 'mcp/protocol'], pure: true },
   'mcp/calls': { imports: [...base, 'mcp/protocol', 'mcp/routing'] },
   'mcp/forwarding': { imports: [...base, ...net, 'cluster/gossip-driver', 'mcp/protocol', 'mcp/calls'] },
-  'mcp/upstream': { imports: [...base, 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
+  'mcp/upstream': { imports: [...base, 'net/http-client', 'mcp/protocol', 'mcp/routing', 'mcp/calls'] },
   'mcp/gateway': { imports: [...base, 'mcp/protocol', 'mcp/calls', 'mcp/routing'] },
+  operations: { imports: [...base, 'mcp/calls'] },
   features: { imports: belowFeatures },
-  api: { imports: [...base, 'config', 'mcp/protocol', 'mcp/calls', 'features'] },
+  api: {
+    imports: [...base, 'config', 'net/peers', 'mcp/protocol', 'mcp/routing', 'mcp/calls', 'operations', 'features'],
+  },
   node: { imports: [...belowFeatures, 'features', 'api'] },
   library: { imports: [...belowFeatures, 'features', 'api', 'node'] },
-  cli: { imports: [...base, 'config', 'net/identity', 'mcp/protocol', 'mcp/upstream', 'features', 'api', 'node'] },
+  cli: {
+    imports: [
+      ...base,
+      'config',
+      'net/identity',
+      'mcp/protocol',
+      'mcp/upstream',
+      'operations',
+      'features',
+      'api',
+      'node',
+    ],
+  },
   dashboard: { imports: [] },
+}
+
+// What each group of features may import from the other groups: a whole group or one of its folders. Every group may use
+// `cluster-state`, which in turn assembles the state of the features.
+const featureImports: Record<string, readonly string[]> = {
+  kv: [],
+  clients: [],
+  // Backups cover the files that other features keep beside the log.
+  cluster: ['clients/idempotency', 'security/tls'],
+  servers: ['cluster', 'clients/sessions'],
+  security: ['cluster/reload', 'servers/registry'],
+  workflows: ['observability/tracing'],
+  observability: ['cluster', 'clients', 'servers', 'workflows/state'],
+  'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
+  'state-modules.ts': ['cluster', 'clients', 'servers', 'security', 'workflows'],
 }
 
 const root = path.resolve(import.meta.dirname, '..')
@@ -52,7 +83,7 @@ const pureFile = /^(?:features\/.*\/(?:state\.ts$|state\/|core\/)|state\/machine
 const importPattern =
   /(?:^|\n)\s*(?:import|export)\s(?:[^'"]*?\sfrom\s)?['"]([^'"]+)['"]|import\(\s*['"]([^'"]+)['"]\s*\)/g
 /** The dashboard may import the types of operation declarations, which add no code to it. */
-const operationTypes = /^import type [^']*'[./]+features\/[\w-]+\/operations?\.ts'$/gm
+const operationTypes = /^import type [^']*'[./]+(?:features\/[\w/-]+\/operations|operations\/operation)\.ts'$/gm
 
 function sourceFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
@@ -78,6 +109,21 @@ function withoutComments(text: string): string {
 }
 
 const files = sourceFiles(src).filter((file) => path.relative(src, file) !== 'index.ts')
+
+/** The relative imports of the files below a folder of src/ that stay below it, as paths from that folder. */
+function importsWithin(folder: string): { from: string; to: string }[] {
+  const top = path.join(src, folder)
+  return sourceFiles(top)
+    .flatMap((file) =>
+      importsOf(file)
+        .filter((target) => target.startsWith('.'))
+        .map((target) => ({
+          from: path.relative(top, file),
+          to: path.relative(top, path.resolve(path.dirname(file), target)),
+        })),
+    )
+    .filter(({ to }) => !to.startsWith('..'))
+}
 
 describe('source layout', () => {
   it('has only folders that the table knows', () => {
@@ -108,6 +154,14 @@ describe('source layout', () => {
         if (rules.packages?.includes(name) === false) violations.push(`${from}: package ${name}`)
       }
     }
+    expect(violations).toEqual([])
+  })
+
+  it('imports across feature groups only what their table allows', () => {
+    const violations = importsWithin('features').filter(({ from, to }) => {
+      const [group] = from.split('/')
+      return ![group, 'cluster-state', ...featureImports[group]].some((allowed) => `${to}/`.startsWith(`${allowed}/`))
+    })
     expect(violations).toEqual([])
   })
 

@@ -19,7 +19,10 @@ export const [firstRelease, lastRelease] = releases
  * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in `RELEASED_BUILDS_DIR`
  * if that is set. A folder there that is named like the commit is used as it is.
  */
-export async function releasedBuild({ commit }: { commit: string } = lastRelease): Promise<{ dir: string; cli: string }> {
+export async function releasedBuild({ commit }: { commit: string } = lastRelease): Promise<{
+  dir: string
+  cli: string
+}> {
   const cache = process.env['RELEASED_BUILDS_DIR'] ?? path.join(repositoryRoot, 'node_modules/.cache/quorate-releases')
   const dir = path.resolve(cache, commit)
   const cli = path.join(dir, 'dist/cli/main.js')

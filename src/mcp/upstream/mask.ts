@@ -2,7 +2,7 @@ import { unescape } from 'node:querystring'
 import { inputPrefix, isSecretName, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
-import type { Environment } from './stdio/environment.ts'
+import type { Environment } from '../../net/http-client/proxy-settings.ts'
 
 /** Hides a server's secrets in what it prints. */
 export type Mask = {

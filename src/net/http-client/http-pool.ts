@@ -1,6 +1,6 @@
 import { BlockList, isIP, type LookupFunction } from 'node:net'
 import { EnvHttpProxyAgent, Pool, type Dispatcher } from 'undici'
-import { noProxyOf, proxyVariable, type Environment } from '../../mcp/upstream/stdio/environment.ts'
+import { noProxyOf, proxyVariable, type Environment } from './proxy-settings.ts'
 import { realClock } from '../../std/clock.ts'
 import { proxyGuard } from './proxy-guard.ts'
 

@@ -83,8 +83,13 @@ async function startCalls() {
 }
 
 async function prepareLevel2(node: LocalNode) {
-  const definition = { name: 'relay', steps: { say: { tool: 'extra__echo', arguments: { text: '${{ inputs.text }}' } } } }
-  expect((await api(node, 'POST /servers', { name: 'extra', command: process.execPath, args: [fixture('echo')] })).status).toBe(201)
+  const definition = {
+    name: 'relay',
+    steps: { say: { tool: 'extra__echo', arguments: { text: '${{ inputs.text }}' } } },
+  }
+  expect(
+    (await api(node, 'POST /servers', { name: 'extra', command: process.execPath, args: [fixture('echo')] })).status,
+  ).toBe(201)
   await hostsOf(node, 'extra', 3)
   expect((await api(node, 'PUT /workflows/relay', definition)).status).toBeLessThan(300)
 }
@@ -105,102 +110,110 @@ async function useLevel2(node: LocalNode) {
 }
 
 describe.each(releases)('a cluster of $version', (release) => {
-beforeAll(async () => {
-  releasedCli = (await releasedBuild(release)).cli
-  cluster = await startLocalCluster({
-    nodes: 3,
-    joiners: 1,
-    cli: releasedCli,
-    // n3 runs no replica, so its calls cross between the two builds.
-    servers: { echo: { command: process.execPath, args: [fixture('echo')], placement: { where: { echo: 'yes' } } } },
-    labels: { n1: { echo: 'yes' }, n2: { echo: 'yes' } },
-    config: { ...(release.featureLevel >= 2 && { registry: { allowCommands: true } }), node: { drainTimeoutMs: 3000 }, consensus: { snapshotEntries: 500 } },
+  beforeAll(async () => {
+    releasedCli = (await releasedBuild(release)).cli
+    cluster = await startLocalCluster({
+      nodes: 3,
+      joiners: 1,
+      cli: releasedCli,
+      // n3 runs no replica, so its calls cross between the two builds.
+      servers: { echo: { command: process.execPath, args: [fixture('echo')], placement: { where: { echo: 'yes' } } } },
+      labels: { n1: { echo: 'yes' }, n2: { echo: 'yes' } },
+      config: {
+        ...(release.featureLevel >= 2 && { registry: { allowCommands: true } }),
+        node: { drainTimeoutMs: 3000 },
+        consensus: { snapshotEntries: 500 },
+      },
+    })
+  }, 600_000)
+
+  afterAll(() => cluster.stop())
+
+  it(
+    'loses no key and no session through an upgrade, a rollback, a hold and the raise',
+    { timeout: 600_000 },
+    async () => {
+      const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode]
+      const writes = new WriteLoad(cluster.nodes, 'load')
+      const { calls, ended } = await startCalls()
+      const progress = (keys = writes.acknowledged.size + 50, done = calls.done + 12) =>
+        waitFor(
+          () => `the load to continue: ${calls.failures[0]}`,
+          () => writes.acknowledged.size > keys && calls.done > done,
+          deadlineMs,
+        )
+      const replace = async (node: LocalNode, cli: string, whileStopped = async () => {}) => {
+        calls.away = node
+        await writes.without(node, () =>
+          node
+            .kill('SIGTERM')
+            .then(whileStopped)
+            .then(() => node.restart(cli)),
+        )
+        calls.away = null
+        await progress()
+      }
+      writes.start()
+      try {
+        await progress()
+        if (release.featureLevel >= 2) await prepareLevel2(n2)
+        await replace(n1, builtCli)
+        // Both builds apply commands of level 2 that either has proposed.
+        if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
+        expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
+        await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
+        // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
+        await fillLog(n2, checkInterval)
+        await waitFor(
+          'all three digests to agree',
+          async () => {
+            const { stateCheck } = await getJson(`${n1.url}/v1/status`)
+            return (stateCheck as { agreed: string[] }).agreed.length === 3
+          },
+          deadlineMs,
+        )
+        await replace(n3, builtCli, () => hold(n3, release.featureLevel))
+        await replace(n2, builtCli)
+        expect(await statusAt(n1)).toMatchObject({
+          featureLevel: release.featureLevel,
+          nodes: [{}, { state: 'ready' }, { state: 'held' }],
+        })
+        await replace(n1, releasedCli)
+        await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
+        await quorate(n2, 'upgrade', 'finalize')
+        if (release.featureLevel >= 2) await useLevel2(n3)
+        await progress()
+      } finally {
+        calls.isRunning = false
+        await Promise.all([writes.stop(), ended])
+      }
+      expect([...writes.failures, ...calls.failures]).toEqual([])
+      for (const node of cluster.nodes) {
+        const found = await revisionsAt(node)
+        expect([...writes.acknowledged].filter(([key, revision]) => found.get(key) !== revision)).toEqual([])
+        expect(await statusAt(node)).toMatchObject({ featureLevel: supportedFeatureLevel })
+        expect((await logOf(node)).match(/.*(state-di|command-malformed|frame-rejected|frame-malformed).*/g)).toBeNull()
+      }
+    },
+  )
+
+  it('then refuses the release as a joiner, without using up the token', async () => {
+    const [joiner] = cluster.joiners as [LocalNode]
+    const { body } = await request(`${cluster.node('n2').url}/v1/tokens`, { method: 'POST', body: '{}' })
+    await expect(joiner.join(String(body['token']))).rejects.toThrow('upgrade Quorate on n4')
+    await joiner.restart(builtCli)
+    expect(await statusAt(joiner)).toMatchObject({ featureLevel: supportedFeatureLevel })
   })
-}, 600_000)
 
-afterAll(() => cluster.stop())
-
-it(
-  'loses no key and no session through an upgrade, a rollback, a hold and the raise',
-  { timeout: 600_000 },
-  async () => {
-    const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode]
-    const writes = new WriteLoad(cluster.nodes, 'load')
-    const { calls, ended } = await startCalls()
-    const progress = (keys = writes.acknowledged.size + 50, done = calls.done + 12) =>
-      waitFor(
-        () => `the load to continue: ${calls.failures[0]}`,
-        () => writes.acknowledged.size > keys && calls.done > done,
-        deadlineMs,
-      )
-    const replace = async (node: LocalNode, cli: string, whileStopped = async () => {}) => {
-      calls.away = node
-      await writes.without(node, () =>
-        node
-          .kill('SIGTERM')
-          .then(whileStopped)
-          .then(() => node.restart(cli)),
-      )
-      calls.away = null
-      await progress()
-    }
-    writes.start()
-    try {
-      await progress()
-      if (release.featureLevel >= 2) await prepareLevel2(n2)
-      await replace(n1, builtCli)
-      // Both builds apply commands of level 2 that either has proposed.
-      if (release.featureLevel >= 2) for (const node of [n1, n2]) await useLevel2(node)
-      expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nextSteps: ['upgrade n2, n3'] })
-      await expect(quorate(n1, 'upgrade', 'finalize')).rejects.toThrow('upgrade n2, n3')
-      // Both builds pass a digest check, and the new one writes snapshots that the release then has to read.
-      await fillLog(n2, checkInterval)
-      await waitFor(
-        'all three digests to agree',
-        async () => {
-          const { stateCheck } = await getJson(`${n1.url}/v1/status`)
-          return (stateCheck as { agreed: string[] }).agreed.length === 3
-        },
-        deadlineMs,
-      )
-      await replace(n3, builtCli, () => hold(n3, release.featureLevel))
-      await replace(n2, builtCli)
-      expect(await statusAt(n1)).toMatchObject({ featureLevel: release.featureLevel, nodes: [{}, { state: 'ready' }, { state: 'held' }] })
-      await replace(n1, releasedCli)
-      await replace(n1, builtCli, () => cp(n1.dataDir, `${n1.dataDir}-before`, { recursive: true }))
-      await quorate(n2, 'upgrade', 'finalize')
-      if (release.featureLevel >= 2) await useLevel2(n3)
-      await progress()
-    } finally {
-      calls.isRunning = false
-      await Promise.all([writes.stop(), ended])
-    }
-    expect([...writes.failures, ...calls.failures]).toEqual([])
-    for (const node of cluster.nodes) {
-      const found = await revisionsAt(node)
-      expect([...writes.acknowledged].filter(([key, revision]) => found.get(key) !== revision)).toEqual([])
-      expect(await statusAt(node)).toMatchObject({ featureLevel: supportedFeatureLevel })
-      expect((await logOf(node)).match(/.*(state-di|command-malformed|frame-rejected|frame-malformed).*/g)).toBeNull()
-    }
-  },
-)
-
-it('then refuses the release as a joiner, without using up the token', async () => {
-  const [joiner] = cluster.joiners as [LocalNode]
-  const { body } = await request(`${cluster.node('n2').url}/v1/tokens`, { method: 'POST', body: '{}' })
-  await expect(joiner.join(String(body['token']))).rejects.toThrow('upgrade Quorate on n4')
-  await joiner.restart(builtCli)
-  expect(await statusAt(joiner)).toMatchObject({ featureLevel: supportedFeatureLevel })
-})
-
-it('then stops a downgraded member, with upgraded data or with older data', async () => {
-  const n1 = cluster.node('n1')
-  await expect(n1.restart(releasedCli)).rejects.toThrow(
-release.featureLevel === 1 ? 'not of format 5' : `feature level ${supportedFeatureLevel}`)
-  await n1.restart(builtCli)
-  await n1.kill('SIGTERM')
-  await rm(n1.dataDir, { recursive: true })
-  await rename(`${n1.dataDir}-before`, n1.dataDir)
-  await expect(n1.restart(releasedCli)).rejects.toThrow(/n1 ended[^]*upgrade Quorate on n1/)
-})
+  it('then stops a downgraded member, with upgraded data or with older data', async () => {
+    const n1 = cluster.node('n1')
+    await expect(n1.restart(releasedCli)).rejects.toThrow(
+      release.featureLevel === 1 ? 'not of format 5' : `feature level ${supportedFeatureLevel}`,
+    )
+    await n1.restart(builtCli)
+    await n1.kill('SIGTERM')
+    await rm(n1.dataDir, { recursive: true })
+    await rename(`${n1.dataDir}-before`, n1.dataDir)
+    await expect(n1.restart(releasedCli)).rejects.toThrow(/n1 ended[^]*upgrade Quorate on n1/)
+  })
 })

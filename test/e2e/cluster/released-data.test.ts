@@ -60,8 +60,12 @@ describe('data of 0.2.0', () => {
   }
 
   async function expectState({ frozen, node, api }) {
-    for (const [route, answer] of Object.entries(frozen.state)) expect(await api(`GET ${route}`), route).toMatchObject(answer)
-    expect(await frozenApi(node, frozen.key)('GET /whoami')).toMatchObject({ principal: 'key:reader', roles: ['viewer'] })
+    for (const [route, answer] of Object.entries(frozen.state))
+      expect(await api(`GET ${route}`), route).toMatchObject(answer)
+    expect(await frozenApi(node, frozen.key)('GET /whoami')).toMatchObject({
+      principal: 'key:reader',
+      roles: ['viewer'],
+    })
     // The server receives its sealed environment.
     await waitFor('the registered server', async () => (await api('GET /tools')).tools.length > 0)
     const { result } = await api('POST /tools/notes__make/call', { arguments: { times: 1 } })
@@ -78,7 +82,8 @@ describe('data of 0.2.0', () => {
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
     const opened = await open()
     const { frozen, webhook, api } = opened
-    for (const [route, answer] of Object.entries(frozen.local)) expect(await api(`GET ${route}`), route).toMatchObject(answer)
+    for (const [route, answer] of Object.entries(frozen.local))
+      expect(await api(`GET ${route}`), route).toMatchObject(answer)
     expect(await api('POST /tools/notes__make/call', frozen.keyedCall.request)).toEqual(frozen.keyedCall.answer)
     await expectState(opened)
     expect(await api('GET /audit/verify')).toMatchObject({ nodes: [{ status: 'ok' }] })
@@ -87,10 +92,16 @@ describe('data of 0.2.0', () => {
 
   it('restores from a backup', async () => {
     const restore = ({ dataDir }) =>
-      execFileSync(process.execPath, [builtCli, 'snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'], { stdio: 'pipe' })
+      execFileSync(
+        process.execPath,
+        [builtCli, 'snapshot', 'restore', releasedBackup(commit), '--data-dir', dataDir, '--node-id', 'n1'],
+        { stdio: 'pipe' },
+      )
     const opened = await open(restore)
     // A restore starts a new cluster, which the old join tokens must not open.
     delete opened.frozen.state['/tokens']
+    // A restore pauses unfinished runs.
+    await opened.api(`POST /runs/${opened.frozen.waitingRun}/resume`, {})
     await expectState(opened)
   })
 })

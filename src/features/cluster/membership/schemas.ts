@@ -36,7 +36,6 @@ export const quarantineSchema = z
 export type QuarantineView = View<typeof quarantineSchema>
 
 export const raftRoles = ['follower', 'pre-candidate', 'candidate', 'leader'] as const
-export type RaftRole = (typeof raftRoles)[number]
 
 const recovering = z.boolean().describe('The node lost data or is joining, and does not count toward a quorum.')
 

@@ -6,7 +6,6 @@ import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
-export type UpstreamState = (typeof upstreamStates)[number]
 
 const health = z.enum(['healthy', 'unhealthy', 'unknown', 'disconnected'])
 const jsonMap = z.record(z.string(), z.unknown())

@@ -1,7 +1,7 @@
 import { spawn, type ChildProcess, type SpawnOptions } from 'node:child_process'
 import * as fs from 'node:fs'
 import path from 'node:path'
-import type { Environment } from './environment.ts'
+import type { Environment } from '../../../net/http-client/proxy-settings.ts'
 
 export type IsolatedOptions = {
   readonly cwd: string | undefined
