@@ -103,10 +103,11 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     clock,
     log,
   })
-  const catalog = new CatalogSource(cluster.state, { naming: config.mcp.naming, log })
+  const catalog = new CatalogSource(cluster.state, { naming: config.mcp.naming, log, clock })
+  catalog.onChanged(news)
   cluster.watch((change) => {
     if (change.catalog) catalog.changed()
-    if (change.catalog || change.members) news()
+    if (change.members) news()
   })
 
   const { cluster: settings, node, consensus } = config
@@ -206,6 +207,7 @@ export async function openConsensus(options: ConsensusHandleOptions): Promise<Co
     async stop() {
       checks.stop()
       leadership.stop()
+      catalog.stop()
       cluster.stop()
       await snapshots.stop()
       await thread.stop()

@@ -1,5 +1,7 @@
 import { Backoff } from '../std/backoff.ts'
 import type { Clock, Timer } from '../std/clock.ts'
+import { pause } from '../std/pause.ts'
+import { LightSignal } from '../std/signal.ts'
 import type { Random } from '../std/random.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import type { Tagged } from './machine/command-codec.ts'
@@ -8,16 +10,16 @@ import type { Log } from '../std/log/log.ts'
 
 /**
  * Brings the agreed state to what one part of this node wants it to be. Level-triggered: it asks for the differences and
- * proposes them one by one, again and again until there are none, whatever was lost on the way. A difference that is
+ * proposes them, again and again until there are none, whatever was lost on the way. A difference that is
  * refused does not hold up the others; it is proposed again at the next trigger.
  */
 export class Reconciler<Command extends Tagged = Tagged> {
   readonly #options: ReconcilerOptions<Command>
   readonly #backoff: Backoff
+  readonly #stopped = new LightSignal()
   #retry: Timer | null = null
   #running = false
   #dirty = false
-  #stopped = false
   #isWithoutRoom = false
 
   constructor(options: ReconcilerOptions<Command>) {
@@ -32,7 +34,7 @@ export class Reconciler<Command extends Tagged = Tagged> {
 
   /** Looks for differences now: after a change here or in the state, or when a leader appears. */
   trigger(): void {
-    if (this.#stopped) return
+    if (this.#stopped.aborted) return
     this.#dirty = true
     this.#retry?.cancel()
     this.#retry = null
@@ -41,18 +43,23 @@ export class Reconciler<Command extends Tagged = Tagged> {
 
   /** Nothing is proposed afterwards. */
   stop(): void {
-    this.#stopped = true
+    this.#stopped.abort()
     this.#retry?.cancel()
   }
 
   /** Ends when nothing has changed since it looked: what it publishes is a change of the state too, and triggers again. */
   async #reconcile(): Promise<void> {
+    const { differences, batchMax = 1, restMs, clock } = this.#options
     this.#running = true
-    while (this.#dirty && !this.#stopped) {
+    while (this.#dirty && !this.#stopped.aborted) {
       this.#dirty = false
-      for (const command of this.#options.differences()) {
-        if (this.#stopped || !(await this.#publish(command))) break
+      const commands = differences()
+      for (let at = 0; at < commands.length && !this.#stopped.aborted; at += batchMax) {
+        const batch = commands.slice(at, at + batchMax)
+        if ((await Promise.all(batch.map((command) => this.#publish(command)))).includes(false)) break
       }
+      const ms = commands.length === 0 ? 0 : Math.floor(restMs?.() ?? 0)
+      if (ms > 0) await pause(ms, { clock, signal: this.#stopped })
     }
     this.#running = false
   }
@@ -73,8 +80,7 @@ export class Reconciler<Command extends Tagged = Tagged> {
       }
       this.#isWithoutRoom ||= error instanceof OperatingError && error.code === 'disk-full'
       log.debug('publish-deferred', { command: command.kind, error })
-      this.#retry?.cancel()
-      if (!this.#stopped) this.#retry = clock.after(this.#backoff.next(), () => this.trigger())
+      if (!this.#stopped.aborted) this.#retry ??= clock.after(this.#backoff.next(), () => this.trigger())
       return false
     }
   }
@@ -83,6 +89,10 @@ export class Reconciler<Command extends Tagged = Tagged> {
 export type ReconcilerOptions<Command> = {
   /** What is to be proposed so that the state becomes what is wanted, in this order; empty when it is so. */
   readonly differences: () => readonly Command[]
+  /** How many commands may be in flight at once. With more than 1, the default, their order is not kept. */
+  readonly batchMax?: number
+  /** How long to collect further changes after proposing some. */
+  readonly restMs?: () => number
   propose(this: void, command: Command, timeoutMs: number): Promise<CommandResult>
   readonly clock: Clock
   readonly random: Random

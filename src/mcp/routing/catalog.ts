@@ -1,5 +1,6 @@
 import type { JsonText } from '../../std/json-text.ts'
 import type { Replica } from '../../model/replica.ts'
+import { assert } from '../../std/assert.ts'
 import { isObject } from '../../std/is-object.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
@@ -65,14 +66,14 @@ export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'alw
   const faults: CatalogFault[] = []
   const ordered = [...replicas].sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
   for (const [server, own] of groupByServer(ordered)) {
-    const { source, declared } = selectListings(own)
-    selected.set(server, { source, declared })
-    const isolations = own.map(({ isolation }) => isolation)
-    const priority = (source ?? own[0])?.priority ?? 0
-    const status = (['ready', 'starting'] as const).find((best) => own.some((each) => each.status === best)) ?? 'failed'
-    servers.set(server, { ...serverCatalog(server, { source, declared }), priority, status, isolations })
-    for (const group of new Set(own.flatMap((replica) => replica.groups)))
-      groups.set(group, [...(groups.get(group) ?? []), server])
+    const part = partOf(server, own)
+    const { source } = part
+    selected.set(server, part)
+    servers.set(server, part.catalog)
+    for (const group of part.groups) {
+      if (!groups.has(group)) groups.set(group, [])
+      groups.get(group)?.push(server)
+    }
     if (source === null) continue
     for (const fault of source.contents.faults) faults.push({ ...fault, server, node: source.node })
   }
@@ -179,6 +180,34 @@ export const emptyScope: CatalogScope = {
 
 /** The replica whose listings are shown, and what the server declared when it was last ready. */
 type SelectedListings = { readonly source: ListingSource | null; readonly declared: ListingContents | null }
+
+/** What one server contributes to the catalog. */
+type ServerPart = SelectedListings & {
+  readonly replicas: readonly Replica[]
+  readonly catalog: ServerCatalog
+  readonly groups: ReadonlySet<string>
+}
+
+/** By the server's first replica. Records are immutable, so a part is built again only after one of them is replaced. */
+const parts = new WeakMap<Replica, ServerPart>()
+
+function partOf(server: ServerName, replicas: readonly Replica[]): ServerPart {
+  const [first] = replicas
+  assert(first !== undefined, 'a server in the catalog has a replica')
+  const known = parts.get(first)
+  if (known?.replicas.length === replicas.length && known.replicas.every((each, at) => each === replicas[at]))
+    return known
+  const selected = selectListings(replicas)
+  const catalog: ServerCatalog = {
+    ...serverCatalog(server, selected),
+    priority: (selected.source ?? first).priority,
+    status: (['ready', 'starting'] as const).find((best) => replicas.some(({ status }) => status === best)) ?? 'failed',
+    isolations: replicas.map(({ isolation }) => isolation),
+  }
+  const part = { ...selected, replicas, catalog, groups: new Set(replicas.flatMap(({ groups }) => groups)) }
+  parts.set(first, part)
+  return part
+}
 
 function groupByServer(ordered: readonly Replica[]): Map<ServerName, Replica[]> {
   const groups = new Map<ServerName, Replica[]>()

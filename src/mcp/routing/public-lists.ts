@@ -49,9 +49,10 @@ export function publicLists(
   const schemasById = new Map<string, string>()
   const merged = (list: ListKind, nameOf: (server: ServerName, own: string) => string): Listing => {
     const shown = new Map<string, ListingEntry>()
-    for (const { server, priority, contents } of ordered)
-      for (const entry of [...contents.lists[list]].sort((a, b) => compareIds(a.own, b.own))) {
-        const { own, shared } = entry
+    for (const source of ordered)
+      for (const candidate of candidatesOf(source)[list]) {
+        const { server, priority } = source
+        const { own, shared } = candidate.entry
         if (shared.text === null) continue
         const name = nameOf(server, own)
         const holder = shown.get(name)
@@ -60,9 +61,14 @@ export function publicLists(
           continue
         }
         const safe = withoutClashingSchema(shared.text, shared.schemaIds, schemasById)
-        const text = name === own ? safe : withJsonMember(safe, 'name', toJsonText(name))
-        const alias = name === own || name === fittedName(own) ? name : literalName(server, own)
-        shown.set(name, { server, name, own, priority, text, ...(alias !== name && { alias }) })
+        let entry = safe === shared.text ? candidate.byName.get(name) : undefined
+        if (entry === undefined) {
+          const text = name === own ? safe : withJsonMember(safe, 'name', toJsonText(name))
+          const alias = name === own || name === fittedName(own) ? name : literalName(server, own)
+          entry = { server, name, own, priority, text, ...(alias !== name && { alias }) }
+          if (safe === shared.text) candidate.byName.set(name, entry)
+        }
+        shown.set(name, entry)
       }
     return new Listing(list, [...shown.values()])
   }
@@ -74,6 +80,23 @@ export function publicLists(
     prompts: merged('prompts', names('prompts', sources, at.naming)),
   }
   return { lists, collisions }
+}
+
+/** An entry of a server, with its public forms so far: at most one with the server's prefix and one without. */
+type Candidate = { readonly entry: ListingContents['lists'][ListKind][number]; readonly byName: Map<string, ListingEntry> }
+
+const candidates = new WeakMap<ListingSource, Record<ListKind, Candidate[]>>()
+
+/** Sorted by name, and kept for as long as the server's replicas do not change. */
+function candidatesOf(source: ListingSource): Record<ListKind, Candidate[]> {
+  const of = (list: ListKind): Candidate[] =>
+    source.contents.lists[list].toSorted((a, b) => compareIds(a.own, b.own)).map((entry) => ({ entry, byName: new Map() }))
+  let lists = candidates.get(source)
+  if (lists === undefined) {
+    lists = { tools: of('tools'), resources: of('resources'), resourceTemplates: of('resourceTemplates'), prompts: of('prompts') }
+    candidates.set(source, lists)
+  }
+  return lists
 }
 
 /** Clients cache schemas by `$id`, and would validate one tool's results against another tool's schema. */

@@ -3,23 +3,28 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Naming } from '../../../model/naming.ts'
 import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 
 /**
- * The present catalog, built anew only when the state's catalog version has moved. Listeners are told once for each change
- * of the state that may change the catalog. What an offer hides by a clash, or what of it is unusable, is logged once.
+ * The current catalog, rebuilt on demand after the replicas change. Listeners do work for every server, so in a large
+ * cluster they are called at intervals that grow with its size. Collisions and unusable entries are logged once.
  */
 export class CatalogSource {
   readonly #state: StateReader
   readonly #naming: Naming
   readonly #log: Log
+  readonly #clock: Clock
   readonly #listeners = new Set<() => void>()
   #local: readonly Replica[] = []
+  #rest: Timer | null = null
+  #isNotificationDue = false
   #version = -1
   #catalog: Catalog = buildCatalog([])
   #reported: ReadonlySet<string> = new Set()
 
-  constructor(state: StateReader, { naming, log }: { readonly naming: Naming; readonly log: Log }) {
+  constructor(state: StateReader, { naming, log, clock }: Readonly<{ naming: Naming; log: Log; clock: Clock }>) {
+    this.#clock = clock
     this.#state = state
     this.#naming = naming
     this.#log = log
@@ -46,8 +51,20 @@ export class CatalogSource {
   }
 
   changed(): void {
+    this.#isNotificationDue = this.#rest !== null
+    if (this.#isNotificationDue) return
+    const restMs = Math.floor(this.#state.replicas().length / 100) * restPerHundredReplicasMs
+    if (restMs > 0)
+      this.#rest = this.#clock.after(Math.min(restMs, restMaxMs), () => {
+        this.#rest = null
+        if (this.#isNotificationDue) this.changed()
+      })
     this.#report()
     for (const listener of this.#listeners) listener()
+  }
+
+  stop(): void {
+    this.#rest?.cancel()
   }
 
   #report(): void {
@@ -64,5 +81,7 @@ export class CatalogSource {
   }
 }
 
-/** Of each kind, so many of a catalog are logged. */
+const restPerHundredReplicasMs = 20
+const restMaxMs = 1000
+/** Limit on the logged collisions, and on the logged faults, of one catalog. */
 const reportsMax = 50

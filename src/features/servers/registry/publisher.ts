@@ -19,7 +19,12 @@ export class Publisher {
 
   constructor(options: PublisherOptions) {
     this.#options = options
-    this.#reconciler = new Reconciler({ ...options, differences: () => this.#differences() })
+    this.#reconciler = new Reconciler({
+      ...options,
+      differences: () => this.#differences(),
+      batchMax,
+      restMs: () => Math.min(restMaxMs, this.#replicas.size * restPerServerMs),
+    })
   }
 
   /** The cluster knows this process, or can not be told of it while disks are full. */
@@ -63,12 +68,13 @@ export class Publisher {
     // Alone: only when it is in the state is all there that earlier generations published.
     if (!sameValue(agreed, member)) return [{ kind: 'member-set', member }]
     for (const server of this.#replicas.keys()) if (!servers.has(server)) this.#replicas.delete(server)
-    const published = state.replicas().filter((replica) => replica.node === node)
-    const gone = published.filter(({ server }) => !servers.has(server))
+    const own = state.replicas().filter((replica) => replica.node === node)
+    const published = new Map(own.map((replica) => [replica.server, replica]))
+    const gone = own.filter(({ server }) => !servers.has(server))
     return [
       ...gone.map(({ generation, server }) => ({ kind: 'replica-delete', node, generation, server }) as const),
       ...[...this.#replicas.values()].flatMap((replica) => {
-        const before = published.find(({ server }) => server === replica.server)
+        const before = published.get(replica.server)
         const wanted = this.#remembering(replica, before)
         return sameValue(before, wanted) ? [] : [{ kind: 'replica-set', replica: wanted } as const]
       }),
@@ -97,3 +103,11 @@ export type PublisherOptions = {
 
 /** Of what servers say when they fail, so much is replicated. */
 const reasonLengthMax = 500
+
+/**
+ * Every commit makes each node rebuild its catalog, which takes time in proportion to the number of servers. Changes are
+ * therefore proposed together, at intervals that grow likewise, so that starting N servers takes time in proportion to N.
+ */
+const batchMax = 512
+const restPerServerMs = 0.5
+const restMaxMs = 1000

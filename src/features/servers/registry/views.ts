@@ -1,4 +1,5 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
@@ -18,14 +19,15 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const published = parts.replicas().get(name)
   if (entry === undefined && published === undefined) return undefined
   const placement = parts.placementOf(name)
-  const routing = new Map(parts.routingOf(name).map((state) => [state.node, state]))
+  // Routing and the catalog are rebuilt on demand, which a server that was just registered does not need.
+  const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed' } = routing.get(replica.node) ?? {}
     return { ...replicaStatus(replica, parts), health, breaker, placement: placementReason(replica.node, placement) }
   })
-  const catalog = parts.catalog()
-  const lists = catalog.servers.get(name)
-  const hidden = catalog.collisions.filter((collision) => collision.hidden === name).slice(0, hiddenShownMax)
+  const catalog = published && parts.catalog()
+  const lists = catalog?.servers.get(name)
+  const hidden = (catalog && hiddenEntries(catalog).get(name)) ?? []
   const status = statusOrder.find((each) => replicas.some((replica) => replica.status === each)) ?? 'pending'
   return {
     name,
@@ -65,6 +67,20 @@ type ReplicaView = ServerView['replicas'][number]
 const hiddenShownMax = 100
 const statusOrder = ['ready', 'starting', 'failed'] as const
 const healthOrder = ['healthy', 'unknown', 'unhealthy', 'disconnected'] as const
+
+const hiddenByCatalog = new WeakMap<Catalog, Map<string, Collision[]>>()
+
+function hiddenEntries(catalog: Catalog): ReadonlyMap<string, readonly Collision[]> {
+  let byServer = hiddenByCatalog.get(catalog)
+  if (byServer !== undefined) return byServer
+  hiddenByCatalog.set(catalog, (byServer = new Map<string, Collision[]>()))
+  for (const collision of catalog.collisions) {
+    const hidden = byServer.get(collision.hidden) ?? []
+    if (hidden.length < hiddenShownMax) hidden.push(collision)
+    byServer.set(collision.hidden, hidden)
+  }
+  return byServer
+}
 
 function replicaStatus(
   { node, transport, status, reason, priority }: Replica,

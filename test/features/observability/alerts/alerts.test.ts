@@ -79,6 +79,7 @@ it('reports the servers that cannot serve', () => {
     { name: 'disabled', replicas: [failed], disabled: true },
     { name: 'slow', replicas: [starting] },
     { name: 'looping', replicas: [starting] },
+    { name: 'new', replicas: [], pending: { reason: 'waiting for n1 to start it', blocked: false } },
     { name: 'unplaced', replicas: [], pending: { reason: 'no gpu' } },
   ]
   expect(subjects(serversDown(servers, (name) => name === 'looping'))).toEqual(['failed', 'looping', 'unplaced'])
