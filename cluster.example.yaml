@@ -327,6 +327,9 @@ mcpServers:
     # then work only over HTTP during a call. auto: per-session if an HTTP server issues session IDs, if a server
     # declares tasks, or if the client of a stdio server accepts server-initiated requests; otherwise shared.
     isolation: auto # default: auto
+    # Which calls stay on one replica. auto (if omitted): those of a session or workflow run, on a stdio server that has
+    # writing tools and no loadBalancing of its own. principal: also all calls of one caller. none: balance every call.
+    affinity: # default: none
     # Limit on per-session connections per node. If omitted, 64 for stdio and 1024 for HTTP. At the limit, the least
     # recently used idle connection closes; if none can, calls are temporarily rejected.
     isolatedMax: # default: none; unit: connections

@@ -3,7 +3,7 @@
  * keys are in check.ts.
  */
 import { z } from 'zod'
-import { endpointTiers, type EndpointTier } from '../model/configured-server.ts'
+import { affinities, endpointTiers, type Affinity, type EndpointTier } from '../model/configured-server.ts'
 import {
   amount,
   filled,
@@ -125,6 +125,10 @@ export const serverSchema = z.strictObject({
     default: 'auto',
     about: 'whether client sessions share a connection',
     ...oneOf(configuredIsolations),
+  }),
+  affinity: optionalText<Affinity>({
+    about: 'which calls stay on one replica; auto if omitted',
+    ...oneOf(affinities),
   }),
   protocol: text<'auto' | 'legacy' | 'modern'>({
     default: 'auto',

@@ -63,6 +63,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     groups: [...new Set(server.groups)].sort(compareIds),
     domains: [...new Set(server.domains)],
     loadBalancing: { ...defaults.loadBalancing, ...server.loadBalancing },
+    ...(server.loadBalancing.strategy !== undefined && { hasOwnBalancing: true }),
     healthCheck,
     circuitBreaker: { ...defaults.circuitBreaker, ...server.circuitBreaker },
     retry: { ...defaults.retry, ...server.retry },

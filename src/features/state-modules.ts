@@ -1,5 +1,6 @@
 import type { StateModule } from '../state/machine/module.ts'
 import { placementState } from './servers/placement/state.ts'
+import { affinityState } from './servers/routing/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
 import { callKeysState } from './clients/idempotency/state.ts'
 import { workflowState } from './workflows/state/module.ts'
@@ -14,6 +15,7 @@ export const stateModules: readonly StateModule[] = [
   // The order has no meaning.
   workflowState,
   accessState,
+  affinityState,
   auditState,
   callKeysState,
   credentialsState,

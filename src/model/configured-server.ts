@@ -17,6 +17,8 @@ export type ConfiguredServer = {
   readonly isolation: 'auto' | 'shared' | 'session'
   /** Which calls stay on one replica. Unset means `auto`. */
   readonly affinity?: Affinity | null
+  /** The entry sets `loadBalancing` itself, which turns `affinity: auto` off. */
+  readonly hasOwnBalancing?: true
   /** Maximum number of per-session connections. */
   readonly isolatedMax: number
   /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */

@@ -1,4 +1,4 @@
-import type { ConfiguredServer, ToolPolicy } from './configured-server.ts'
+import type { Affinity, ConfiguredServer, ToolPolicy } from './configured-server.ts'
 import type { ServerName } from './ids.ts'
 import type { PolicyLookup, ServerPolicy } from './server-policy.ts'
 
@@ -13,6 +13,8 @@ export type RoutingPolicy = Pick<
   readonly hasEndpoints: boolean
   /** The server has `placement.replicas`, so a lost replica is replaced on another node. */
   readonly isRescheduled: boolean
+  /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
+  readonly affinity: Affinity
 }
 
 /** Amounts by resource name. `memory` is in bytes. */
@@ -35,9 +37,10 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   tools: new Map(),
   hasEndpoints: false,
   isRescheduled: false,
+  affinity: 'none',
 }
 
-export function routingPolicyOf(server: Omit<ServerPolicy, 'transport'>): RoutingPolicy {
+export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): RoutingPolicy {
   const { timeoutMs, loadBalancing, circuitBreaker, retry, concurrencyMax, queueMax } = server
   return {
     timeoutMs,
@@ -49,7 +52,14 @@ export function routingPolicyOf(server: Omit<ServerPolicy, 'transport'>): Routin
     tools: new Map(Object.entries(server.tools)),
     hasEndpoints: server.endpoints.length > 1,
     isRescheduled: server.placement.replicas !== null,
+    affinity: effectiveAffinity(server),
   }
+}
+
+export function effectiveAffinity(server: ServerPolicy | ConfiguredServer): Affinity {
+  const affinity = server.affinity ?? 'auto'
+  const transport = 'link' in server ? server.link.kind : server.transport
+  return affinity !== 'auto' || (transport === 'stdio' && server.hasOwnBalancing !== true) ? affinity : 'none'
 }
 
 /** Converts each definition once. */

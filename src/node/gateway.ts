@@ -1,6 +1,7 @@
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { makeGateway } from '../mcp/gateway/gateway.ts'
-import { refreshOwners, serveListRefreshes } from '../features/clients/tools/list-refresh.ts'
+import { serveListRefreshes } from '../features/clients/tools/list-refresh.ts'
+import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import { withAuthenticatedHandoffs } from '../features/security/access/handoffs.ts'
 import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
@@ -16,6 +17,7 @@ export function wireGateway(
     | 'traffic'
     | 'access'
     | 'draining'
+    | 'drainingMembers'
     | 'servers'
     | 'peers'
   >,
@@ -32,7 +34,7 @@ export function wireGateway(
       unmounted: (session) => settings.unmounted.get(session),
       catalog: () => catalog.current(),
       onCatalogChanged: (listener) => catalog.onChanged(listener),
-      refreshMissing: (missing) => refreshOwners(peers.rpc, catalog.current(), missing),
+      refreshMissing: missingNameLookup({ ...parts, calls }),
       revision: () => cluster.state.appliedIndex,
       calls,
       during: (work) => traffic.during(work),

@@ -6,11 +6,13 @@ import { gossipedAmounts } from '../features/cluster/membership/capacity.ts'
 import { View } from '../mcp/routing/view.ts'
 import { SubscriptionPins } from '../features/clients/sessions/subscription-pins.ts'
 import { ToolCalls } from '../features/clients/tools/tool-calls.ts'
-import { refreshOwners } from '../features/clients/tools/list-refresh.ts'
 import { handleRouting } from '../features/servers/routing/handlers.ts'
 import { healthEvents, type ServerReplicaState } from '../features/servers/routing/health-events.ts'
 import { registerRoutingMetrics } from '../features/servers/routing/metrics.ts'
+import { PrincipalPins } from '../features/servers/routing/principal-pins.ts'
+import { affinityState } from '../features/servers/routing/state.ts'
 import { wireKeyedCalls } from './keyed-calls.ts'
+import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 
@@ -68,6 +70,7 @@ export function wireRouting(
     peers: peers.calls,
     linkWaitMs: (other) => peers.linkWaitMs(other),
     sessions,
+    principals: new PrincipalPins({ state: cluster.module(affinityState), clock, log }),
     clock,
     log,
   })
@@ -77,11 +80,12 @@ export function wireRouting(
   stops.add('subscription-pins', () => subscriptionPins.stop())
   subscriptionPins.start()
 
+  const lookUp = missingNameLookup({ ...parts, calls })
   const toolCalls = new ToolCalls({
     calls,
     catalog: () => catalog.current(),
-    async catchUp(name) {
-      await refreshOwners(peers.rpc, catalog.current(), { scope: catalog.current().all, list: 'tools', name })
+    async catchUp(name, limits) {
+      await lookUp({ scope: catalog.current().all, list: 'tools', name }, limits)
       await sessions.catchUp()
     },
     nextCallId,

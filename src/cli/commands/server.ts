@@ -30,7 +30,14 @@ import {
 } from '../command.ts'
 import { printJson, printJsonText } from '../printers/printers.ts'
 import { entryFrom, takesEntry, withOneReplica, type EntryOptions } from './server-entry.ts'
-import { printHeadroom, printLogLine, printMatrix, printServer, printServers } from '../printers/server-printers.ts'
+import {
+  printHeadroom,
+  printLogLine,
+  printMatrix,
+  printServer,
+  printServers,
+  warningsOf,
+} from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { addPinVerbs } from './server-pins.ts'
@@ -170,6 +177,7 @@ async function awaitStart(
   } while ((server.updating || !isSettled(server)) && performance.now() < deadline)
   if (options.json) printJson(terminal, server)
   else printServers(terminal, [server])
+  for (const warning of warningsOf(server)) if (!changed.warnings.includes(warning)) warn(terminal, warning)
   if (server.status === 'ready') return
   const message = `server ${name} is ${state}, but its status is ${server.status}; see: ${onward(terminal, options, `server show ${name}`)}`
   if (server.status === 'failed') throw new OperatingError('server-failed', message)

@@ -36,6 +36,7 @@ export function printServer(terminal: Terminal, server: Row): void {
       ]
     }),
     ...pendingText(server).map((text): Pair => ['pending', text]),
+    ...warningsOf(server).map((text): Pair => ['warning', oneLine(text)]),
     ...listOf(server, 'problems').map((each): Pair => [
       `problem.${fieldText(each, 'node')}`,
       oneLine(fieldText(each, 'message')),
@@ -77,6 +78,10 @@ const gridServersMax = 12
 
 function stderrOf({ stderr }: Row): string[] {
   return Array.isArray(stderr) ? stderr.map(String) : []
+}
+
+export function warningsOf({ warnings }: Row): string[] {
+  return Array.isArray(warnings) ? warnings.map(String) : []
 }
 
 function pendingText(server: Row): string[] {

@@ -1,4 +1,5 @@
 import type { Affinity } from '../routing/choose.ts'
+import type { ServerRoute } from '../routing/router.ts'
 import type { View } from '../routing/view.ts'
 import { jsonMember } from '../../std/json-text.ts'
 import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
@@ -6,37 +7,80 @@ import { isIsolated } from '../../model/isolation.ts'
 import type { Isolation } from '../../model/isolation.ts'
 import type { Call } from './call.ts'
 
-/** `keepsState`: the server keeps something for the session where the pin is, so far as is known. */
-export type CallAffinity = Affinity & { readonly keepsState: boolean }
+/** Why a call belongs on a particular replica. */
+export type CallAffinity = Affinity & {
+  /** The replica may hold state that the others lack, so the pin outranks health checks, breakers and queues. */
+  readonly keepsState: boolean
+  /** The state belongs to the session's connection, so even a repeatable call cannot be repeated. */
+  readonly isOnConnection: boolean
+  /** The pins that the call maintains, as they were when it was routed. */
+  readonly session: Pinned<SessionId> | null
+  readonly principal: Pinned<string> | null
+}
 
-/** What dispatch needs to know of clients' sessions. */
-export type CallSessions = {
-  /** Whether its client can be asked by a server. */
+type Pinned<Id> = { readonly id: Id; readonly pin: NodeId | undefined }
+
+/** Records which node serves an owner's calls to a server. */
+export type Pins<Owner> = {
+  pinOf(owner: Owner, server: ServerName): NodeId | undefined
+  /** Takes effect on this node at once, and is replicated in the background. */
+  pin(owner: Owner, server: ServerName, node: NodeId): void
+}
+
+export type CallSessions = Pins<SessionId> & {
+  /** Whether the session's client accepts server-initiated requests. */
   asks(session: SessionId): boolean
-  pinOf(session: SessionId, server: ServerName): NodeId | undefined
-  /** Told to the cluster without waiting. */
-  pin(session: SessionId, server: ServerName, node: NodeId): void
 }
 
-/**
- * Whether a call has to go where the other calls of its session to this server go: because its upstream there keeps something
- * for the session, be it the whole upstream, subscriptions or tasks. Null: any replica will do.
- */
-export function affinityOf(call: Call, view: Pick<View, 'replicasOf'>, sessions: CallSessions): CallAffinity | null {
-  if (call.origin === null) return null
-  const { session } = call.origin
-  const isolation = ownIsolation(call.server, session, { view, sessions })
-  const keepsState = isolation === 'session' || isBound(call)
+export type AffinityPorts = {
+  readonly view: Pick<View, 'replicasOf'>
+  readonly sessions: CallSessions
+  readonly principals: Pins<string>
+}
+
+/** Returns null if any replica will do. */
+export function affinityOf(
+  call: Call,
+  route: Pick<ServerRoute, 'affinity'>,
+  ports: AffinityPorts,
+): CallAffinity | null {
+  const { server, origin } = call
+  const principal = route.affinity === 'principal' ? principalAffinity(call, ports) : null
+  if (origin === null) return principal
+  const isolation = sessionIsolation(server, origin.session, ports)
+  const isOnConnection = isolation === 'session' || isBound(call)
+  const keepsState = isOnConnection || route.affinity !== 'none'
   if (!keepsState && isolation === null) return null
-  return { session, pin: sessions.pinOf(session, call.server), keepsState }
+  const session = { id: origin.session, pin: ports.sessions.pinOf(origin.session, server) }
+  // A session follows its principal, unless that would cost it the state of its connection.
+  if (principal === null || (isOnConnection && session.pin !== undefined && session.pin !== principal.pin))
+    return { key: session.id, pin: session.pin, keepsState, isOnConnection, session, principal: null }
+  return { ...principal, pin: principal.pin ?? session.pin, isOnConnection, session }
 }
 
-/** Of a server that gives the session an upstream to itself; null: it does not. */
-function ownIsolation(
-  server: ServerName,
-  session: SessionId,
-  { view, sessions }: { view: Pick<View, 'replicasOf'>; sessions: CallSessions },
-): Isolation | null {
+/** The affinity of a call whose node is chosen in advance. `run` names the workflow run that it belongs to. */
+export function plannedAffinity(
+  call: Pick<Call, 'server' | 'context'>,
+  { affinity }: Pick<ServerRoute, 'affinity'>,
+  { run, ...ports }: Pick<AffinityPorts, 'principals'> & { readonly run: Affinity | undefined },
+): CallAffinity | null {
+  if (affinity === 'principal') return principalAffinity(call, ports)
+  if (affinity === 'none' || run === undefined) return null
+  return { ...run, keepsState: true, isOnConnection: false, session: null, principal: null }
+}
+
+/** Without authentication, all callers are one principal. */
+function principalAffinity(
+  { server, context }: Pick<Call, 'server' | 'context'>,
+  { principals }: Pick<AffinityPorts, 'principals'>,
+): CallAffinity {
+  const id = context?.principal?.id ?? ''
+  const pin = principals.pinOf(id, server)
+  return { key: id, pin, keepsState: true, isOnConnection: false, session: null, principal: { id, pin } }
+}
+
+/** The isolation of a server that gives the session its own connection, or null. */
+function sessionIsolation(server: ServerName, session: SessionId, { view, sessions }: AffinityPorts): Isolation | null {
   let asks: boolean | null = null
   for (const { isolation } of view.replicasOf(server)) {
     if (isolation === 'shared') continue

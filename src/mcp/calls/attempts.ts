@@ -2,7 +2,7 @@ import type { NodeId } from '../../model/ids.ts'
 import type { OperatingError } from '../../model/operating-error.ts'
 import { defaultRoutingPolicy, type Amounts, type RoutingPolicy } from '../../model/routing-policy.ts'
 import type { Random } from '../../std/random.ts'
-import { demandOf, isRepeatable, toolNameOf, toolPolicyOf } from '../routing/demand.ts'
+import { demandOf, isRepeatable, isWork, toolNameOf, toolPolicyOf } from '../routing/demand.ts'
 import type { RouteRequest, ServerRoute } from '../routing/router.ts'
 import type { CallAffinity } from './affinity.ts'
 import type { Call, Outcome } from './call.ts'
@@ -21,14 +21,17 @@ export class Attempts implements RouteRequest {
   readonly failed: NodeId[] = []
   readonly full: NodeId[] = []
   affinity: CallAffinity | null = null
+  returnsToPin = false
   /** What to report if no later attempt gets an answer. */
   failure: Failure | null = null
   readonly #isRepeatable: boolean
+  /** How long the call may wait for a starting server. Lists and settings do not wait. */
+  readonly #startWaitMs: number
   /** The latest failure, until its backoff is taken. */
   #latest: Failure | null = null
 
   constructor(
-    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation'>,
+    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation'> & { readonly timeoutMs?: number | null },
     route: ServerRoute,
     only: NodeId | null,
     toolName: string | null = toolNameOf(call),
@@ -42,6 +45,7 @@ export class Attempts implements RouteRequest {
     this.demand = demandOf(call, tool)
     this.configuredMs = tool?.timeoutMs ?? this.policy.timeoutMs
     this.#isRepeatable = isRepeatable(tool)
+    this.#startWaitMs = isWork(call.method) ? (call.timeoutMs ?? this.configuredMs) : 0
   }
 
   /** Admission is likely to make the call wait. */
@@ -74,11 +78,12 @@ export class Attempts implements RouteRequest {
     if (this.failure?.kind !== 'unknown' || failure.kind === 'unknown') this.failure = failure
     if (this.only !== null || this.failed.length >= this.policy.retry.maxAttempts) return false
     const { affinity } = this
+    this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
     if (failure.kind === 'unknown')
-      return this.#isRepeatable && affinity?.keepsState !== true && !isCausedByCaller(failure)
+      return this.#isRepeatable && affinity?.isOnConnection !== true && !isCausedByCaller(failure)
     if (details?.['limit'] === 'queue-wait') return false
     if (affinity?.pin !== node) return true
-    // The replica is alive and holds the session's state, which another replica would lack.
+    // The replica is alive and holds state that another replica would lack.
     return code !== 'server-failed' && !(affinity.keepsState && details?.['limit'] === 'queue')
   }
 
@@ -99,11 +104,16 @@ export class Attempts implements RouteRequest {
     return ceiling - random.below(Math.floor(ceiling / 2) + 1)
   }
 
-  /** Whether to wait for a restart or replacement. The limit counts from the start of the outage, so a long one fails fast. */
-  awaitsReplica(error: OperatingError, nowMs: number): boolean {
+  /**
+   * Whether to wait for a start, restart or replacement. The limit for the last two counts from the start of the outage, so a
+   * long one fails fast.
+   */
+  awaitsReplica(error: OperatingError, { nowMs, startedAt }: { nowMs: number; startedAt: number }): boolean {
     const { route, policy } = this
-    if (this.only !== null || policy.retry.maxAttempts === 1 || error.code !== 'server-unavailable') return false
-    if (route.downSinceMs === null || !(this.#isRepeatable || policy.isRescheduled)) return false
+    if (this.only !== null || error.code !== 'server-unavailable') return false
+    if (this.failure?.kind !== 'unknown' && route.isStarting && nowMs - startedAt < this.#startWaitMs) return true
+    if (policy.retry.maxAttempts === 1 || route.downSinceMs === null || !(this.#isRepeatable || policy.isRescheduled))
+      return false
     return nowMs - route.downSinceMs < Math.min(replicaWaitMs, this.configuredMs)
   }
 }

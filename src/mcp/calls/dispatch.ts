@@ -7,11 +7,19 @@ import type { Random } from '../../std/random.ts'
 import { compose, type Stage } from '../../std/stage.ts'
 import { toolNameOf } from '../routing/demand.ts'
 import type { Verdict } from '../routing/breaker.ts'
+import type { Affinity } from '../routing/choose.ts'
 import type { NodeTarget, Router } from '../routing/router.ts'
-import { affinityOf } from './affinity.ts'
+import { affinityOf, plannedAffinity, type CallAffinity } from './affinity.ts'
 import { Attempts, isFailure } from './attempts.ts'
 import type { Call, Caller, CallRef, Calls, Outcome, Peers, Resumable } from './call.ts'
-import { awaitPinnedNode, unroutedOutcome, updatePin, withContinuation, type PinOptions } from './session-pins.ts'
+import {
+  awaitPinnedNode,
+  pinAwayError,
+  unroutedOutcome,
+  updatePins,
+  withContinuation,
+  type PinOptions,
+} from './session-pins.ts'
 import { verdictOf } from './verdict.ts'
 import type { Delivery, Receive } from './stages.ts'
 import type { WaitingCalls } from './waiting-calls.ts'
@@ -38,6 +46,7 @@ export type DispatchCounters = {
 /** No further attempt starts with less time left. */
 const attemptLeastMs = 50
 const replicaPollMs = 100
+const noAffinity = { affinity: 'none' } as const
 
 /**
  * The receiving side of a call. After the stages of the pipeline it chooses a replica, runs the call here or on that node, and
@@ -68,15 +77,25 @@ export class Dispatch implements Calls {
   }
 
   /** Chooses a node without calling it. An error with the code `bad-request` means that no node could ever take the call. */
-  choose(call: Pick<Call, 'server' | 'method' | 'params' | 'resources'>, prefer?: NodeId): NodeId | OperatingError {
-    const { router, clock, view } = this.#options
+  choose(
+    call: Pick<Call, 'server' | 'method' | 'params' | 'resources' | 'context'>,
+    { prefer, run }: { readonly prefer?: NodeId | undefined; readonly run?: Affinity | undefined } = {},
+  ): NodeId | OperatingError {
+    const { router, clock, view, principals } = this.#options
     if (call.server === builtinServerName) return view.self
     const route = router.of(call.server)
     const attempts = new Attempts(call, route, null)
+    const affinity = plannedAffinity(call, route, { run, principals })
+    // A job that is being polled stays where it started, even if the pin has moved since.
+    attempts.affinity = affinity && { ...affinity, pin: prefer ?? affinity.pin }
+    const pin = attempts.affinity?.pin
+    if (pin !== undefined && view.awayOf(call.server, pin) === 'alive') return pinAwayError(call.server, pin)
     // The caller cannot look for a free slot as `call` does, so it gets the least busy node.
     const hints = { prefer, strategy: attempts.isLimited ? ('least_connections' as const) : undefined }
     const target = route.choose(attempts, clock.monotonic(), hints)
-    return target instanceof OperatingError ? target : target.node
+    if (target instanceof OperatingError) return target
+    if (affinity?.principal && prefer === undefined) principals.pin(affinity.principal.id, call.server, target.node)
+    return target.node
   }
 
   /** Accounts for an attempt that reaches another node by other means. Call the result once, with the outcome. */
@@ -121,23 +140,27 @@ export class Dispatch implements Calls {
   }
 
   async #routeAttempts(call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
-    const { view, router, sessions, waiting, log, clock, random } = this.#options
+    const { view, router, waiting, log, clock, random } = this.#options
     const { only, tool, startedAt } = delivery
     const attempts = new Attempts(call, router.of(call.server), only ?? call.continuation?.node ?? null, tool)
     const { route, failed } = attempts
-    let affinity = affinityOf(call, view, sessions)
-    if (affinity?.pin !== undefined && view.awayOf(call.server, affinity.pin) !== null) {
-      const pinned = affinity
-      const outcome = await waiting.during(call, caller, (signal) =>
-        awaitPinnedNode(this.#options, call.server, pinned, signal),
-      )
-      if (outcome !== null) return outcome
-      affinity = affinityOf(call, view, sessions)
-    }
-    attempts.affinity = affinity
+    // A call that names its node is not routed by the server's affinity.
+    const currentAffinity = (): CallAffinity | null =>
+      affinityOf(call, attempts.only === null ? route : noAffinity, this.#options)
     route.budget.deposit(attempts.policy.retry.budgetPercent)
-    const whole = withContinuation(call, affinity)
+    let awaitedPin: NodeId | undefined
     for (let isFirst = true; !caller.cancelled.aborted; isFirst = false) {
+      // The server's tools, and so its affinity, may become known only while the call waits.
+      const affinity = (attempts.affinity = currentAffinity())
+      const pin = affinity?.pin
+      if (pin !== undefined && pin !== awaitedPin && view.awayOf(call.server, pin) !== null) {
+        awaitedPin = pin
+        const outcome = await waiting.during(call, caller, (signal) =>
+          awaitPinnedNode(this.#options, call.server, currentAffinity, signal),
+        )
+        if (outcome === null) continue
+        return outcome.kind !== 'cancelled' && attempts.failure?.kind === 'unknown' ? attempts.failure : outcome
+      }
       const nowMs = clock.monotonic()
       const leftMs = (call.timeoutMs ?? Infinity) - (isFirst ? 0 : nowMs - startedAt)
       const { failure } = attempts
@@ -146,20 +169,21 @@ export class Dispatch implements Calls {
       let delayMs: number
       if (target instanceof OperatingError) {
         delayMs = replicaPollMs
-        if (!attempts.awaitsReplica(target, nowMs) || leftMs < delayMs + attemptLeastMs)
+        if (!attempts.awaitsReplica(target, { nowMs, startedAt }) || leftMs < delayMs + attemptLeastMs)
           return failure ?? unroutedOutcome(call, affinity, target)
       } else if (failure !== null && attempts.owesBackoff(target.node)) {
         delayMs = attempts.takeBackoff(random)
         if (!attempts.mayRepeat || leftMs < delayMs + attemptLeastMs || !this.#withdraw(attempts, nowMs)) return failure
       } else {
         const { node } = target
+        const whole = withContinuation(call, affinity)
         let sent = isFirst || leftMs === Infinity ? whole : { ...whole, timeoutMs: Math.max(1, Math.ceil(leftMs)) }
         if (attempts.skipsQueueOn(node)) sent = { ...sent, skipsQueue: true }
         if (failed.length > 0) this.#counters.retries += 1
         delivery.node = node
         const outcome = await this.#attempt(target, sent, caller, attempts)
         if (!isFailure(outcome) || !attempts.recordFailure(node, outcome)) {
-          if (affinity !== null) updatePin(sessions, call.server, affinity, { outcome, node })
+          if (affinity !== null) updatePins(this.#options, call.server, affinity, { outcome, node })
           return isFailure(outcome) ? (attempts.failure ?? outcome) : outcome
         }
         log.debug('call-not-taken', { call: call.id, server: call.server, node, code: outcome.error.code })

@@ -1,27 +1,28 @@
-import type { NodeId, ServerName, SessionId } from '../../model/ids.ts'
+import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Replica } from '../../model/replica.ts'
 import { SequenceHash } from '../../std/hash.ts'
 import type { Target } from './pool.ts'
 import type { View } from './view.ts'
 
-/** Session affinity, and the errors for a call that no replica can take. */
+/** Affinity, and the errors for a call that no replica can take. */
 export type Affinity = {
-  readonly session: SessionId
-  /** The node that served the session's earlier calls. */
+  /** The session, workflow run or principal whose calls stay together. */
+  readonly key: string
+  /** The node that served its earlier calls. */
   readonly pin: NodeId | undefined
 }
 
 /**
  * Among the replicas of the lowest rank: the pin, or else the winner of rendezvous hashing. Every node therefore chooses alike
- * for a session, and a node that joins or leaves moves only its own share of sessions.
+ * for a key, and a node that joins or leaves moves only its own share of keys.
  */
 export function preferredNode<T extends { readonly node: NodeId }>(
   replicas: readonly T[],
-  { session, pin }: Affinity,
+  { key, pin }: Affinity,
   rankOf: (replica: T) => number,
 ): T | undefined {
-  const scoreOf = ({ node }: T): number => (node === pin ? 2 ** 32 : weightOf(session, node))
+  const scoreOf = ({ node }: T): number => (node === pin ? 2 ** 32 : weightOf(key, node))
   return replicas.toSorted((a, b) => rankOf(a) - rankOf(b) || scoreOf(b) - scoreOf(a))[0]
 }
 
@@ -33,9 +34,9 @@ export function homeOf(view: View, server: ServerName, affinity: Affinity): Node
 
 const hash = new SequenceHash()
 
-function weightOf(session: SessionId, node: NodeId): number {
+function weightOf(key: string, node: NodeId): number {
   hash.begin(0)
-  hash.add(session)
+  hash.add(key)
   hash.add(node)
   hash.end()
   return hash.high >>> 0

@@ -83,17 +83,27 @@ export function publicLists(
 }
 
 /** An entry of a server, with its public forms so far: at most one with the server's prefix and one without. */
-type Candidate = { readonly entry: ListingContents['lists'][ListKind][number]; readonly byName: Map<string, ListingEntry> }
+type Candidate = {
+  readonly entry: ListingContents['lists'][ListKind][number]
+  readonly byName: Map<string, ListingEntry>
+}
 
 const candidates = new WeakMap<ListingSource, Record<ListKind, Candidate[]>>()
 
 /** Sorted by name, and kept for as long as the server's replicas do not change. */
 function candidatesOf(source: ListingSource): Record<ListKind, Candidate[]> {
   const of = (list: ListKind): Candidate[] =>
-    source.contents.lists[list].toSorted((a, b) => compareIds(a.own, b.own)).map((entry) => ({ entry, byName: new Map() }))
+    source.contents.lists[list]
+      .toSorted((a, b) => compareIds(a.own, b.own))
+      .map((entry) => ({ entry, byName: new Map() }))
   let lists = candidates.get(source)
   if (lists === undefined) {
-    lists = { tools: of('tools'), resources: of('resources'), resourceTemplates: of('resourceTemplates'), prompts: of('prompts') }
+    lists = {
+      tools: of('tools'),
+      resources: of('resources'),
+      resourceTemplates: of('resourceTemplates'),
+      prompts: of('prompts'),
+    }
     candidates.set(source, lists)
   }
   return lists

@@ -1,4 +1,4 @@
-import type { BalancingStrategy } from '../../model/configured-server.ts'
+import type { Affinity as AffinityMode, BalancingStrategy } from '../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Amounts, RoutingPolicy } from '../../model/routing-policy.ts'
@@ -12,6 +12,7 @@ import { Pool, Target } from './pool.ts'
 import { RetryBudget } from './retry-budget.ts'
 import { movingAverage } from './strategies.ts'
 import type { View } from './view.ts'
+import { writingTools } from './writing-tools.ts'
 
 /** Chooses the node for each attempt from this node's own view. The cost depends only on the server's number of replicas. */
 export class Router {
@@ -55,6 +56,8 @@ export type RouteRequest = {
   readonly demand: Amounts | null
   /** Nodes on which this call has failed. They are chosen again only if there is no other. */
   readonly failed: readonly NodeId[]
+  /** The latest attempt got no answer from the pin. A repetition elsewhere would miss the pin's state. */
+  readonly returnsToPin?: boolean
   /** Nodes that had no free slot for this call. */
   readonly full: readonly NodeId[]
   /** The only acceptable node, if any. */
@@ -101,6 +104,7 @@ export class ServerRoute {
   #replicas: readonly Replica[] = []
   #targets: readonly NodeTarget[] = []
   #downSinceMs: number | null = null
+  #writes: { replicas: readonly Replica[]; policy: RoutingPolicy; isTrue: boolean } | undefined
 
   constructor(server: ServerName, options: RouterOptions) {
     this.#server = server
@@ -120,6 +124,21 @@ export class ServerRoute {
   /** Since when calls have found no ready replica; null if there is one. */
   get downSinceMs(): number | null {
     return this.#downSinceMs
+  }
+
+  /** The affinity in force. A server whose tools are all read-only has no state that `auto` would have to follow. */
+  get affinity(): AffinityMode {
+    const { policy } = this
+    if (policy.affinity !== 'auto') return policy.affinity
+    const replicas = this.#options.view.replicasOf(this.#server)
+    if (this.#writes?.replicas !== replicas || this.#writes.policy !== policy)
+      this.#writes = { replicas, policy, isTrue: writingTools(replicas, (tool) => policy.tools.get(tool)).length > 0 }
+    return this.#writes.isTrue ? 'auto' : 'none'
+  }
+
+  /** No replica is ready, but one will be unless its start fails. */
+  get isStarting(): boolean {
+    return this.#downSinceMs !== null && this.#options.view.isStarting(this.#server)
   }
 
   get replicaCount(): number {
@@ -143,12 +162,12 @@ export class ServerRoute {
       )
     const rankOf = ({ node, replica }: NodeTarget): number =>
       (replica.reason !== '' && node !== affinity?.pin ? 4 : 0) +
-      (failed.includes(node) ? 8 : 0) +
+      (failed.includes(node) && !(request.returnsToPin === true && node === affinity?.pin) ? 8 : 0) +
       (view.isDraining(node) ? 2 : 0) +
       (full.includes(node) ? 1 : 0) -
       (node === hints?.prefer ? 1 : 0)
     if (affinity !== null) {
-      // Leaving the pin would lose the session's state, so the pin outranks its breaker.
+      // Leaving the pin would lose its state, so the pin outranks its breaker.
       const pinned = affinity.keepsState ? ready.filter(({ node }) => node === affinity.pin) : []
       return preferredNode([...pinned, ...admitted], affinity, rankOf) ?? breakerOpenError(this.#server, ready, nowMs)
     }

@@ -47,6 +47,13 @@ export class View {
     return this.#replicas.get(server) ?? []
   }
 
+  /** Whether a reachable node is starting a replica, or has restarted and is about to. */
+  isStarting(server: ServerName): boolean {
+    return this.replicasOf(server).some(
+      ({ node, status, reason }) => (status === 'starting' || reason === unreported.reason) && this.canReach(node),
+    )
+  }
+
   canReach(node: NodeId): boolean {
     return node === this.self || this.#reachable(node)
   }

@@ -9,6 +9,7 @@ import type { Replica } from '../../../src/model/replica.ts'
 import { asJsonText } from '../../../src/std/json-text.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/ids.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
+import { defaultRoutingPolicy, type RoutingPolicy } from '../../../src/model/routing-policy.ts'
 import { member, replica } from '../routing/replicas.ts'
 import { WaitingCalls } from '../../../src/mcp/calls/waiting-calls.ts'
 
@@ -38,7 +39,10 @@ function cluster(
     dead?: string[]
     suspects?: string[]
     waited?: (ms: number) => void
-    performing?: (node: string) => void
+    performing?: (node: string) => Outcome | void
+    policy?: Partial<RoutingPolicy>
+    tools?: object[]
+    statusOf?: (node: string) => Replica['status']
   } = {},
 ) {
   const { away = [], dead = [], suspects = [] } = options
@@ -46,11 +50,18 @@ function cluster(
   const outcomes: Outcome[] = []
   const continued: (boolean | undefined)[] = []
   const pins = new Map<string, NodeId>()
-  let now = 0
+  let [now, version] = [0, 0]
+  const policy = { ...defaultRoutingPolicy, ...options.policy }
+  const replicaOn = (node: string): Replica => {
+    const made = replica({ server: 'files', node, isolation })
+    const offer = { ...made.offer, tools: JSON.stringify(options.tools ?? []) }
+    return { ...made, offer, status: options.statusOf?.(node) ?? 'ready' }
+  }
   const perform = (node: string, { origin }: Call): Promise<Outcome> => {
     tried.push(node)
     continued.push(origin?.isContinued)
-    options.performing?.(node)
+    const scripted = options.performing?.(node)
+    if (scripted?.kind !== undefined) return Promise.resolve(scripted)
     if (options.refuses?.includes(node) === true) return Promise.resolve(refused)
     if (options.leaves?.includes(node) === true) return Promise.resolve({ kind: 'left' })
     if (options.fails?.includes(node) === true) return Promise.resolve(failed)
@@ -61,14 +72,17 @@ function cluster(
       new View({
         self: 'n1' as NodeId,
         state: {
-          catalogVersion: 1,
+          get catalogVersion() {
+            return (version += 1)
+          },
           members: () => nodes.map((node) => member(node)),
-          replicas: () => (options.on ?? nodes).map((node) => replica({ server: 'files', node, isolation })),
+          replicas: () => (options.on ?? nodes).map(replicaOn),
         },
         reachable: (node) => !away.includes(node) && !dead.includes(node),
         draining: () => false,
         liveness: (node) => (dead.includes(node) ? null : suspects.includes(node) ? 'suspect' : 'alive'),
       }),
+      { policyOf: () => policy },
     ),
     here: { call: (given) => perform('n1', given), resume: () => expect.fail() },
     peers: { call: (node, given) => perform(node, given), resume: () => expect.fail() },
@@ -77,6 +91,7 @@ function cluster(
       pinOf: (session) => pins.get(session),
       pin: (session, _, node) => pins.set(session, node),
     },
+    principals: { pinOf: (id) => pins.get(`by ${id}`), pin: (id, _, node) => pins.set(`by ${id}`, node) },
     waiting: waitingCalls,
     linkWaitMs: () => 700,
     clock: {
@@ -296,5 +311,113 @@ describe('a session whose node is out of reach', () => {
       await call('s1', { method })
     expect(outcomes.map(({ kind }) => kind)).toEqual(['unknown', 'unknown', 'unknown', 'not-sent', 'not-sent'])
     expect(outcomes[0]).toMatchObject({ error: { code: 'outcome-unknown', retry: 'outcome-unknown' } })
+  })
+})
+
+const writes = [{ name: 'read', annotations: { readOnlyHint: true } }, { name: 'write' }]
+const readOnly = { requires: [], resources: {}, timeoutMs: null, readOnly: true, idempotent: false }
+const sixTimes = (session: string | null) => Array.from({ length: 6 }, () => session)
+const lost: Outcome = { kind: 'unknown', error: new OperatingError('outcome-unknown', 'no answer') }
+
+describe('affinity: auto', () => {
+  const auto = { policy: { affinity: 'auto' }, tools: writes } as const
+
+  it('keeps a session on one replica of a shared server, and spreads sessions and sessionless calls', async () => {
+    const { callAll, pins } = cluster('shared', auto)
+    expect(new Set(await callAll(sixTimes('s')))).toEqual(new Set([pins.get('s')]))
+    expect(new Set(await callAll([...'abcdefghijkl'])).size).toBeGreaterThan(2)
+    expect(new Set(await callAll(sixTimes(null))).size).toBe(5)
+  })
+
+  it.each([
+    ['the server', { tools: writes.slice(0, 1) }],
+    ['the operator', { policy: { affinity: 'auto', tools: new Map([['write', readOnly]]) } }],
+  ])('balances every call if %s marks all tools as read-only', async (_, options) => {
+    const { callAll, pins } = cluster('shared', { ...auto, ...options })
+    expect(new Set(await callAll(sixTimes('s'))).size).toBe(5)
+    expect(pins.size).toBe(0)
+  })
+
+  it.each([
+    ['on the pin while it lives', false],
+    ['elsewhere once the pin is dead', true],
+  ])('repeats an unanswered read %s', async (_, dies) => {
+    const dead: string[] = []
+    let isNextLost = false
+    const { call, outcomes } = cluster('shared', {
+      ...auto,
+      on: ['n2', 'n3', 'n4'],
+      dead,
+      policy: { affinity: 'auto', tools: new Map([['read', readOnly]]) },
+      performing(node) {
+        if (!isNextLost) return undefined
+        isNextLost = false
+        if (dies) dead.push(node)
+        return lost
+      },
+    })
+    const [pin] = await call('s')
+    isNextLost = true
+    const [first, second] = await call('s', { params: asJsonText('{"name":"read"}') })
+    expect([first, second === pin, outcomes.at(-1)]).toEqual([pin, !dies, done])
+  })
+
+  it('refuses a call, rather than show other data, while the pin is alive and unreachable', async () => {
+    const away: string[] = []
+    const { call, outcomes, dispatch } = cluster('shared', { ...auto, on: ['n2', 'n3'], away })
+    away.push(...(await call('s')))
+    expect(await call('s')).toEqual([])
+    expect(outcomes.at(-1)).toMatchObject({ kind: 'not-sent', error: { code: 'server-unavailable' } })
+    const step = { server: 'files', method: 'tools/call', params: '{}' }
+    expect(dispatch.choose(step, { run: { key: 'run', pin: away[0] } })).toMatchObject({ code: 'server-unavailable' })
+  })
+})
+
+describe('affinity: principal', () => {
+  const as = (id: string) => ({ context: { principal: { id, roles: [] } } })
+
+  it("keeps a principal's sessions and sessionless calls together, and spreads principals", async () => {
+    const { call } = cluster('shared', { policy: { affinity: 'principal' } })
+    const homes = new Set<string>()
+    for (const id of 'abcdefghijkl') {
+      const went = [...(await call(null, as(id))), ...(await call(`${id}1`, as(id))), ...(await call(`${id}2`, as(id)))]
+      expect(new Set(went).size).toBe(1)
+      homes.add(went[0])
+    }
+    expect(homes.size).toBeGreaterThan(2)
+  })
+
+  it('stays where it moved to when its first replica returns', async () => {
+    const dead: string[] = []
+    const { call } = cluster('shared', { policy: { affinity: 'principal' }, on: ['n2', 'n3', 'n4'], dead })
+    dead.push(...(await call(null, as('a'))))
+    const moved = await call(null, as('a'))
+    expect(moved).not.toEqual(dead)
+    dead.length = 0
+    expect(await call('new session', as('a'))).toEqual(moved)
+  })
+})
+
+describe('a call to a starting server', () => {
+  const startingUntil = (readyAtMs: number, then: Replica['status']) => {
+    let status: Replica['status'] = 'starting'
+    const waited = (ms: number) => void (status = ms >= readyAtMs ? then : status)
+    return cluster('shared', { on: ['n2'], statusOf: () => status, waited })
+  }
+
+  it('waits for the start', async () => {
+    expect(await startingUntil(40_000, 'ready').call(null)).toEqual(['n2'])
+  })
+
+  it.each([
+    ['its own timeout', { timeoutMs: 3000 }, Infinity, 3000],
+    ["the server's timeout", {}, Infinity, 60_000],
+    ['a failed start', {}, 1000, 1000],
+    ['once, if it is a list', { method: 'tools/list' }, Infinity, 0],
+  ])('is refused at %s', async (_, given, failsAtMs, expectedMs) => {
+    const { call, outcomes, elapsedMs } = startingUntil(failsAtMs, 'failed')
+    await call(null, given)
+    expect(outcomes).toMatchObject([{ kind: 'not-sent', error: { code: 'server-unavailable' } }])
+    expect(Math.abs(elapsedMs() - expectedMs)).toBeLessThanOrEqual(200)
   })
 })

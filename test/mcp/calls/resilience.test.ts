@@ -138,7 +138,11 @@ describe('balancing', () => {
     const { dispatch } = simulate({ capacityOf: (node) => (node === 'a' ? {} : { gpu: 1 }) })
     const call = callOf('write', { resources: { gpu: 1, cpu: 64 } })
     dispatch.track('b', call)
-    expect([dispatch.choose(call), dispatch.choose(call, 'a'), dispatch.choose(call, 'b')]).toEqual(['c', 'c', 'b'])
+    expect([
+      dispatch.choose(call),
+      dispatch.choose(call, { prefer: 'a' }),
+      dispatch.choose(call, { prefer: 'b' }),
+    ]).toEqual(['c', 'c', 'b'])
     expect(dispatch.choose({ ...call, resources: { gpu: 2 } })).toMatchObject({ code: 'bad-request' })
   })
 })

@@ -178,7 +178,7 @@ describe('the choice of a replica', () => {
 
 describe('the choice of a replica for a session', () => {
   const chosen = (view: View, session: string, pin?: string): readonly string[] => {
-    return order(routingOver(view).router, { affinity: { session, pin } })
+    return order(routingOver(view).router, { affinity: { key: session, pin } })
   }
   const sessions = Array.from({ length: 300 }, (_, at) => `session-${at}`)
 

@@ -31,6 +31,11 @@ export function ServerPage({ id: name }: { id: string }): VNode {
                 {plural(server.pending.count, 'replica')} pending: {server.pending.reason}
               </Notice>
             )}
+            {server.warnings.map((warning) => (
+              <Notice key={warning} tone="warn">
+                {warning}
+              </Notice>
+            ))}
             {server.hidden.length > 0 && (
               <Notice tone="warn">Hidden by name collisions: {server.hidden.map(({ own }) => own).join(', ')}</Notice>
             )}

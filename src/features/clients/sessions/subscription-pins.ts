@@ -47,7 +47,7 @@ export class SubscriptionPins {
   #isKept(session: SessionId, server: ServerName): boolean {
     const { view, sessions } = this.#options
     const pin = sessions.pinOf(session, server)
-    const best = homeOf(view, server, { session, pin })
+    const best = homeOf(view, server, { key: session, pin })
     if (best === undefined || best === pin || (pin !== undefined && view.awayOf(server, pin) === 'alive')) return true
     if (this.#doubtful.has(`${session} ${server}`)) sessions.pin(session, server, best)
     return false

@@ -6,6 +6,7 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { unavailableOwnerHint } from '../../../mcp/routing/unknown-names.ts'
 import type { McpCaller } from '../../../operations/operation.ts'
+import type { WaitLimits } from './starting-owners.ts'
 import { keyMember } from '../idempotency/key.ts'
 import { patched } from '../../../mcp/protocol/modern.ts'
 
@@ -22,7 +23,7 @@ export class ToolCalls {
     const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
-    if (catalog().all.tools.find(name) === undefined) await ignoreRefusal(catchUp(name))
+    if (catalog().all.tools.find(name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }))
     const tool = catalog().all.tools.find(name)
     if (tool === undefined) {
       const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })
@@ -83,7 +84,7 @@ export type ToolCallsOptions = {
   readonly calls: Calls
   readonly catalog: () => Catalog
   /** Brings the catalog up to date for a tool that it lacks. Rejects if that takes too long. */
-  readonly catchUp: (name: string) => Promise<void>
+  readonly catchUp: (name: string, limits: WaitLimits) => Promise<void>
   readonly nextCallId: () => Call['id']
 }
 

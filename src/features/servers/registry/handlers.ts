@@ -31,12 +31,12 @@ export function handleServerChanges(operations: OperationRegistry, { changes, qu
     const warnings = await changes.add(name, entry, context)
     // An agent's next step is to call the new tools.
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
-    return { ...(await show(queries, name)), warnings }
+    return show(queries, name, warnings)
   })
   operations.register(serverUpdate, async ({ name, ...patch }, context) => {
     const warnings = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
-    return { ...(await show(queries, name)), warnings }
+    return show(queries, name, warnings)
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)
@@ -54,8 +54,12 @@ type ChangeParts = { readonly changes: RegistryChanges; readonly queries: Server
 const withdrawWaitMs = 2000
 const startWaitMs = 20_000
 
-async function show(queries: ServerQueries, name: string): Promise<View<typeof serverShow.output>> {
+async function show(
+  queries: ServerQueries,
+  name: string,
+  warnings: readonly string[] = [],
+): Promise<View<typeof serverShow.output>> {
   const server = await queries.show(name)
   if (server === undefined) throw notFound(name)
-  return server
+  return { ...server, warnings: [...warnings, ...server.warnings] }
 }

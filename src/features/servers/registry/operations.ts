@@ -83,6 +83,7 @@ export const serverShow = defineOperation({
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
     updating: z.boolean().describe('A replica that is shown as ready is being replaced and queues its calls.'),
+    warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
   }),
   permission: 'read',
   mutates: false,
@@ -93,7 +94,7 @@ const entryKey = (type: string, description: string): z.ZodOptional =>
   z.unknown().meta({ type, description }).optional()
 
 const disabled = z.boolean().optional()
-const changedServer = serverShow.output.extend({ warnings: z.array(z.string()) })
+const changedServer = serverShow.output
 const named = z.strictObject({ name: z.string() })
 
 export const serverAdd = defineOperation({

@@ -10,6 +10,7 @@ import type { Diagnostics, StderrCursor } from './diagnostics.ts'
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
+import { serverWarnings } from './warnings.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -40,7 +41,7 @@ export class ServerQueries {
   async show(name: string): Promise<View<typeof serverShow.output> | undefined> {
     const view = await this.#find(name)
     if (view === undefined) return undefined
-    const { diagnostics, reachable, catalog } = this.#parts
+    const { diagnostics, reachable, catalog, registry, replicas } = this.#parts
     const ready = view.replicas.flatMap(({ node, status }) => (status === 'ready' ? [node as NodeId] : []))
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
     const [shown, definition, updating, listProblems] = await Promise.all([
@@ -49,9 +50,11 @@ export class ServerQueries {
       diagnostics.isUpdating(name as ServerName, asked),
       diagnostics.listProblems(name as ServerName, asked),
     ])
-    const faults = catalog().faults.filter(({ server }) => server === name)
+    const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
-    return { ...shown, definition, updating, problems: [...listProblems, ...entryProblems] }
+    const entry = registry.entries.get(name)
+    const warnings = entry === undefined ? [] : serverWarnings(entry, [...(replicas().get(name)?.values() ?? [])])
+    return { ...shown, definition, updating, problems: [...listProblems, ...entryProblems], warnings }
   }
 
   matrix(): View<typeof serverMatrix.output> {

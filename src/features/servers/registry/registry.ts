@@ -150,6 +150,7 @@ export class Registry implements RegistrationContext {
       policy: {
         ...policy,
         loadBalancing: { ...defaults.loadBalancing, ...overrides.loadBalancing },
+        ...('strategy' in overrides.loadBalancing && { hasOwnBalancing: true }),
         circuitBreaker: { ...defaults.circuitBreaker, ...overrides.circuitBreaker },
         retry: { ...defaults.retry, ...overrides.retry },
       },

@@ -10,6 +10,7 @@ import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
 import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate } from '../state/records.ts'
 import type { AttemptRequest } from './messages.ts'
+import type { RunAffinity } from './run-affinity.ts'
 
 export type RuntimeOptions = {
   readonly self: Incarnation
@@ -47,7 +48,8 @@ export type ToolCall = NonNullable<AttemptRequest['call']>
 export type Reservation = { readonly kind: 'reserved'; release(): void }
 
 /** Tools by their public names. */
-export type Tools = Pick<EnginePorts, 'route' | 'isIdempotent'> & {
+export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
+  route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
   has(tool: string): boolean
   requires(tool: string): readonly string[]
   latencyOf(tool: string): number | null

@@ -16,6 +16,7 @@ import type { Definitions } from './definitions.ts'
 import { timerMaxMs } from './job.ts'
 import type { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
+import { RunAffinity } from './run-affinity.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
 import type { ValueCache } from './value-cache.ts'
@@ -94,11 +95,12 @@ export class OwnedRun {
   #load(run: Run): RunEngine {
     const { options, tables, definitions } = this.#services
     const spec = this.#spec
+    const affinity = new RunAffinity(spec, tables)
     const ports: EnginePorts = {
       store: (value) => this.#values.store(value),
       read: (payload) => this.#values.read(payload),
       cached: (key, build) => this.#values.cached(key, build),
-      route: (action, preferred) => options.tools.route(action, preferred),
+      route: (action, preferred) => options.tools.route(action, preferred, affinity),
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
       needsRollback(child) {

@@ -59,18 +59,20 @@ export function makeTools(options: ToolsOptions): Tools {
       const entry = find(tool)
       return entry === undefined ? null : calls.latencyOf(entry.server, entry.own)
     },
-    route(action, preferred) {
+    route(action, prefer, affinity) {
       const call = callOf(action)
       if (call === null) return notSent(unknownTool(action.tool))
       if (options.isWorkflowServer(call.server))
         return notSent(
           new OperatingError('bad-request', `"${action.tool}" is a workflow; run it with a "workflow" step`),
         )
-      const node = calls.choose(call, preferred)
+      const run = calls.router.of(call.server).affinity === 'auto' ? affinity.of(call.server) : undefined
+      const node = calls.choose({ ...call, context: affinity.context }, { prefer, run })
       if (node instanceof OperatingError) return notSent(node)
       const member = members().find((each) => each.node === node)
       if (member === undefined || isDraining(node))
         return notSent(new OperatingError('draining', `server ${call.server} runs only on draining nodes`))
+      if (run !== undefined && prefer === undefined) affinity.used(call.server, node)
       return { kind: 'node', target: { node, generation: member.generation }, server: call.server }
     },
     track(node, step) {

@@ -39,7 +39,8 @@ export function serversDown(servers: readonly ServerObservation[], wasDown: (ser
   return servers.flatMap(({ name, disabled, pending, replicas }): Condition[] => {
     if (disabled || replicas.some(({ health }) => health === 'healthy')) return []
     if (replicas.length === 0 && pending === null) return []
-    const isStarting = replicas.every(({ status }) => status === 'starting') && (replicas.length > 0 || pending?.blocked === false)
+    const isStarting =
+      replicas.every(({ status }) => status === 'starting') && (replicas.length > 0 || pending?.blocked === false)
     if (isStarting && !wasDown(name)) return []
     const replica = replicas.find(({ reason }) => reason !== '') ?? replicas[0]
     const state = replica?.status === 'ready' ? 'its circuit breaker is open' : replica?.status

@@ -1,0 +1,50 @@
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { pause } from '../../../std/pause.ts'
+import type { Signal } from '../../../std/signal.ts'
+
+export type StartingOwnersPorts = {
+  readonly catalog: () => Catalog
+  /** Every server that is defined, whether or not it has a replica yet. */
+  readonly defined: () => ReadonlyMap<string, { readonly policy: Pick<ServerPolicy, 'name' | 'timeoutMs'> }>
+  readonly isStarting: (server: ServerName) => boolean
+  readonly clock: Clock
+}
+
+export type WaitLimits = { readonly timeoutMs?: number | null; readonly signal?: Signal }
+
+const pollMs = 50
+
+/**
+ * A server lists nothing before its first start has finished. Waits, within the call's timeout, for the starting servers
+ * that could own an unknown name.
+ */
+export async function awaitStartingOwners(
+  ports: StartingOwnersPorts,
+  unknown: UnknownName,
+  { timeoutMs, signal }: WaitLimits = {},
+): Promise<void> {
+  const { catalog, isStarting, clock } = ports
+  const startedAt = clock.monotonic()
+  const owners = definedOwners(ports, unknown).filter(({ name }) => isStarting(name))
+  const isListed = (): boolean =>
+    owners.some(({ name }) => catalog().servers.get(name)?.[unknown.list].find(unknown.name) !== undefined)
+  const isAwaited = (owner: (typeof owners)[number]): boolean =>
+    signal?.aborted !== true && clock.monotonic() - startedAt < (timeoutMs ?? owner.timeoutMs) && isStarting(owner.name)
+  while (owners.some(isAwaited) && !isListed()) await pause(pollMs, { clock })
+}
+
+function definedOwners(
+  { catalog, defined }: StartingOwnersPorts,
+  { scope, name }: UnknownName,
+): Pick<ServerPolicy, 'name' | 'timeoutMs'>[] {
+  const published = catalog().servers
+  const inScope = [...defined().values()]
+    .map(({ policy }) => policy)
+    .filter((server) => scope.servers.has(server.name) || !published.has(server.name))
+  const prefixed = inScope.filter((server) => name.startsWith(`${server.name}__`))
+  return prefixed.length > 0 || scope.naming === 'always' ? prefixed : inScope
+}

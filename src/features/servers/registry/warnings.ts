@@ -1,0 +1,32 @@
+import { writingTools } from '../../../mcp/routing/writing-tools.ts'
+import type { Replica } from '../../../model/replica.ts'
+import { effectiveAffinity } from '../../../model/routing-policy.ts'
+import type { RegistryEntry } from './registry.ts'
+
+/** What an operator should know about a server whose definition is valid. */
+export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {
+  return [disagreeingReplicas(entry, replicas)].filter((warning) => warning !== null)
+}
+
+const toolsNamedMax = 3
+
+function disagreeingReplicas(
+  { policy, placement, source }: RegistryEntry,
+  replicas: readonly Replica[],
+): string | null {
+  const count = Math.min(placement.replicas ?? Infinity, replicas.length)
+  if (policy.transport !== 'stdio' || count < 2) return null
+  const tools = writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined))
+  if (tools.length === 0) return null
+  const named = tools.slice(0, toolsNamedMax).join(', ') + (tools.length > toolsNamedMax ? ', ...' : '')
+  const remedy =
+    source === 'api' ? `run "quorate server update ${policy.name} --replicas 1"` : 'set placement.replicas: 1'
+  const who = whoDisagrees[effectiveAffinity(policy)]
+  return `${count} replicas have tools that may write (${named}), so ${who} may see different data; unless the replicas share their storage, ${remedy}`
+}
+
+const whoDisagrees = {
+  auto: 'different sessions, and calls without a session,',
+  principal: 'different principals',
+  none: 'any two calls',
+}
