@@ -38,6 +38,8 @@ node:
   # Directory for persistent state, used by one process at a time. If you create it yourself, restrict it to its owner
   # (chmod 700): anyone who can read it can take over client sessions.
   dataDir: ./data # default: ./data
+  # Further files and directories that no sandbox may see. The node's data, configuration and keys are always hidden.
+  privatePaths: [] # default: []
   # Labels for placement.where and placement.spread, for example {zone: a}. The label `node` is always the node ID.
   labels: {} # default: {}
   # Capacity that tools reserve through `resources`. Add custom names as needed, for example api_calls: 100. Undeclared
@@ -215,8 +217,10 @@ mcp:
 
 # Limits on servers registered through the API. They do not apply to servers in this file.
 registry:
-  # Accept and run stdio commands. Anyone who may register a server can then run programs on this node.
+  # Accept and run stdio commands: false, sandboxed or true. With true, anyone who may register a server controls this node.
   allowCommands: false # default: false
+  # The only host paths that a definition may name in sandbox.read, sandbox.write or cwd.
+  allowPaths: [] # default: []
   # The only environment variables that a definition may refer to.
   allowEnv: [] # default: []
   # If set, the only hosts that a definition may name. Link-local addresses are always refused.
@@ -315,6 +319,9 @@ mcpServers:
     envFile: # default: none
     # Working directory. If omitted, the node's own.
     cwd: # default: none
+    # Confines the command with bubblewrap: true, or a map such as
+    # { read: [./notes], write: [./scratch], allowHosts: [api.example.org], memory: 512MiB }. See docs/sandbox.md.
+    sandbox: # default: none
     # A disabled server is not started, and its variables may be unset.
     disabled: false # default: false
     # Resolves conflicts between servers over a resource URI, entity or name (see orchestration.priorityOrder).

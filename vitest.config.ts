@@ -14,7 +14,7 @@ export default defineConfig({
           name: 'core',
           tags,
           include: ['test/**/*.test.ts'],
-          exclude: ['test/e2e/**', 'test/demo/**', 'test/browser/**', ...soakFiles],
+          exclude: ['test/e2e/**', 'test/demo/**', 'test/browser/**', 'test/sandbox/**', ...soakFiles],
           maxWorkers: '100%',
           testTimeout: 60_000,
           hookTimeout: 60_000,

@@ -12,6 +12,7 @@ export type ServerPlan = {
   command?: string
   args?: readonly string[]
   env?: Readonly<Record<string, string>>
+  sandbox?: boolean | object
   url?: string
   timeoutMs?: number
   priority?: number

@@ -44,7 +44,7 @@ function checkTransport(path: readonly string[], server: ServerConfig, source: S
       [...path, 'type'],
       `${server.type} cannot be used with ${target}; omit type, or set it to ${isStdio ? 'stdio' : 'http'}`,
     )
-  for (const key of isStdio ? (['headers', 'oauth'] as const) : (['args', 'env', 'envFile', 'cwd'] as const))
+  for (const key of isStdio ? (['headers', 'oauth'] as const) : (['args', 'env', 'envFile', 'cwd', 'sandbox'] as const))
     if (isSet(key)) source.reject([...path, key], `does not apply to a server with ${target}; remove it`)
   if (isStdio && server.healthCheck.method === 'http')
     source.reject([...path, 'healthCheck', 'method'], 'http needs a server with a URL; use ping or list')

@@ -22,14 +22,27 @@ export type DevNode = {
   readonly httpUrl: string
 }
 
+type DevOptions = {
+  readonly base: LoadedConfig
+  readonly baseFile?: string | undefined
+  readonly count: number
+  readonly dataDir: string
+  readonly allowCommands?: boolean | undefined
+}
+
 /** Writes a configuration for each node and returns what to start. What lies under `dataDir` from before is kept. */
-export function deriveDevNodes(options: { base: LoadedConfig; count: number; dataDir: string }): DevNode[] {
-  const { base, count, dataDir } = options
+export function deriveDevNodes(options: DevOptions): DevNode[] {
+  const { base, baseFile, count, dataDir, allowCommands = false } = options
   refuseOtherCount(dataDir, count)
   const { listen } = base.config
   const certificate = readServerCertificate(base.config.tls)
   const secretFile = ensureSecret(dataDir)
   const peers = Array.from({ length: count }, (_, index) => shifted(listen.peer, index))
+  const privatePaths = [
+    ...base.config.node.privatePaths,
+    ...[baseFile, base.config.cluster.secretFile].filter((file) => typeof file === 'string'),
+    ...peers.map((_, index) => path.join(dataDir, nodeName(index))),
+  ]
   return peers.map((peer, index) => {
     const id = nodeName(index)
     const nodeDir = path.join(dataDir, id)
@@ -37,7 +50,8 @@ export function deriveDevNodes(options: { base: LoadedConfig; count: number; dat
     const derived = {
       ...base.written,
       cluster: { name: base.config.cluster.name, join: count === 1 ? [] : peers, bootstrapExpect: count, secretFile },
-      node: { ...section(base, 'node'), id, dataDir: nodeDir },
+      node: { ...section(base, 'node'), id, dataDir: nodeDir, privatePaths },
+      ...(allowCommands && { registry: { ...section(base, 'registry'), allowCommands } }),
       listen: { http, peer, raft: shifted(listen.raft, index) },
       advertise: {},
     }

@@ -61,6 +61,15 @@ export function flag(rule: About<boolean>): z.ZodDefault<z.ZodBoolean> {
   return noted(schema, { kind: 'boolean', about: rule.about, default: rule.default, expected: 'true or false' })
 }
 
+/** True, false, or one word for a setting in between. */
+export function flagOr<Word extends string>(word: Word, rule: About<boolean>): z.ZodDefault<z.ZodType<boolean | Word>> {
+  const schema = z.custom<boolean | Word>((value) => typeof value === 'boolean' || value === word)
+  return noted(
+    schema.default(() => rule.default),
+    { kind: 'boolean', ...rule, expected: `true, false or ${word}` },
+  )
+}
+
 export function optionalFlag(about: string): z.ZodDefault<z.ZodNullable<z.ZodBoolean>> {
   return noted(z.boolean().nullable().default(null), {
     kind: 'boolean',

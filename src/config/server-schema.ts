@@ -23,6 +23,7 @@ import {
 import { policies } from './sections/orchestration.ts'
 import { rateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
+import { sandboxKey } from './sections/sandbox.ts'
 
 /** How `mcpServers.x.type` may be written. */
 const serverTypes = ['stdio', 'http', 'streamable-http', 'streamableHttp', 'sse'] as const
@@ -80,6 +81,7 @@ export const serverSchema = z.strictObject({
   }),
   envFile: optionalText({ about: 'dotenv file with further variables for command', ...filled }),
   cwd: optionalText({ about: 'working directory of command', ...filled }),
+  sandbox: sandboxKey,
   url: optionalText({
     about: 'URL of an HTTP server',
     ...httpUrl,

@@ -1,6 +1,7 @@
 import type { ServerName } from './ids.ts'
 import type { RateLimit } from './rate-limit.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
+import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
 
 /** A validated `mcpServers` entry with its variables expanded and every default applied. */
 export type ConfiguredServer = {
@@ -28,6 +29,7 @@ export type ConfiguredServer = {
   readonly groups: readonly string[]
   readonly whenUnavailable: 'keep' | 'hide'
   readonly pinning?: 'off' | 'report' | 'withhold'
+  readonly sandbox?: SandboxSettings | null
   readonly startTimeoutMs: number
   readonly concurrencyMax: number
   readonly queueMax: number
@@ -54,6 +56,8 @@ export type ConfiguredServer = {
         /** Added to the minimal environment (PATH, HOME, USER, LANG, TMPDIR, ...). */
         readonly env: Readonly<Record<string, string>>
         readonly cwd: string | null
+        /** Set for a sandboxed server that was registered through the API. */
+        readonly sandboxBounds?: SandboxBounds
       }
     | {
         readonly kind: 'http'

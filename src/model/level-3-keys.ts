@@ -5,6 +5,7 @@ import { isObject } from '../std/is-object.ts'
  * Each must be null or absent in a `ConfiguredServer` whose entry does not set it.
  */
 const level3Keys: readonly string[] = [
+  'sandbox',
   // Routing and sleep
   'affinity',
   'placement.idleMs',

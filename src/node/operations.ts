@@ -73,6 +73,7 @@ export function wireOperations(
 
 function nodeStatus(
   parts: Parts<
+    | 'servers'
     | 'consensus'
     | 'cluster'
     | 'drainingMembers'
@@ -99,6 +100,7 @@ function nodeStatus(
       ...parts.access.policies.warnings(),
     ],
     reachable: (other) => peers.reachable(other),
+    sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),
     caughtUp: () => catchUp.isDone && publisher.isDone,
     isStopping: () => stops.isRunning,
   })

@@ -133,6 +133,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
 
   const servers = makeLocalServers(node, {
     config,
+    configFile: configSource?.file,
     generation,
     version,
     cluster,

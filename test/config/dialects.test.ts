@@ -126,7 +126,6 @@ describe('client files', () => {
     [{ ...db, disabledTools: 'a' }, 'expected a list of strings'],
     [{ ...db, timeoutMs: '500' }, 'remove the quotes'],
     [{ ...db, enabled: true, disabled: true }, 'conflicts with'],
-    [{ ...db, sandboxEnabled: true }, 'does not sandbox'],
     [{ ...db, envFile: 'missing.env' }, 'cannot read missing.env'],
     [{ url: '${input:db-url}' }, 'input "db-url" has no value; set the environment variable QUORATE_INPUT_DB_URL'],
   ])('rejects %j', (entry, error) => {

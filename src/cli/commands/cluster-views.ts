@@ -30,6 +30,7 @@ function status(context: CommandContext, options: NodeOptions): ReturnType<typeo
       ['term', fieldText(view, 'term')],
       ['committed', fieldText(view, 'commitIndex')],
       ['applied', fieldText(view, 'appliedIndex')],
+      ...sandboxRows(view),
       ...autopilotRows(view),
       ...troubles(view),
     ])
@@ -56,6 +57,13 @@ const memberColumns: readonly Column<Row>[] = [
 /** Without a terminal several kinds of lines follow each other: the first field says which. */
 function marked(kind: string, isTerminal: boolean, columns: readonly Column<Row>[]): readonly Column<Row>[] {
   return isTerminal ? columns : [{ title: '', text: () => kind }, ...columns]
+}
+
+/** A node of an older release reports nothing. */
+function sandboxRows(view: Row): (readonly [string, string])[] {
+  const sandbox = objectOf(view['sandbox'])
+  if (!('supported' in sandbox)) return []
+  return [['sandbox', sandbox['supported'] === true ? 'supported' : `unsupported: ${fieldText(sandbox, 'reason')}`]]
 }
 
 /** What the leader makes of who votes; of another node's status only who is to be asked. */

@@ -24,7 +24,12 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
 import { hasAuthentication } from '../../config/sections/auth.ts'
 
-type DevOptions = { readonly nodes: string; readonly config?: string; readonly dataDir: string }
+type DevOptions = {
+  readonly nodes: string
+  readonly config?: string
+  readonly dataDir: string
+  readonly allowCommands?: boolean
+}
 
 /** The file that the package ships; it is the reference too. */
 const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
@@ -41,6 +46,7 @@ export function addDev(program: Command, context: CommandContext): void {
     .option('--nodes <n>', 'number of nodes: 1, 3, 5 or 7', '3')
     .option('--config <file>', 'Quorate or MCP client configuration file (default: the example)')
     .option('--data-dir <dir>', 'directory for node data, configurations and logs', 'data')
+    .option('--allow-commands', 'let "server add" register any command, also without a sandbox')
     .action((options: DevOptions) => context.run(() => runCluster(context, options)))
 }
 
@@ -50,7 +56,13 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
   const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
   const { base, singles } = withClientDefaults(options.config === undefined ? withOwnPrograms(given) : given)
-  const nodes = deriveDevNodes({ base, count, dataDir: options.dataDir })
+  const nodes = deriveDevNodes({
+    base,
+    count,
+    baseFile: options.config,
+    dataDir: options.dataDir,
+    allowCommands: options.allowCommands,
+  })
   for (const node of nodes) await refuseTaken(node)
   say(terminal, `starting ${count} ${count === 1 ? 'node' : 'nodes'}, data in ${options.dataDir}`)
   if (count > 1 && singles.length > 0)

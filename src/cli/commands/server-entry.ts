@@ -7,18 +7,20 @@ import { decodeText } from '../../std/decode-text.ts'
 import { isObject } from '../../std/is-object.ts'
 import { argumentText, wholeNumberOption } from '../command.ts'
 import type { Terminal } from '../printers/terminal.ts'
+import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandbox.ts'
 
 export type EntryOptions = Readonly<
   Partial<
     Record<'file' | 'replicas' | 'spread', string> & Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
   >
-> & { readonly exclusive?: boolean }
+> &
+  SandboxOptions & { readonly exclusive?: boolean }
 
 type Entry = Record<string, unknown>
 
 export function takesEntry(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
-  return command
+  return takesSandbox(command)
     .argument('[target...]', "the server's URL, an entry as JSON, or -- followed by a command and its arguments")
     .option('-f, --file <file>', 'read the entry from a YAML, JSON or TOML file; - for stdin')
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
@@ -48,6 +50,7 @@ export async function entryFrom(
   set(['placement', 'spread'], given.spread)
   set(['placement', 'exclusive'], given.exclusive)
   set(['domains'], given.domain)
+  for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
   if (Object.keys(entry).length === 0)
     throw new OperatingError('bad-request', 'give a URL, a command after --, --file or other options; see --help')

@@ -8,7 +8,7 @@ export const clientServerKeys = words(
   // Approval prompts
   'autoApprove autoapprove alwaysAllow trust default_tools_approval_mode',
   // The client's own process management
-  'dev watchPaths sandbox sandboxEnabled required keep_alive autoStart alwaysLoad codemode supports_parallel_tool_calls',
+  'dev watchPaths sandboxEnabled required keep_alive autoStart alwaysLoad codemode supports_parallel_tool_calls',
 )
 
 export const signInKeys = words(

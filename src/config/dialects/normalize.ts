@@ -35,10 +35,12 @@ export function normalizeConfig(root: MapEditor, file = ''): void {
   collectServers(root)
   const servers = root.child('mcpServers')
   if (servers !== undefined) {
+    const usesSharedSandbox = servers.names().some((name) => servers.child(name)?.value('sandboxEnabled') === true)
     applyInputDefaults(root, servers)
     normalizeServers(root, servers)
+    if (usesSharedSandbox) root.remove('sandbox')
   }
-  for (const name of ['allowed', 'excluded', 'inputs']) root.child('mcp')?.remove(name)
+  for (const name of ['allowed', 'excluded', 'inputs', 'sandbox']) root.child('mcp')?.remove(name)
   if (Array.isArray(root.value('inputs'))) root.remove('inputs')
   root.ignore(
     root.names().filter((name) => isClientSetting(root, name, isSettingsFile)),
@@ -124,7 +126,7 @@ function normalizeServers(root: MapEditor, servers: MapEditor): void {
   for (const name of servers.names()) {
     const server = servers.child(name)
     if (server === undefined) continue
-    normalizeServer(server)
+    normalizeServer(server, root)
     translateClientRestrictions(root, name, server)
     const legal = legalServerName(name)
     if (isServerName(name) || !isServerName(legal)) continue

@@ -4,6 +4,7 @@ import { namesUnder } from '../schema.ts'
 import { clientOAuthKeys, clientServerKeys, isCommentKey, signInKeys } from './client-keys.ts'
 import type { MapEditor } from './editor.ts'
 import { translateToolFilters } from './restrictions.ts'
+import { translateSandbox } from './sandbox.ts'
 
 const aliases = {
   transport: 'type',
@@ -29,7 +30,8 @@ const timeoutSecondsMax = 3600
 const simpleCommandLine =
   /^(?:npx|npm|pnpm|yarn|bunx?|deno|node|uvx?|pipx|python[\d.]*|docker|podman|java|dotnet)(?: +[\w@+=:,./-]+)+$/
 
-export function normalizeServer(server: MapEditor): void {
+/** `root`: the file that holds the entry, if any. */
+export function normalizeServer(server: MapEditor, root?: MapEditor): void {
   flatten(server, 'transport')
   server.child('command')?.rename('path', 'command')
   flatten(server, 'command')
@@ -42,13 +44,9 @@ export function normalizeServer(server: MapEditor): void {
   translateVariableNames(server)
   translateToolFilters(server)
   translateOAuth(server)
+  translateSandbox(server, root?.child('sandbox') ?? root?.child('mcp')?.child('sandbox'))
   for (const name of ['args', 'env', 'headers']) stringifyScalars(server, name)
 
-  if (server.value('sandboxEnabled') === true)
-    server.reject(
-      'sandboxEnabled',
-      'Quorate does not sandbox servers; run the command in a container, or remove this key',
-    )
   const known = namesUnder(['mcpServers', '*'])
   const foreign = server.names().filter((name) => !known.includes(name))
   server.ignore(

@@ -11,9 +11,11 @@ import {
   optionalText,
   optionalWholeNumber,
   text,
+  textList,
   textMap,
   wholeNumber,
 } from '../keys.ts'
+import { pathList } from './sandbox.ts'
 
 export const usualDataDir = './data'
 
@@ -24,6 +26,7 @@ export const nodeSection = z.strictObject({
     test: isNodeId,
   }),
   dataDir: text({ default: usualDataDir, about: 'directory for persistent state', ...filled }),
+  privatePaths: textList({ about: 'further files and directories that no sandbox may see', ...pathList }),
   labels: textMap({ about: 'labels used for placement', ...labels }),
   capacity: z
     .strictObject({

@@ -30,6 +30,7 @@ import type { RootsSource } from './connection/roots.ts'
 import type { TokenSource } from './http/token-source.ts'
 import type { ToolPins } from './listings/pin-filter.ts'
 import type { StreamAddress } from '../calls/stateless.ts'
+import type { SandboxHost } from './sandbox/host.ts'
 
 /**
  * The servers that run on this node. The set can change at any time. A server that fails affects no other, and `stop`
@@ -42,6 +43,8 @@ export type UpstreamsOptions = {
   readonly servers: readonly ConfiguredServer[]
   /** Where the records of running children are kept. */
   readonly dataDir: string
+  /** Without it, a server with `sandbox` fails to start. */
+  readonly sandboxHost?: SandboxHost
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
@@ -225,7 +228,8 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       given.tail?.add(text, clock.now(), mask)
     }
     let { links } = given
-    if (link.kind === 'stdio') links = stdioLinks({ ...common, link, records, turns, onStderr })
+    if (link.kind === 'stdio')
+      links = stdioLinks({ ...common, link, records, turns, onStderr, sandboxHost: options.sandboxHost })
     if (link.kind === 'http') links = httpLinks({ ...common, link })
     assert(links !== undefined, 'an in-process server comes with its links')
     const slot = slotOf(name)

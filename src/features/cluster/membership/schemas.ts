@@ -6,6 +6,10 @@ import type { View } from '../../../operations/operation.ts'
 const ids = z.array(z.string())
 const amount = z.number().nullable()
 
+export const sandboxSupportSchema = z
+  .object({ supported: z.boolean(), reason: z.string().nullable().describe('What the node lacks.') })
+  .describe('Whether the node can run sandboxed servers.')
+
 export const memberSchema = z.object({
   id: z.string(),
   addresses: z.object({ http: z.string(), peer: z.string(), raft: z.string() }),
@@ -22,6 +26,7 @@ export const memberSchema = z.object({
   metrics: z.record(z.string(), z.number()).describe('The gauges that the node last reported.'),
   version: z.string(),
   startedAt: timestamp,
+  sandbox: sandboxSupportSchema.optional(),
 })
 export type MemberView = View<typeof memberSchema>
 

@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Clock } from '../../../std/clock.ts'
+import { processTree, readProc } from '../../../std/process-tree.ts'
 import type { Gauge } from './recorder.ts'
 
 /** The CPU and resident memory of the node's process and, on Linux, of each stdio server with its descendants. */
@@ -60,7 +60,6 @@ export type Usage = { readonly cores: number; readonly bytes: number }
 type CpuReading = { readonly cpuMs: number; readonly atMs: number }
 
 const scanPauseMs = 9000
-const treeSizeMax = 256
 /** Linux reports CPU time at 100 ticks a second, whatever the kernel's own rate. */
 const msPerTick = 10
 
@@ -86,8 +85,7 @@ function ownBytes(): number | null {
 /** Launchers such as npx run the real server as a descendant. */
 function readTree(root: number): { cpuMs: number; bytes: number } {
   const total = { cpuMs: 0, bytes: 0 }
-  const pids = [String(root)]
-  for (const pid of pids) {
+  for (const pid of processTree(root)) {
     const stat = readProc(`${pid}/stat`)
     // utime, stime, cutime and cstime. The command name before them may contain spaces.
     const ticks = stat
@@ -96,17 +94,6 @@ function readTree(root: number): { cpuMs: number; bytes: number } {
       .slice(11, 15)
     for (const count of ticks) total.cpuMs += Number(count) * msPerTick
     total.bytes += Number(/^VmRSS:\s*(\d+)/m.exec(readProc(`${pid}/status`))?.[1] ?? 0) * 1024
-    const children = readProc(`${pid}/task/${pid}/children`).match(/\d+/g) ?? []
-    pids.push(...children.slice(0, treeSizeMax - pids.length))
   }
   return total
-}
-
-/** Empty if the process has ended or the system has no /proc. */
-function readProc(file: string): string {
-  try {
-    return readFileSync(`/proc/${file}`, 'utf8')
-  } catch {
-    return ''
-  }
 }

@@ -37,6 +37,7 @@ export class NodeStatus {
       stateCheck,
       quarantine,
       diskFull,
+      sandbox: this.#sandbox(node),
       autopilot: autopilotView(autopilot.verdict),
       warnings: [...voterWarnings(raft), ...this.#parts.warnings()],
     }
@@ -83,7 +84,12 @@ export class NodeStatus {
       drains: cluster.state.drains(),
       raft: consensus().raft,
       gossip,
-    })
+    }).map((member) => ({ ...member, sandbox: this.#sandbox(member.id) }))
+  }
+
+  #sandbox(node: string): StatusView['sandbox'] {
+    const reason = this.#parts.sandboxProblem(node)
+    return { supported: reason === null, reason }
   }
 
   /** A node is ready when it is a member, knows a leader, has caught up once, and is neither draining nor stopping. */
@@ -129,6 +135,7 @@ export type StatusParts = {
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean
   readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status' | 'counters'>
+  readonly sandboxProblem: (node: string) => string | null
   readonly caughtUp: () => boolean
   readonly isStopping: () => boolean
 }

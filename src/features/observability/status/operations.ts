@@ -1,6 +1,11 @@
 /** Operations that report the health of a node and its cluster. */
 import { z } from 'zod'
-import { autopilotSchema, memberSchema, quarantineSchema } from '../../cluster/membership/schemas.ts'
+import {
+  autopilotSchema,
+  memberSchema,
+  quarantineSchema,
+  sandboxSupportSchema,
+} from '../../cluster/membership/schemas.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
 import { eventStream } from '../../../operations/streams.ts'
@@ -25,6 +30,7 @@ const status = z.object({
   stateCheck,
   quarantine: quarantineSchema.nullable(),
   diskFull: z.boolean(),
+  sandbox: sandboxSupportSchema,
   autopilot: autopilotSchema.nullable().describe('Null except on the leader.'),
   warnings: z.array(z.string()),
 })

@@ -41,11 +41,16 @@ export async function initialFiles(
     return { id: `n${index + 1}`, host, listen: addresses(bound, first), advertise: addresses(host, first) }
   })
   const join = nodes.map(({ advertise }) => advertise.peer)
+  // Nodes that share a machine must also hide each other's directories from their sandboxes.
+  const privatePathsOf = (own: string, directory: string): string[] =>
+    ['admin.key', 'ca-key.pem', ...nodes.map(({ id }) => id).filter((id) => id !== own)].map((name) =>
+      path.join(directory, name),
+    )
   for (const { id, host, listen, advertise } of nodes) {
     const at = (file: string): string => (root === null ? file : path.join(root, id, file))
     const config = {
       cluster: { name, join, bootstrapExpect: nodes.length, secretFile: at('secret') },
-      node: { id, dataDir: at('data') },
+      node: { id, dataDir: at('data'), ...(root !== null && { privatePaths: privatePathsOf(id, root) }) },
       listen,
       ...(!isLoopbackHost(host) && { advertise }),
       ...(aliases.length > 0 && {
@@ -53,6 +58,7 @@ export async function initialFiles(
       }),
       tls: { certFile: at('cert.pem'), keyFile: at('key.pem') },
       auth: { apiKeys: [{ name: 'admin', sha256: sha256Hex(adminKey), roles: ['admin'] }] },
+      registry: { allowCommands: 'sandboxed' },
       mcpServers: {},
     }
     const { cert, key } = await authority.issue(id, [...new Set([host, ...aliases, 'localhost', '127.0.0.1'])])

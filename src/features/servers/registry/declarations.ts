@@ -3,6 +3,7 @@ import { sameValue } from '../../../std/same-value.ts'
 import { declaredAmounts } from '../../cluster/membership/capacity.ts'
 import type { Registry } from './registry.ts'
 import { declarationOf, type NodeProfile } from './state/registry.ts'
+import { guardsOf } from './registration.ts'
 
 /** Tells the cluster which servers this node defines, and which it can run. Each call publishes one batch of changes. */
 export async function publishDeclarations(
@@ -17,8 +18,15 @@ export async function publishDeclarations(
     const own = declaration && registry.awaitedUpgrade(declaration.policy) === null ? declaration : undefined
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]
   })
-  const profile: NodeProfile = { generation, guards: config.registry, capacity: declaredAmounts(config.node.capacity) }
+  const profile: NodeProfile = { generation, ...abilitiesOf(registry), capacity: declaredAmounts(config.node.capacity) }
   if (changed.length === 0 && sameValue(profile, profiles.get(node))) return
   const servers = firstBatch(changed)
   await state.propose('declare', { node, servers, profile: servers.length === changed.length ? profile : null })
+}
+
+/** An older leader knows no sandbox, so until level 3 a node that requires one says that it runs no commands. */
+function abilitiesOf({ state, config, sandboxProblem }: Registry): Pick<NodeProfile, 'guards' | 'sandboxProblem'> {
+  if (state.featureLevel >= 3) return { guards: guardsOf(config), sandboxProblem: sandboxProblem() }
+  const { allowCommands, allowEnv, allowHosts } = config.registry
+  return { guards: { allowCommands: allowCommands === true, allowEnv, allowHosts } }
 }

@@ -1,5 +1,5 @@
 import type { LookupFunction } from 'node:net'
-import { isLinkLocal } from './core/guards.ts'
+import { isLinkLocal } from '../../../model/hosts.ts'
 import { refusedAddressCode } from '../../../net/http-client/proxy-guard.ts'
 
 /** Refuses names that resolve to a link-local address. It runs for every connection, which defeats DNS rebinding. */

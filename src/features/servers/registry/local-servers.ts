@@ -34,6 +34,7 @@ import { SuspendedCalls } from '../../../mcp/upstream/eras/suspended-calls.ts'
 import type { Execute } from '../../../mcp/calls/stages.ts'
 import { InvariantError } from '../../../std/assert.ts'
 import { compose, type Stage } from '../../../std/stage.ts'
+import { NodeSandboxHost } from './sandbox-host.ts'
 
 /**
  * The servers that run on this node, and what the node keeps for their clients: resumable calls and queued notifications.
@@ -66,6 +67,7 @@ export type LocalServers = {
 
 export type LocalServersOptions = {
   readonly config: Config
+  readonly configFile: string | undefined
   readonly generation: number
   readonly version: string
   readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
@@ -83,12 +85,18 @@ export type LocalServersOptions = {
 
 export function makeLocalServers(node: Replica['node'], options: LocalServersOptions): LocalServers {
   const { config, generation, version, cluster, sessions, traffic, takesCalls, publisher, clock, random, log } = options
+  const sandboxHost = new NodeSandboxHost({
+    ...options,
+    registry: (): Registry => registry,
+    members: () => cluster.state.members(),
+  })
   const registry = new Registry({
     node,
     config,
     state: cluster.module(registryState),
     env: process.env,
     sealer: options.sealer,
+    sandboxProblem: () => sandboxHost.support().problem,
   })
   const placement = cluster.module(placementState)
   const replicas = replicaIndex(cluster.state)
@@ -105,6 +113,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     sessions,
     notifySession: (session, notifySession) => notificationQueues.put(session, notifySession),
     dataDir: config.node.dataDir,
+    sandboxHost,
     log,
     clock,
     random,
@@ -186,6 +195,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     },
     stop() {
       runner.stop()
+      sandboxHost.stop()
       suspended.stop()
       resumableCalls.stop()
       notificationQueues.stop()

@@ -110,6 +110,7 @@ export const serverAdd = defineOperation({
     command: entryKey('string', 'The program of a stdio server. Needs registry.allowCommands.'),
     args: entryKey('array', 'Arguments of the command.').meta({ items: { type: 'string' } }),
     env: entryKey('object', 'Environment variables of the command.'),
+    sandbox: z.unknown().meta({ description: 'true, or a map with read, write, allowHosts and memory.' }).optional(),
     placement: entryKey('object', 'For example {"replicas": 2, "where": {"pool": "gpu"}, "spread": "zone"}.'),
     disabled,
   }),

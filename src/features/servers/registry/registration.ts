@@ -1,10 +1,12 @@
+import { homedir } from 'node:os'
+import path from 'node:path'
 import type { Config } from '../../../config/schema.ts'
 import { parseServerEntry, type ServerEntry } from '../../../config/server-entry.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { toPolicy } from '../../../model/server-policy.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { guardViolation, requirementsOf, type Requirements } from './core/guards.ts'
+import { guardViolation, requirementsOf, type Guards, type Requirements } from './core/guards.ts'
 import type { Registration } from './state/registry.ts'
 
 /** Converts between an `mcpServers` entry from the API and its replicated form, under this node's guards. */
@@ -21,7 +23,9 @@ export function checkEntry(name: string, entry: unknown, context: RegistrationCo
   const { config, env } = context
   const { allowEnv } = config.registry
   try {
-    const parsed = parseServerEntry(name, entry, { env, allowEnv, orchestration: config.orchestration })
+    const parse = (given: unknown): ServerEntry =>
+      parseServerEntry(name, given, { env, allowEnv, orchestration: config.orchestration })
+    const parsed = confined(parse(entry), config.registry, parse)
     const exposed = unsealedKeys.find((key) => hasVariable(parsed.written[key]))
     if (exposed !== undefined)
       throw new OperatingError(
@@ -31,8 +35,11 @@ export function checkEntry(name: string, entry: unknown, context: RegistrationCo
     const references = JSON.stringify(parsed.written).matchAll(/\$\{(?:env:)?(\w+)/g)
     const used = new Set([...references].map(([, variable]) => variable))
     const variables = allowEnv.filter((variable) => used.has(variable))
-    const requirements = markSecretHosts(requirementsOf(parsed.server, variables), parsed.written)
-    const violation = guardViolation(requirements, config.registry)
+    const requirements = {
+      ...markSecretHosts(requirementsOf(parsed.server, variables), parsed.written),
+      ...(parsed.written['sandbox'] === false && { sandbox: false as const }),
+    }
+    const violation = guardViolation(requirements, guardsOf(config))
     if (violation !== null) throw new OperatingError('denied', `this node refuses server "${name}": ${violation}`)
     return { ...parsed, requirements }
   } catch (error) {
@@ -45,8 +52,27 @@ export function checkEntry(name: string, entry: unknown, context: RegistrationCo
   }
 }
 
+/** A relative path in `allowPaths` also allows its absolute form. */
+export function guardsOf({ registry }: Pick<Config, 'registry'>): Guards {
+  const { allowPaths } = registry
+  const absolute = allowPaths.map((each) => path.resolve(each.replace(/^~(?=\/|$)/, () => homedir())))
+  return { ...registry, allowPaths: [...new Set([...allowPaths, ...absolute])] }
+}
+
+/** Gives a command the sandbox that this node requires, and the bounds that the sandbox must keep. */
+function confined(given: ServerEntry, guards: Config['registry'], parse: (entry: unknown) => ServerEntry): ServerEntry {
+  const { allowCommands, allowPaths, allowHosts } = guards
+  const getsDefault =
+    allowCommands === 'sandboxed' && given.server.link.kind === 'stdio' && (given.written['sandbox'] ?? null) === null
+  const entry = getsDefault ? { ...parse({ ...given.written, sandbox: true }), warnings: given.warnings } : given
+  const { link, sandbox } = entry.server
+  if (link.kind !== 'stdio' || !sandbox) return entry
+  const sandboxBounds = { allowPaths, allowHosts, allowsAnyProgram: allowCommands === true }
+  return { ...entry, server: { ...entry.server, link: { ...link, sandboxBounds } } }
+}
+
 /** Settings that are replicated as plain text, and that would stop working if they were masked. */
-const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck']
+const unsealedKeys = ['placement', 'groups', 'tools', 'allow', 'deny', 'healthCheck', 'sandbox']
 
 function hasVariable(value: unknown): boolean {
   return /(?<!\$)\$\{/.test(JSON.stringify(value ?? null))

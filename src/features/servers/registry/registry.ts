@@ -8,7 +8,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { guardViolation } from './core/guards.ts'
-import { checkEntry, openEntry, type RegistrationContext } from './registration.ts'
+import { checkEntry, guardsOf, openEntry, type RegistrationContext } from './registration.ts'
 import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
 
 /**
@@ -19,6 +19,7 @@ export class Registry implements RegistrationContext {
   readonly state: RegistryOptions['state']
   readonly env: RegistryOptions['env']
   readonly sealer: RegistryOptions['sealer']
+  readonly sandboxProblem: RegistryOptions['sandboxProblem']
   readonly #node: NodeId
   readonly #entries = new Map<string, RegistryEntry>()
   readonly #mounted = new Map<string, OwnServer>()
@@ -26,12 +27,13 @@ export class Registry implements RegistrationContext {
   #fromFile = new Map<string, OwnServer>()
   #config: Config
 
-  constructor({ node, config, state, env, sealer }: RegistryOptions) {
+  constructor({ node, config, state, env, sealer, sandboxProblem }: RegistryOptions) {
     this.#node = node
     this.#config = config
     this.state = state
     this.env = env
     this.sealer = sealer
+    this.sandboxProblem = sandboxProblem
     this.configure(config)
     sealer.onUnlocked(() => this.#refresh(state.tables.registered.keys()))
     state.watch(({ keys }) => this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts]))
@@ -60,6 +62,12 @@ export class Registry implements RegistrationContext {
   awaitedUpgrade(definition: object): string | null {
     const keys = this.state.featureLevel < 3 ? level3KeysIn(definition) : []
     return keys.length === 0 ? null : `${keys.join(', ')} needs feature level 3; run "quorate upgrade status"`
+  }
+
+  /** Why the node cannot run sandboxes, or null if it can. */
+  sandboxProblemOf(node: string): string | null {
+    const problem = node === this.#node ? this.sandboxProblem() : this.state.tables.profiles.get(node)?.sandboxProblem
+    return problem === undefined ? 'has not reported sandbox support yet' : problem
   }
 
   configure(config: Config): void {
@@ -131,7 +139,11 @@ export class Registry implements RegistrationContext {
         const declaration = byNode.get(id)
         if (declaration === undefined) return 'does not define the server'
         if (override ?? declaration.disabled) return 'disabled'
-        return labelMismatch(declaration.policy, labels) ?? this.awaitedUpgrade(declaration.policy)
+        return (
+          labelMismatch(declaration.policy, labels) ??
+          this.awaitedUpgrade(declaration.policy) ??
+          (declaration.policy.sandbox ? this.#lacksSandbox(id) : null)
+        )
       },
       resolve: () => this.own(name) ?? new OperatingError('not-here', `this node does not define server ${name}`),
     }
@@ -158,12 +170,22 @@ export class Registry implements RegistrationContext {
       disabled: tables.disabled.get(name) ?? false,
       restartedAt: tables.restarts.get(name) ?? 0,
       exclusion: ({ id, labels }) => {
-        const guards = id === this.#node ? this.#config.registry : tables.profiles.get(id)?.guards
+        const guards = id === this.#node ? guardsOf(this.#config) : tables.profiles.get(id)?.guards
         if (guards === undefined) return 'has not reported its settings yet'
-        return labelMismatch(policy, labels) ?? guardViolation(requirements, guards)
+        const isSandboxed = Boolean(policy.sandbox) || (requirements.command && guards.allowCommands === 'sandboxed')
+        return (
+          labelMismatch(policy, labels) ??
+          guardViolation(requirements, guards) ??
+          (isSandboxed ? this.#lacksSandbox(id) : null)
+        )
       },
       resolve: () => (resolved ??= this.#open(registration)),
     }
+  }
+
+  #lacksSandbox(node: string): string | null {
+    const problem = this.sandboxProblemOf(node)
+    return problem === null ? null : `cannot run a sandbox: ${problem}`
   }
 
   #open(registration: Registration): Runnable | OperatingError {
@@ -181,6 +203,8 @@ export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly node: NodeId
   readonly config: Config
   readonly state: ModuleHandle<typeof registryState>
+  /** Why this node cannot run sandboxes, or null. */
+  readonly sandboxProblem: () => string | null
 }
 
 export type RegistryEntry = {

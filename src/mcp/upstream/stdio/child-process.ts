@@ -40,7 +40,18 @@ export type ChildEvents = {
   ended(reason: string): void
 }
 
+/** Starts the process in place of a plain spawn, and owns what confines it. */
+export type Confinement = {
+  spawn(): ChildProcess
+  /** Asks the server to end, in place of SIGTERM to its group. */
+  terminate(): void
+  /** Why the confinement ended the process, if it did. */
+  readonly stopReason: string | null
+  close(): void
+}
+
 export class Child {
+  readonly #confinement: Confinement | undefined
   readonly #options: ChildOptions
   readonly #events: ChildEvents
   /** Its streams are null when the spawn itself failed. */
@@ -50,15 +61,18 @@ export class Child {
   #hasEnded = false
   #flushStderr: (() => void) | undefined
 
-  constructor(options: ChildOptions, events: ChildEvents) {
+  constructor(options: ChildOptions, events: ChildEvents, confinement?: Confinement) {
+    this.#confinement = confinement
     this.#options = options
     this.#events = events
     const { command, args, env, cwd } = options.link
-    this.#process = spawnIsolated(command, args, {
-      cwd: cwd ?? undefined,
-      env: childEnvironment(process.env, env),
-      stdio: ['pipe', 'pipe', 'pipe'],
-    })
+    this.#process =
+      confinement?.spawn() ??
+      spawnIsolated(command, args, {
+        cwd: cwd ?? undefined,
+        env: childEnvironment(process.env, env),
+        stdio: ['pipe', 'pipe', 'pipe'],
+      })
     this.#record()
     this.#watch()
   }
@@ -77,11 +91,13 @@ export class Child {
     this.#process.stdin?.end()
     const group = this.#process.pid
     if (group !== undefined) {
-      if (await endGroup({ group, clock, limits, graceMs })) records.remove(group)
+      const terminate = this.#confinement?.terminate.bind(this.#confinement)
+      if (await endGroup({ group, clock, limits, graceMs, terminate })) records.remove(group)
       else log.error('upstream-process-stays', { group })
     }
     this.#release('was stopped')
     await this.#closed()
+    this.#confinement?.close()
   }
 
   #record(): void {
@@ -107,7 +123,8 @@ export class Child {
     })
     child.on('exit', (code, signal) => {
       log.info('upstream-process-exited', { group: child.pid, code, signal })
-      const reason = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
+      const reason =
+        this.#confinement?.stopReason ?? (signal === null ? `exited with code ${code}` : `was killed by ${signal}`)
       // The last output may still be in the pipe, or a grandchild may hold the pipe open.
       this.#releaseSoon(reason)
       child.on('close', () => {

@@ -65,13 +65,16 @@ export type EndGroupOptions = {
   readonly limits: UpstreamLimits
   /** How long the group may take to exit before the first signal. */
   readonly graceMs: number
+  /** Replaces SIGTERM to the whole group. */
+  readonly terminate?: (() => void) | undefined
 }
 
 /** Waits `graceMs`, then sends SIGTERM and SIGKILL to the group. Returns false if a process survives. */
 export async function endGroup(options: EndGroupOptions): Promise<boolean> {
   const { group, clock, limits } = options
   if (await isGoneWithin(options, options.graceMs)) return true
-  signalGroup(group, 'SIGTERM')
+  if (options.terminate === undefined) signalGroup(group, 'SIGTERM')
+  else options.terminate()
   if (await isGoneWithin({ group, clock }, limits.termGraceMs)) return true
   signalGroup(group, 'SIGKILL')
   return isGoneWithin({ group, clock }, limits.killWaitMs)

@@ -7,7 +7,7 @@ export type IsolatedOptions = {
   readonly cwd: string | undefined
   readonly env: Environment
   /** The only descriptors that the child gets. */
-  readonly stdio: readonly ('pipe' | 'ignore' | number)[]
+  readonly stdio: readonly ('pipe' | 'ignore' | 'ipc' | number)[]
 }
 
 /**

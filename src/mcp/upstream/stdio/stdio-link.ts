@@ -3,12 +3,13 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { MessageOutline } from '../../protocol/message-outline.ts'
 import { readServerMessages } from '../../protocol/server-messages.ts'
-import { Child, type ChildOptions } from './child-process.ts'
+import { Child, type ChildOptions, type Confinement } from './child-process.ts'
 import { LineSplitter } from './line-splitter.ts'
 import type { Link, LinkFailure, LinkEvents, LinkSource } from '../connection/link.ts'
 import type { StartQueue } from '../server/start-queue.ts'
 import { notSent, oversized } from '../connection/unanswered.ts'
 import { describeSpawnFailure } from './spawn-failure.ts'
+import { SandboxRefusal, type SandboxHost } from '../sandbox/host.ts'
 
 /**
  * Newline-delimited JSON-RPC over a child's pipes. While the child is not reading, messages queue here instead of in
@@ -22,7 +23,7 @@ export function stdioLinks(options: StdioOptions): LinkSource {
 }
 
 /** The start queue is shared by all servers on this node. */
-type StdioOptions = ChildOptions & { readonly turns: StartQueue }
+type StdioOptions = ChildOptions & { readonly turns: StartQueue; readonly sandboxHost?: SandboxHost | undefined }
 
 /** `id` is null for a notification or a response. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
@@ -34,7 +35,7 @@ class StdioLink implements Link {
   readonly #events: LinkEvents
   /** Null until the start queue spawns the process. */
   #child: Child | null = null
-  readonly #takeBack: () => void
+  #takeBack: (() => void) | undefined
   #queue: Message[] = []
   #queueBytes = 0
   /** True while the child has not started or is not reading. Nothing is written meanwhile. */
@@ -45,7 +46,30 @@ class StdioLink implements Link {
   constructor(options: StdioOptions, events: LinkEvents) {
     this.#options = options
     this.#events = events
-    this.#takeBack = options.turns.take(() => this.#start())
+    const { sandbox } = options.server
+    if (!sandbox) this.#enqueueStart(undefined)
+    else
+      void import('../sandbox/sandbox.ts')
+        .then(({ Sandbox }) => {
+          if (options.sandboxHost === undefined) throw new SandboxRefusal('this process cannot run sandboxes')
+          this.#enqueueStart(new Sandbox(options, sandbox, options.sandboxHost))
+        })
+        .catch((error: unknown) => this.#failStart(error))
+  }
+
+  #enqueueStart(confinement: Confinement | undefined): void {
+    if (!this.#hasEnded) this.#takeBack = this.#options.turns.take(() => this.#start(confinement))
+  }
+
+  #failStart(error: unknown): void {
+    const { link, mask } = this.#options
+    this.#end(
+      mask(
+        error instanceof SandboxRefusal
+          ? `cannot be started in its sandbox: ${error.message}`
+          : describeSpawnFailure(error, link),
+      ),
+    )
   }
 
   /** A line over the size limit is skipped, so that only the call it belongs to fails. */
@@ -82,20 +106,24 @@ class StdioLink implements Link {
       else if ('id' in message) this.#events.failed(message.id, oversized(server.name, reason))
   }
 
-  #start(): void {
+  #start(confinement: Confinement | undefined): void {
     const lines = this.#splitLines()
     const drained = (): void => {
       this.#isBlocked = false
       this.#flush()
     }
     try {
-      this.#child = new Child(this.#options, {
-        output: (chunk) => lines.push(chunk),
-        drained,
-        ended: (reason) => this.#end(reason),
-      })
+      this.#child = new Child(
+        this.#options,
+        {
+          output: (chunk) => lines.push(chunk),
+          drained,
+          ended: (reason) => this.#end(reason),
+        },
+        confinement,
+      )
     } catch (error) {
-      return this.#end(this.#options.mask(describeSpawnFailure(error, this.#options.link)))
+      return this.#failStart(error)
     }
     return drained()
   }
@@ -155,7 +183,7 @@ class StdioLink implements Link {
     const graceMs = this.#hasEnded ? 0 : exitGraceMs
     this.#flush()
     this.#end('was stopped')
-    this.#takeBack()
+    this.#takeBack?.()
     await this.#child?.end(graceMs)
   }
 

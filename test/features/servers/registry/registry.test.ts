@@ -13,7 +13,14 @@ function cluster() {
   const state = memoryState(registryState)
   async function join(node, mcpServers = {}) {
     const config = configSchema.parse({ mcpServers, registry: { allowCommands: true } })
-    const registry = new Registry({ node, config, state: state.handle, sealer: state.sealer, env: {} })
+    const registry = new Registry({
+      node,
+      config,
+      state: state.handle,
+      sealer: state.sealer,
+      env: {},
+      sandboxProblem: () => null,
+    })
     await publishDeclarations(registry, { node, generation: 1 })
     return registry
   }

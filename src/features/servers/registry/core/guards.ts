@@ -1,10 +1,13 @@
-import ipaddr from 'ipaddr.js'
 import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import { hostAndPortOf, isLinkLocal, matchesHost, namesLoopback, splitHostPattern } from '../../../../model/hosts.ts'
+import { isWithin, type SandboxSettings } from '../../../../model/sandbox.ts'
 import { redacted } from '../../../../model/secrets.ts'
 
 /** The `registry.*` guards. The node that accepts a definition checks them, and so does every node that runs it. */
 export type Guards = {
-  readonly allowCommands: boolean
+  readonly allowCommands: boolean | 'sandboxed'
+  /** Absent below feature level 3. */
+  readonly allowPaths?: readonly string[]
   readonly allowEnv: readonly string[]
   readonly allowHosts: readonly string[]
 }
@@ -14,6 +17,8 @@ export type Requirements = {
   readonly command: boolean
   readonly variables: readonly string[]
   readonly hosts: readonly Host[]
+  /** False if the entry refuses a sandbox. Absent if it leaves the choice to the node. */
+  readonly sandbox?: SandboxSettings | false
 }
 
 type Host = {
@@ -24,19 +29,25 @@ type Host = {
   readonly isSecret?: boolean
 }
 
-export function requirementsOf({ link, endpoints }: ConfiguredServer, variables: readonly string[]): Requirements {
+export function requirementsOf(
+  { link, endpoints, sandbox }: ConfiguredServer,
+  variables: readonly string[],
+): Requirements {
   const hosts = endpoints.map(({ url }, index) => hostOf(`endpoints[${index}].url`, url))
   if (link.kind === 'http' && hosts.length === 0) hosts.push(hostOf('url', link.url))
   for (const key of ['issuer', 'tokenUrl', 'authorizationUrl'] as const) {
     const url = link.kind === 'http' && link.oauth?.[key]
     if (url) hosts.push(hostOf(`oauth.${key}`, url))
   }
-  return { command: link.kind === 'stdio', variables, hosts }
+  for (const pattern of sandbox?.allowHosts ?? [])
+    hosts.push({ field: 'sandbox.allowHosts', ...splitHostPattern(pattern) })
+  return { command: link.kind === 'stdio', variables, hosts, ...(sandbox && { sandbox }) }
 }
 
 /** Why the guards refuse the definition, or null. */
-export function guardViolation({ command, variables, hosts }: Requirements, guards: Guards): string | null {
-  if (command && !guards.allowCommands) return 'command: needs registry.allowCommands: true'
+export function guardViolation(requirements: Requirements, guards: Guards): string | null {
+  const { command, variables, hosts } = requirements
+  if (command && guards.allowCommands === false) return 'command: needs registry.allowCommands: true or sandboxed'
   const variable = variables.find((name) => !guards.allowEnv.includes(name))
   if (variable !== undefined) return `variable ${variable} is not in registry.allowEnv`
   for (const host of hosts) {
@@ -44,27 +55,35 @@ export function guardViolation({ command, variables, hosts }: Requirements, guar
     if (guards.allowHosts.length > 0 && !guards.allowHosts.some((pattern) => matchesHost(pattern, host)))
       return `${host.field}: host ${host.isSecret === true ? redacted : host.name} is not in registry.allowHosts`
   }
+  return command ? sandboxViolation(requirements, guards) : null
+}
+
+function sandboxViolation({ sandbox }: Requirements, { allowCommands, allowPaths = [] }: Guards): string | null {
+  if (sandbox === undefined) return null
+  if (sandbox === false) return allowCommands === true ? null : 'sandbox: false needs registry.allowCommands: true'
+  if (sandbox.network === 'host' && allowCommands !== true)
+    return 'sandbox.network: host needs registry.allowCommands: true'
+  const loopback = sandbox.allowHosts.find((pattern) => namesLoopback(splitHostPattern(pattern).name))
+  if (loopback !== undefined) return `sandbox.allowHosts: only an entry in a configuration file may name ${loopback}`
+  const allowed = allowPaths.map(normalized)
+  for (const key of ['read', 'write'] as const) {
+    const outside = sandbox[key].find((path) => !isUnder(normalized(path), allowed))
+    if (outside !== undefined) return `sandbox.${key}: ${outside} is not under registry.allowPaths`
+  }
   return null
 }
 
-/** Also covers IPv4 addresses embedded in IPv6, and the IPv6 address of the EC2 metadata service. */
-export function isLinkLocal(host: string): boolean {
-  const text = host.replaceAll(/^\[|\]$|%.*$/g, '')
-  if (!ipaddr.isValid(text)) return false
-  const address = ipaddr.process(text)
-  if (address.range() === 'rfc6052') return isLinkLocal(address.toByteArray().slice(12).join('.'))
-  return address.range() === 'linkLocal' || address.toString() === 'fd00:ec2::254'
+/** The node that starts the server also checks where symbolic links lead. */
+function isUnder(path: string, allowed: readonly string[]): boolean {
+  return allowed.some((parent) => isWithin(path, parent) && !path.slice(parent.length).split('/').includes('..'))
 }
 
-/** A pattern is `host`, `host:port` or `*.domain`. */
-function matchesHost(written: string, { name, port }: Host): boolean {
-  const pattern = written.toLowerCase()
-  const forms = [name, `${name}:${port}`]
-  if (pattern.startsWith('*.')) return forms.some((form) => form.endsWith(pattern.slice(1)))
-  return forms.includes(pattern) || name === `[${pattern}]`
+function normalized(path: string): string {
+  const steps = path.split('/').filter((step) => step !== '' && step !== '.')
+  const root = path.startsWith('/') ? [''] : steps[0] === '~' ? [] : ['.']
+  return [...root, ...steps].join('/') || '/'
 }
 
 export function hostOf(field: string, url: string): Host {
-  const { hostname, port, protocol } = new URL(url)
-  return { field, name: hostname.replace(/\.$/, ''), port: port || (protocol === 'https:' ? '443' : '80') }
+  return { field, ...hostAndPortOf(url) }
 }

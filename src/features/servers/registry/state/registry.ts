@@ -28,6 +28,8 @@ export type Variant = { readonly declaration: Declaration; readonly nodes: reado
 export type NodeProfile = {
   readonly generation: number
   readonly guards: Guards
+  /** Why the node cannot run sandboxes, or null if it can. Absent below feature level 3. */
+  readonly sandboxProblem?: string | null
   readonly capacity: Readonly<Record<string, number>>
 }
 

@@ -1,0 +1,76 @@
+import type { Config } from '../../../config/schema.ts'
+import type { SandboxHost } from '../../../mcp/upstream/sandbox/host.ts'
+import { probeSandbox, type SandboxSupport } from '../../../mcp/upstream/sandbox/support.ts'
+import type { Member } from '../../../model/member.ts'
+import type { Clock, Timer } from '../../../std/clock.ts'
+import type { Log } from '../../../std/log/log.ts'
+import type { Registry } from './registry.ts'
+
+/** This node as its sandboxes know it. While a server waits for support, it probes again, so no restart is needed. */
+export class NodeSandboxHost implements SandboxHost {
+  readonly #options: Options
+  #support: SandboxSupport | undefined
+  #timer: Timer | null = null
+  #isStopped = false
+
+  constructor(options: Options) {
+    this.#options = options
+  }
+
+  get dataDir(): string {
+    return this.#options.config.node.dataDir
+  }
+
+  support(): SandboxSupport {
+    return this.#support ?? this.#probe()
+  }
+
+  privatePaths(): string[] {
+    const { cluster, tls, node, mcpServers } = this.#options.registry().config
+    const envFiles = Object.values(mcpServers).map(({ envFile }) => envFile)
+    const files = [this.#options.configFile, cluster.secretFile, cluster.tokenFile, tls.keyFile, ...envFiles]
+    return [...files.filter((file) => typeof file === 'string'), ...node.privatePaths]
+  }
+
+  listeners(): string[] {
+    const { config, members } = this.#options
+    return [config.listen, ...members().map(({ addresses }) => addresses)].flatMap((each) => Object.values(each))
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  #probe(): SandboxSupport {
+    this.#support = probeSandbox()
+    if (this.#support.problem !== null) this.#retryLater()
+    return this.#support
+  }
+
+  #retryLater(): void {
+    if (this.#isStopped) return
+    this.#timer = this.#options.clock.after(retryMs, () => {
+      const registry = this.#options.registry()
+      const isNeeded = [...registry.entries.values()].some(({ policy }) => policy.sandbox)
+      if (!isNeeded && registry.config.registry.allowCommands !== 'sandboxed') return this.#retryLater()
+      const before = this.#support?.problem
+      const { problem } = this.#probe()
+      if (problem === before) return
+      this.#options.log.info('sandbox-support-changed', { supported: problem === null, reason: problem })
+      registry.configure(registry.config)
+    })
+  }
+}
+
+type Options = {
+  /** As at startup. */
+  readonly config: Pick<Config, 'node' | 'listen'>
+  readonly configFile: string | undefined
+  readonly registry: () => Registry
+  readonly members: () => readonly Pick<Member, 'addresses'>[]
+  readonly clock: Clock
+  readonly log: Log
+}
+
+const retryMs = 10_000

@@ -1,0 +1,44 @@
+import ipaddr from 'ipaddr.js'
+
+/** Host patterns and address classes, shared by the registry's guards and the sandbox's proxy. */
+export type HostAndPort = { readonly name: string; readonly port: string }
+
+/** An IPv6 name keeps its brackets. */
+export function hostAndPortOf(url: string): HostAndPort {
+  const { hostname, port, protocol } = new URL(url)
+  return { name: hostname.replace(/\.$/, ''), port: port || (protocol === 'https:' ? '443' : '80') }
+}
+
+/** A pattern is `host`, `host:port` or `*.domain`. */
+export function matchesHost(written: string, { name, port }: HostAndPort): boolean {
+  const pattern = written.toLowerCase()
+  const forms = [name, `${name}:${port}`]
+  if (pattern.startsWith('*.')) return forms.some((form) => form.endsWith(pattern.slice(1)))
+  return forms.includes(pattern) || name === `[${pattern}]`
+}
+
+/** Splits a pattern such as `*.example.org:8443`. The port is empty if the pattern has none. */
+export function splitHostPattern(pattern: string): HostAndPort {
+  const [, name = pattern, port = ''] = /^(\[.*\]|[^:]*):(\d+)$/.exec(pattern) ?? []
+  return { name: name.toLowerCase(), port }
+}
+
+/** Null for a host name. An IPv4 address that is embedded in IPv6 is returned as IPv4. */
+export function parseIp(host: string): ipaddr.IPv4 | ipaddr.IPv6 | null {
+  const text = host.replaceAll(/^\[|\]$|%.*$/g, '')
+  if (!ipaddr.isValid(text)) return null
+  const address = ipaddr.process(text)
+  return address.range() === 'rfc6052' ? ipaddr.fromByteArray(address.toByteArray().slice(12)) : address
+}
+
+/** Also covers the IPv6 address of the EC2 metadata service. */
+export function isLinkLocal(host: string): boolean {
+  const address = parseIp(host)
+  return address?.range() === 'linkLocal' || address?.toString() === 'fd00:ec2::254'
+}
+
+/** Whether the host is written as this machine: `localhost`, a loopback address, or an unspecified one such as 0.0.0.0. */
+export function namesLoopback(host: string): boolean {
+  const range = parseIp(host)?.range()
+  return range === 'loopback' || range === 'unspecified' || /(?:^|\.)localhost$/.test(host)
+}

@@ -1,0 +1,26 @@
+/** The sandbox of a stdio server: its settings, and the rules that both the registry and the launcher apply. */
+
+export type SandboxSettings = {
+  readonly read: readonly string[]
+  readonly write: readonly string[]
+  readonly denyRead: readonly string[]
+  readonly denyWrite: readonly string[]
+  readonly network: 'proxy' | 'host'
+  readonly allowHosts: readonly string[]
+  readonly denyHosts: readonly string[]
+  /** In bytes. Null means no limit. */
+  readonly memory: number | null
+}
+
+/** The node's `registry` settings, which bound the sandbox of a registered entry. */
+export type SandboxBounds = {
+  readonly allowPaths: readonly string[]
+  readonly allowHosts: readonly string[]
+  /** With `allowCommands: true`, the command and its script need not be under `allowPaths`. */
+  readonly allowsAnyProgram: boolean
+}
+
+/** Whether `path` is `directory` or lies below it. Both must be normalized. */
+export function isWithin(path: string, directory: string): boolean {
+  return path === directory || path.startsWith(directory.endsWith('/') ? directory : `${directory}/`)
+}

@@ -1,0 +1,112 @@
+import { chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { delegatedCgroup, MemoryCgroup } from '../../../../src/mcp/upstream/sandbox/cgroup.ts'
+import { launcherNeeds } from '../../../../src/mcp/upstream/sandbox/launchers.ts'
+import { probeSandbox } from '../../../../src/mcp/upstream/sandbox/support.ts'
+
+function directoryWith(files: Record<string, string>): string {
+  const root = mkdtempSync(path.join(tmpdir(), 'quorate-host-'))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(path.dirname(path.join(root, name)), { recursive: true })
+    writeFileSync(path.join(root, name), text, { mode: 0o755 })
+  }
+  return root
+}
+
+describe('the probe', () => {
+  const bwrap = (help: string) =>
+    `#!/bin/sh\n[ "$1" = --help ] && echo "${help}" && exit\necho "no uid map" >&2; exit 1`
+
+  it.each([
+    [{}, 'linux', 'install the package bubblewrap'],
+    [{}, 'darwin', 'needs Linux'],
+    [{ bwrap: bwrap('--bind') }, 'linux', 'update the package bubblewrap'],
+    [{ bwrap: bwrap('--bind-fd') }, 'linux', 'fails (no uid map); allow it to create user namespaces'],
+  ] as const)('names what is missing: %#', (files, platform, problem) => {
+    expect(probeSandbox(directoryWith(files), platform)).toEqual({
+      bubblewrap: null,
+      problem: expect.stringContaining(problem),
+    })
+  })
+})
+
+describe('launchers', () => {
+  const needs = (command: string, files: Record<string, string>, entry = {}, env = {}) =>
+    launcherNeeds({ command, args: [], env: {}, ...entry }, null, { HOME: directoryWith(files), ...env })
+
+  it('passes on the registries of .npmrc without credentials', () => {
+    const lines = [
+      '; comment',
+      'registry = "https://me:pass@npm.corp/"',
+      '@a:registry=${A}',
+      '//npm.corp/:_authToken=pass',
+    ]
+    const { env, nodeHosts } = needs('npx', { '.npmrc': lines.join('\r\n') }, {}, { A: 'http://a.corp:4873' })
+    expect(nodeHosts).toEqual(['npm.corp:443', 'a.corp:4873'])
+    expect(env).toMatchObject({
+      npm_config_registry: 'https://npm.corp/',
+      'npm_config_@a:registry': 'http://a.corp:4873',
+    })
+    expect(JSON.stringify(env)).not.toContain('pass')
+  })
+
+  it("keeps an entry's registry apart from the node's", () => {
+    const entry = { env: { NPM_CONFIG_REGISTRY: 'https://a.org' }, args: ['--registry', 'https://b.org'] }
+    const found = needs('npx', {}, entry)
+    expect(found).toMatchObject({ nodeHosts: [], entryHosts: ['a.org:443', 'b.org:443'] })
+    expect(found.env).not.toHaveProperty('npm_config_registry')
+  })
+
+  it("allows PyPI and its file host, or uv's configured indexes", () => {
+    expect(needs('uvx', {}).nodeHosts).toEqual(['pypi.org:443', 'files.pythonhosted.org:443'])
+    const toml =
+      '[[index]]\nurl = "https://extra.corp/simple"\n[[index]]\nurl = "https://main.corp/simple"\ndefault = true'
+    expect(needs('uvx', { '.config/uv/uv.toml': toml })).toMatchObject({
+      nodeHosts: ['main.corp:443', 'extra.corp:443'],
+      env: { UV_DEFAULT_INDEX: 'https://main.corp/simple', UV_INDEX: 'https://extra.corp/simple' },
+    })
+  })
+
+  it('allows no registry to other commands', () => {
+    expect(needs('node', { '.npmrc': 'registry=https://npm.corp' })).toMatchObject({ nodeHosts: [], env: {} })
+  })
+})
+
+// A directory stands in for the cgroup file system, so these tests check what the node writes and not what the kernel does.
+describe.runIf(process.platform === 'linux')('cgroups', () => {
+  const controllers = { 'cgroup.controllers': 'cpu memory pids' }
+
+  it('uses the parent of a leaf named quorate-node', () => {
+    const root = directoryWith(controllers)
+    expect(delegatedCgroup(path.join(root, 'quorate-node'))).toBe(root)
+    expect(readFileSync(path.join(root, 'cgroup.subtree_control'), 'utf8')).toBe('+memory')
+  })
+
+  it("moves the node into a leaf only if the cgroup is its user's and holds no other process", () => {
+    const root = directoryWith({ ...controllers, 'cgroup.procs': `${process.pid}\n${process.ppid}\n` })
+    if (process.getuid?.() === 0) chownSync(root, 1000, 1000)
+    const { uid } = statSync(root)
+    expect(delegatedCgroup(root, uid)).toBeNull()
+    writeFileSync(path.join(root, 'cgroup.procs'), `${process.pid}\n`)
+    expect(delegatedCgroup(root, uid + 1)).toBeNull()
+    expect(delegatedCgroup(root, uid)).toBe(root)
+    expect(readFileSync(path.join(root, 'quorate-node/cgroup.procs'), 'utf8')).toBe(String(process.pid))
+  })
+
+  it('needs the memory controller', () => {
+    expect(delegatedCgroup(path.join(directoryWith({ 'cgroup.controllers': 'pids' }), 'quorate-node'))).toBeNull()
+  })
+
+  it('sets the limit and recognizes a kill by the kernel', () => {
+    const cgroup = new MemoryCgroup(directoryWith(controllers), 1024)
+    const file = (name: string) => path.join(cgroup.membersFile, '..', name)
+    expect(readFileSync(file('memory.max'), 'utf8')).toBe('1024')
+    writeFileSync(file('memory.events'), 'oom 1\noom_kill 0\n')
+    expect(cgroup.wasExceeded).toBe(false)
+    writeFileSync(file('memory.events'), 'oom 1\noom_kill 3\n')
+    expect(cgroup.wasExceeded).toBe(true)
+  })
+})

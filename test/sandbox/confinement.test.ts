@@ -1,0 +1,270 @@
+import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { startLocalCluster, type LocalCluster, type LocalNode } from '../../scripts/lib/local-cluster.ts'
+import { isRunning } from '../../scripts/lib/processes.ts'
+import { api, call, editConfig, hostsOf, serverWhen } from '../e2e/server-api.ts'
+import { waitFor } from '../wait.ts'
+import { directoryWith, inspect, inspector, listen } from './helpers.ts'
+
+const root = directoryWith({
+  'notes/a.txt': 'note',
+  'notes/private/b.txt': 'private',
+  'shared/c.txt': 'shared',
+  'work/locked/d.txt': 'locked',
+  'work/server.env': 'KEY=first',
+  'unnamed.txt': 'unnamed',
+  'deep/cluster/n1/data/decoy': 'decoy',
+})
+const at = (name: string) => path.join(root, name)
+let cluster: LocalCluster
+let node: LocalNode
+let allowed: Awaited<ReturnType<typeof listen>>
+let other: typeof allowed
+
+const ask = (tool: string, input = {}) => inspect(node, tool, input)
+const read = (server: string, file: string) => ask(`${server}__read`, { path: file })
+const write = (server: string, file: string) => ask(`${server}__write`, { path: file })
+const log = () => readFileSync(node.logFile, 'utf8')
+const starts = (server: string) =>
+  log().match(new RegExp(`^(?=.*sandbox-started).*"server":"${server}"`, 'gm'))?.length ?? 0
+
+async function restarted(server: string, cause: () => unknown) {
+  const before = starts(server)
+  await cause()
+  await waitFor(`${server} to start again`, () => starts(server) > before)
+  await waitFor(`${server} to answer`, async () => (await call(node, `${server}__env`)).status === 200)
+}
+
+async function addToFile(name: string, entry: object) {
+  editConfig(node, (config) => (config.mcpServers[name] = { ...inspector, ...entry }))
+  expect((await api(node, 'POST /config/reload', {})).status).toBe(200)
+}
+
+const failureOf = async (name: string) =>
+  (await serverWhen(node, name, (server) => server.replicas[0]?.reason)).replicas[0].reason
+
+beforeAll(async () => {
+  allowed = await listen()
+  other = await listen()
+  const servers = {
+    plain: { ...inspector, sandbox: true, env: { 'odd.name': 'a $b "c"', GREETING: 'two\nlines' } },
+    named: {
+      ...inspector,
+      envFile: at('work/server.env'),
+      sandbox: {
+        read: [at('notes')],
+        write: [at('work'), at('new/scratch')],
+        denyRead: [at('notes/private')],
+        denyWrite: [at('work/locked')],
+        allowHosts: [`127.0.0.1:${allowed.port}`],
+      },
+    },
+    wide: { ...inspector, sandbox: { write: [root], allowHosts: ['127.0.0.1', 'localhost'] } },
+  }
+  cluster = await startLocalCluster({
+    nodes: 1,
+    dir: at('deep/cluster'),
+    servers,
+    env: { NODE_ONLY_TOKEN: 'of-the-node' },
+    config: { registry: { allowCommands: 'sandboxed', allowPaths: [at('shared'), import.meta.dirname] } },
+  })
+  node = cluster.node('n1')
+  for (const name of Object.keys(servers)) await hostsOf(node, name)
+})
+
+afterAll(async () => {
+  await cluster.stop()
+  allowed.close()
+  other.close()
+  rmSync(root, { recursive: true })
+})
+
+describe('files', () => {
+  it('hides everything that the entry does not name', async () => {
+    for (const file of [path.join(node.dataDir, 'decoy'), at('deep/cluster/secret'), at('unnamed.txt'), '/etc/shadow'])
+      expect(await read('plain', file), file).toBe('ENOENT')
+    expect(await ask('plain__list', { path: node.dataDir })).toEqual(['sandboxes', 'steps'])
+    expect(await ask('plain__list', { path: path.join(node.dataDir, 'sandboxes') })).toEqual(['plain'])
+  })
+
+  it('fails a write that would be lost', async () => {
+    for (const file of ['/usr/quorate-test', '/quorate-test', '/dev/quorate-test'])
+      expect(await write('plain', file), file).toBe('EROFS')
+    expect(await write('wide', path.join(node.dataDir, 'x'))).toBe('EROFS')
+  })
+
+  it('applies read, write, denyRead and denyWrite', async () => {
+    expect(await read('named', at('notes/a.txt'))).toBe('note')
+    expect(await write('named', at('notes/a.txt'))).toBe('EROFS')
+    expect(await read('named', at('notes/private/b.txt'))).toBe('ENOENT')
+    expect(await write('named', at('work/locked/d.txt'))).toBe('EROFS')
+    await write('named', at('new/scratch/out.txt'))
+    expect(readFileSync(at('new/scratch/out.txt'), 'utf8')).toBe('written')
+  })
+
+  it("hides the node's data, configuration and keys under a named path", async () => {
+    expect(await read('wide', at('unnamed.txt'))).toBe('unnamed')
+    for (const file of ['n1/data/decoy', 'n1/cluster.yaml', 'secret'])
+      expect(await read('wide', at(`deep/cluster/${file}`)), file).toBe('ENOENT')
+    expect(await ask('wide__rename', { from: at('deep'), to: at('moved') })).toBe('EBUSY')
+  })
+
+  it('restarts a server when a file that is hidden from it is replaced', async () => {
+    expect(await read('named', at('work/server.env'))).toBe('EACCES')
+    writeFileSync(at('work/next'), 'KEY=first')
+    await restarted('named', () => renameSync(at('work/next'), at('work/server.env')))
+    expect(await read('named', at('work/server.env'))).toBe('EACCES')
+  })
+
+  it('keeps the home and the step directories across a restart', async () => {
+    const { HOME } = await ask('plain__env')
+    await write('plain', `${HOME}/kept`)
+    await write('plain', '/tmp/dropped')
+    await write('plain', path.join(node.dataDir, 'steps/plain/out'))
+    await restarted('plain', () => api(node, 'POST /servers/plain/restart', {}))
+    expect(await read('plain', `${HOME}/kept`)).toBe('written')
+    expect(await read('plain', '/tmp/dropped')).toBe('ENOENT')
+    expect(existsSync(path.join(node.dataDir, 'steps/plain/out'))).toBe(true)
+  })
+
+  it('does not follow a link that the server left in a writable directory', async () => {
+    await ask('named__link', { path: at('work/docs'), target: at('notes/private') })
+    await addToFile('linked', { sandbox: { write: [at('work')], read: [at('work/docs')] } })
+    expect(await failureOf('linked')).toContain('is a link out of a directory that the server can write to')
+  })
+
+  it.each([
+    ['missing', 'nowhere', 'does not exist on this node'],
+    ['data', 'deep/cluster/n1/data', "is part of the node's data"],
+  ])('explains a %s path', async (name, file, reason) => {
+    await addToFile(name, { sandbox: { read: [at(file)] } })
+    expect(await failureOf(name)).toContain(`sandbox.read: "${at(file)}" ${reason}`)
+  })
+
+  it('explains a mistyped command', async () => {
+    await addToFile('typo', { command: 'nodee', sandbox: true })
+    expect(await failureOf('typo')).toContain('command "nodee" not found in PATH')
+  })
+})
+
+describe('processes', () => {
+  it("gives a server its own variables and none of the node's", async () => {
+    const env = await ask('plain__env')
+    expect(env).toMatchObject({ 'odd.name': 'a $b "c"', GREETING: 'two\nlines' })
+    expect(Object.keys(env).filter((name) => /NODE_ONLY|^QUORATE_|NODE_CHANNEL/.test(name))).toEqual([])
+  })
+
+  it('shows no other process and passes on no open file', async () => {
+    expect(await ask('wide__commands')).toEqual(['bwrap', expect.any(String)])
+    const files: string[] = await ask('wide__openFiles')
+    expect(files.filter((file) => file.startsWith('/') && file !== '/dev/null')).toEqual([])
+    expect(new Set(files.filter((file) => file.startsWith('socket:'))).size).toBe(3)
+  })
+
+  it('lets a server clean up after SIGTERM', async () => {
+    await ask('named__lingerUntilTerminated', { path: at('work/farewell') })
+    await restarted('named', () => api(node, 'POST /servers/named/restart', {}))
+    expect(readFileSync(at('work/farewell'), 'utf8')).toBe('terminated')
+  })
+
+  it('restarts a server that exceeds its memory, and says why', async () => {
+    await addToFile('greedy', { sandbox: { memory: '128MiB' } })
+    await hostsOf(node, 'greedy')
+    await ask('greedy__allocate', { mebibytes: 16 })
+    await restarted('greedy', () => call(node, 'greedy__allocate', { mebibytes: 200 }))
+    expect(log()).toMatch(/upstream-.*exceeded its memory limit of 128 MiB \(sandbox.memory\)/)
+    expect(await read('named', at('notes/a.txt'))).toBe('note')
+  })
+})
+
+describe('network', () => {
+  it('has no direct route to the machine', async () => {
+    for (const port of [other.port, Number(new URL(node.url).port)])
+      expect(await ask('wide__connect', { port })).toBe('ECONNREFUSED')
+  })
+
+  it('reaches an allowed host by request and by tunnel', async () => {
+    expect(await ask('named__get', { url: allowed.url })).toBe('200 hello')
+    expect(await ask('named__tunnel', { target: `127.0.0.1:${allowed.port}` })).toBe('200 hello')
+    expect(await ask('wide__get', { url: `http://localhost:${allowed.port}/` })).toBe('200 hello')
+  })
+
+  it('refuses another host, and logs the key that would allow it', async () => {
+    const hint = `add 127.0.0.1:${other.port} to sandbox.allowHosts`
+    expect(await ask('named__get', { url: other.url })).toMatch(new RegExp(`^403 .*${hint}`))
+    expect(await ask('plain__tunnel', { target: `127.0.0.1:${other.port}` })).toBe('403')
+    expect(other.connections).toBe(0)
+    await waitFor('the log line', () => new RegExp(`sandbox-host-refused.*${hint}`).test(log()))
+    expect(JSON.stringify((await api(node, 'GET /servers/named/logs')).body)).toContain(hint)
+  })
+
+  it("never reaches the node's listeners, although loopback is allowed", async () => {
+    const { members } = (await api(node, 'GET /status')).body
+    for (const address of Object.values<string>(members[0].addresses))
+      for (const target of [address, address.replace('127.0.0.1', 'localhost')]) {
+        expect(await ask('wide__get', { url: `http://${target}/` })).toMatch(/^403 .*own listeners/)
+        expect(await ask('wide__tunnel', { target })).toBe('403')
+      }
+  })
+
+  it('answers a malformed target with 400', async () => {
+    for (const url of ['/relative', `http://%zz@127.0.0.1:${allowed.port}/`])
+      expect(await ask('named__get', { url })).toMatch(/^400 /)
+  })
+
+  it("shares the node's network with network: host", async () => {
+    await addToFile('hosted', { sandbox: { network: 'host' } })
+    await hostsOf(node, 'hosted')
+    expect(await ask('hosted__connect', { port: allowed.port })).toBe('connected')
+    expect(await read('hosted', path.join(node.dataDir, 'decoy'))).toBe('ENOENT')
+  })
+})
+
+describe('registered entries', () => {
+  const register = (name: string, entry: object) => api(node, 'POST /servers', { name, ...inspector, ...entry })
+
+  it('confines an entry without sandbox, and stores that', async () => {
+    await register('implicit', {})
+    await hostsOf(node, 'implicit')
+    expect((await api(node, 'GET /servers/implicit')).body.definition.sandbox).toBe(true)
+    expect(await read('implicit', path.join(node.dataDir, 'decoy'))).toBe('ENOENT')
+  })
+
+  it('grants a path under registry.allowPaths', async () => {
+    await register('bounded', { sandbox: { read: [at('shared')] } })
+    await hostsOf(node, 'bounded')
+    expect(await read('bounded', at('shared/c.txt'))).toBe('shared')
+  })
+
+  it('keeps links, cwd, scripts and variables within registry.allowPaths', async () => {
+    symlinkSync(at('notes'), at('shared/link'))
+    await register('by-link', { sandbox: { read: [at('shared/link')] } })
+    await register('by-cwd', { cwd: at('notes') })
+    await register('by-script', { args: [at('notes/a.txt')] })
+    for (const name of ['by-link', 'by-cwd', 'by-script'])
+      expect(await failureOf(name)).toContain('registry.allowPaths')
+    await register('by-env', { env: { QUORATE_VOLUME: node.dataDir, SSL_CERT_DIR: at('notes'), HOME: at('notes') } })
+    await hostsOf(node, 'by-env')
+    expect(await read('by-env', path.join(node.dataDir, 'decoy'))).toBe('ENOENT')
+    expect(await read('by-env', at('notes/a.txt'))).toBe('ENOENT')
+  })
+
+  it("does not reach loopback through a launcher's registry or a wildcard", async () => {
+    await register('anywhere', { sandbox: { allowHosts: ['*'] } })
+    await hostsOf(node, 'anywhere')
+    expect(await ask('anywhere__get', { url: other.url })).toMatch(/^403 .*configuration file/)
+    await register('by-registry', { command: 'npx', args: ['-y', `--registry=${other.url}`, 'some-server'] })
+    await waitFor('the refusal', () => /^(?=.*by-registry).*sandbox-host-refused/m.test(log()))
+    expect(other.connections).toBe(0)
+  })
+})
+
+it('ends a server and its daemons when the node is killed', async () => {
+  await ask('wide__lingerUntilTerminated', { path: at('unused') })
+  await ask('wide__daemon')
+  const children = node.children()
+  expect(children.length).toBeGreaterThan(3)
+  await node.kill('SIGKILL')
+  await waitFor('the sandboxes to end', () => !children.some(isRunning))
+})
