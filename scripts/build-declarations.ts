@@ -1,7 +1,4 @@
-/**
- * Writes the library's declarations to `dist/types`: the files that `src/index.ts` reaches. zod is bundled, so its
- * declarations are included too, and the types do not depend on the version that a program installs.
- */
+/** Writes the library's declarations to `dist/types`: the files that `src/index.ts` reaches. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,7 +8,6 @@ const root = path.resolve(import.meta.dirname, '..')
 const target = path.join(root, 'dist/types')
 const emitted = mkdtempSync(path.join(tmpdir(), 'quorate-types-'))
 const specifiers = /(^(?:import|export)\b[^;\n]*\bfrom |\bimport\(|^import )["']([^"']+)["']/gm
-const zodEntries: Record<string, string> = { zod: 'zod/index.js', 'zod/v4/core': 'zod/v4/core/index.js' }
 
 /** Paths below `dist/types`, as they are imported. The set grows while it is read. */
 const modules = new Set(['index.js'])
@@ -19,13 +15,11 @@ const modules = new Set(['index.js'])
 function copy(module: string): void {
   const file = module.replace(/\.js$/, '.d.ts')
   const folder = path.posix.dirname(module)
-  const source = path.join(module.startsWith('zod/') ? path.join(root, 'node_modules') : emitted, file)
+  const source = path.join(emitted, file)
   const text = readFileSync(source, 'utf8').replaceAll(specifiers, (whole, before: string, specifier: string) => {
-    if (specifier.startsWith('node:')) return whole
-    const imported = specifier.startsWith('.')
-      ? path.posix.join(folder, specifier.replace(/\.ts$/, '.js'))
-      : zodEntries[specifier]
-    if (imported === undefined) throw new Error(`${file} exposes types of ${specifier}, which users may not have`)
+    if (/^(?:node:|zod(?:\/|$))/.test(specifier)) return whole
+    if (!specifier.startsWith('.')) throw new Error(`${file} exposes types of ${specifier}, which users may not have`)
+    const imported = path.posix.join(folder, specifier.replace(/\.ts$/, '.js'))
     modules.add(imported)
     return `${before}'./${path.posix.relative(folder, imported)}'`
   })

@@ -1,12 +1,13 @@
 /**
- * Makes `dist/` of `src/`: the programs, with the packages that they use, in few files, because a node that starts spends most
- * of its time on finding and reading a thousand. `build.ts [FOLDER]`: of the checkout in another folder. Types are not checked here.
+ * Bundles `src/` into a few files in `dist/`, because loading a thousand modules would dominate a node's start. Runtime
+ * dependencies stay in node_modules. `build.ts [FOLDER]` builds another checkout. Types are not checked here.
  */
-import { readFile, readdir, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { build, type BuildOptions, type Metafile } from 'esbuild'
+import { build, type BuildOptions } from 'esbuild'
 import { buildDashboard } from './build-dashboard.ts'
-import { englishZod, loadOnFirstUse } from './build-plugins.ts'
+import { writeInventory } from './build-inventory.ts'
+import { loadOnFirstUse } from './build-plugins.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
 const entryPoints = {
@@ -44,7 +45,7 @@ const modules = {
   format: 'esm',
   // The default entry point is a UMD module whose imports a bundler cannot follow.
   alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-  plugins: [englishZod, loadOnFirstUse('undici')],
+  plugins: [loadOnFirstUse('undici', '../vendor/undici.cjs'), loadOnFirstUse('ws'), loadOnFirstUse('pino')],
   // For packages in CommonJS.
   banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },
 } satisfies BuildOptions
@@ -56,24 +57,4 @@ const [dashboard, ...bundles] = await Promise.all([
   build({ ...modules, entryPoints: { 'consensus/worker': 'src/cluster/consensus/worker.ts' } }),
   build({ ...common, entryPoints: { 'vendor/undici': 'undici' }, format: 'cjs', outExtension: { '.js': '.cjs' } }),
 ])
-await writeFile(
-  path.join(dist, 'LICENSES.txt'),
-  await licencesOf([dashboard, ...bundles.map(({ metafile }) => metafile)]),
-)
-
-/** What the packages ask to be given with every copy of them. */
-async function licencesOf(metafiles: readonly Metafile[]): Promise<string> {
-  const folders = metafiles
-    .flatMap(({ inputs }) => Object.keys(inputs))
-    .flatMap((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? [])
-  const texts = [...new Set(folders)].sort().map(async (folder) => {
-    const full = path.join(root, folder)
-    const file = (await readdir(full)).find((name) => /^licen[cs]e/i.test(name))
-    const { name, license } = JSON.parse(await readFile(path.join(full, 'package.json'), 'utf8')) as Record<
-      string,
-      string
-    >
-    return `${name} (${license})\n\n${file === undefined ? '' : await readFile(path.join(full, file), 'utf8')}`
-  })
-  return (await Promise.all(texts)).join(`\n${'-'.repeat(80)}\n`)
-}
+await writeInventory(root, [dashboard, ...bundles.map(({ metafile }) => metafile)])

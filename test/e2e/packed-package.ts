@@ -11,7 +11,7 @@ const notSource = new Set(['.git', 'node_modules', 'dist', 'data', 'test'])
  * Packs an unbuilt copy of the repository and unpacks it into `dir/app/node_modules`. Only the declared dependencies are
  * linked beside it, so the test needs no registry and an undeclared import fails.
  */
-export async function installPacked(dir: string): Promise<{ app: string; installed: string }> {
+export async function installPacked(dir: string): Promise<{ app: string; installed: string; tarball: string }> {
   const source = path.join(dir, 'source')
   await cp(repositoryRoot, source, {
     recursive: true,
@@ -31,5 +31,5 @@ export async function installPacked(dir: string): Promise<{ app: string; install
     await mkdir(path.dirname(link), { recursive: true })
     await symlink(path.join(repositoryRoot, 'node_modules', name), link)
   }
-  return { app, installed }
+  return { app, installed, tarball: path.join(source, filename) }
 }

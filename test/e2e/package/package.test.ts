@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -13,20 +14,36 @@ import { openClient, textOf } from '../../library/helpers.ts'
 
 const dir = realpathSync(mkdtempSync(path.join(tmpdir(), 'quorate-package-')))
 let installed = ''
+let tarball = ''
 const read = (file: string) => readFileSync(path.join(installed, file), 'utf8')
 
 beforeAll(async () => {
-  installed = (await installPacked(dir)).installed
+  ;({ installed, tarball } = await installPacked(dir))
 })
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
 describe('the package that is packed from an unbuilt clone', () => {
-  it('ships each package once, with the licences of the bundled ones', () => {
-    const bundled = [...read('dist/LICENSES.txt').matchAll(/(?:^|-{80}\n)(\S+) \(/g)].map((match) => match[1])
-    expect(bundled).toEqual(expect.arrayContaining(['ws', 'pino']))
-    expect(Object.keys(JSON.parse(read('package.json')).dependencies).filter((name) => bundled.includes(name))).toEqual(
-      [],
+  it('depends on the packages that it is built on, and lists every bundled package with its version and licence', () => {
+    const dependencies = Object.keys(JSON.parse(read('package.json')).dependencies)
+    expect(dependencies).toEqual(
+      expect.arrayContaining(['@modelcontextprotocol/sdk', 'ws', 'msgpackr', 'level', 'zod', 'pino']),
     )
+    const { components } = JSON.parse(read('dist/sbom.cdx.json'))
+    const { version } = JSON.parse(readFileSync(path.join(repositoryRoot, 'node_modules/yaml/package.json'), 'utf8'))
+    expect(components).toContainEqual(expect.objectContaining({ name: 'yaml', purl: `pkg:npm/yaml@${version}` }))
+    expect(components.filter(({ name }) => dependencies.includes(name))).toEqual([])
+    const licences = read('dist/LICENSES.txt')
+    expect(components.filter(({ name, version }) => !licences.includes(`${name} ${version} (`))).toEqual([])
+  })
+
+  it.each([
+    ['publint', ['run', '--strict']],
+    ['attw', ['--profile', 'esm-only', '--entrypoints', '.']],
+  ])('passes %s', (tool, args) => {
+    const { status, stdout } = spawnSync(path.join(repositoryRoot, 'node_modules/.bin', tool), [...args, tarball], {
+      encoding: 'utf8',
+    })
+    expect(status, stdout).toBe(0)
   })
 
   it('forwards a call to server-filesystem on another node', async () => {
