@@ -9,12 +9,12 @@ export const errorCodes = [
   'bad-request', // the input is invalid; the message names the field
   'bad-config', // the configuration is invalid; the message names the file, key and line
   'not-found', // the named item does not exist
-  'method-not-allowed',
+  'method-not-allowed', // the route does not support the HTTP method
   'too-large', // a size limit was exceeded; the message names it
-  'unsupported-media-type',
-  'not-acceptable',
+  'unsupported-media-type', // the request's content type or encoding is not supported
+  'not-acceptable', // the Accept header allows no type that the node can send
   'forbidden-host', // Host or Origin is not allowed
-  'denied', // authentication or authorization failed
+  'denied', // the caller's roles do not allow the request
   'revision-mismatch', // compare-and-set failed; details.revision is the current revision
   'compacted', // that revision was compacted; details.revision is the oldest retained
   'change-under-way', // another membership change is uncommitted, or too few voters are known to be healthy
