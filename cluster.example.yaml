@@ -107,7 +107,8 @@ consensus:
   # Autopilot promotes learners up to this many voters. An even number is rounded down to an odd one.
   maxVoters: 5 # default: 5; unit: nodes
   # Let the leader serve reads under a lease instead of confirming each with a quorum. This is faster, but safe only if
-  # clocks run at similar rates and no machine is suspended. Must be the same on every node.
+  # clocks run at similar rates and no machine is suspended. The leader uses a lease only while a majority of voters
+  # has this setting, and those nodes need the same electionTimeoutMs.
   leaseReads: false # default: false
 
 # Failure detection. Gossip reports liveness and load; Raft decides membership.
