@@ -1,0 +1,17 @@
+/** Prints the slowest files of the Vitest JSON reports in a folder, then "N passed, M failed". Plain JavaScript, because the install may have failed. */
+import { readFileSync, readdirSync } from 'node:fs'
+import path from 'node:path'
+
+const [folder, status] = process.argv.slice(2)
+const reports = readdirSync(folder).map((name) => JSON.parse(readFileSync(path.join(folder, name), 'utf8')))
+const slowest = reports
+  .flatMap(({ testResults }) => testResults)
+  .map(({ name, startTime, endTime }) => ({ name: path.relative('.', name), seconds: (endTime - startTime) / 1000 }))
+  .sort((a, b) => b.seconds - a.seconds)
+  .slice(0, 15)
+console.log('Slowest test files:')
+for (const { name, seconds } of slowest) console.log(`${seconds.toFixed(0).padStart(5)} s  ${name}`)
+
+const sum = (count) => reports.reduce((total, report) => total + count(report), 0)
+const failed = sum((report) => report.numFailedTests || report.numFailedTestSuites)
+console.log(`${sum((report) => report.numPassedTests)} passed, ${failed || status} failed`)
