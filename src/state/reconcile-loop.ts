@@ -4,17 +4,21 @@ import type { Clock, Timer } from '../std/clock.ts'
 import type { Log } from '../std/log/log.ts'
 import type { Random } from '../std/random.ts'
 
-/** Runs a pass after each trigger, one at a time, and retries it with backoff until it succeeds. */
+/**
+ * Runs a pass after each trigger, one at a time, and retries it with backoff until it succeeds.
+ * A pass fails by rejecting, or by resolving to `false` if it has logged the cause itself.
+ */
 export class ReconcileLoop {
-  readonly #pass: () => Promise<void>
+  readonly #pass: () => Promise<unknown>
   readonly #ports: LoopPorts
   readonly #backoff: Backoff
   #timer: Timer | null = null
   #dueAt = Infinity
   #isRunning = false
+  #isUrgent = false
   #isStopped = false
 
-  constructor(pass: () => Promise<void>, ports: LoopPorts) {
+  constructor(pass: () => Promise<unknown>, ports: LoopPorts) {
     this.#pass = pass
     this.#ports = ports
     this.#backoff = new Backoff({ minMs: 50, maxMs: 1000 }, ports.random)
@@ -26,6 +30,12 @@ export class ReconcileLoop {
     if (dueAt >= this.#dueAt) return
     this.#dueAt = dueAt
     this.#schedule()
+  }
+
+  /** Starts a pass without a timer: now, or as soon as the current one ends. */
+  runNow(): void {
+    this.#isUrgent = true
+    if (!this.#isRunning && !this.#isStopped) void this.#run()
   }
 
   stop(): void {
@@ -42,16 +52,24 @@ export class ReconcileLoop {
 
   async #run(): Promise<void> {
     this.#isRunning = true
-    this.#dueAt = Infinity
-    try {
-      await this.#pass()
-      this.#backoff.reset()
-    } catch (error) {
-      this.#ports.log[error instanceof OperatingError ? 'debug' : 'error']('reconcile-deferred', { error })
-      this.trigger(this.#backoff.next())
-    }
+    this.#timer?.cancel()
+    do {
+      this.#isUrgent = false
+      this.#dueAt = Infinity
+      if (await this.#succeeds()) this.#backoff.reset()
+      else this.trigger(this.#backoff.next())
+    } while (this.#isUrgent && !this.#isStopped)
     this.#isRunning = false
     this.#schedule()
+  }
+
+  async #succeeds(): Promise<boolean> {
+    try {
+      return (await this.#pass()) !== false
+    } catch (error) {
+      this.#ports.log[error instanceof OperatingError ? 'debug' : 'error']('reconcile-deferred', { error })
+      return false
+    }
   }
 }
 

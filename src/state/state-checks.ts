@@ -9,7 +9,7 @@ import { checkInterval } from './machine/checks.ts'
 import type { CommandResult } from './machine/result.ts'
 import type { DigestCommand, StateCheck } from './machine/checks.ts'
 import type { Log } from '../std/log/log.ts'
-import { Reconciler } from './reconciler.ts'
+import { CommandReconciler } from './command-reconciler.ts'
 
 /**
  * Detects state divergence. Each voter reports its digest once, for the newest check index only (machine/checks.ts).
@@ -20,7 +20,7 @@ import { Reconciler } from './reconciler.ts'
  */
 export class StateChecks {
   readonly #options: StateChecksOptions
-  readonly #reconciler: Reconciler
+  readonly #reconciler: CommandReconciler
   /** The newest index for which a mismatch was logged. */
   #loggedIndex = 0
   #isDiverged = false
@@ -29,7 +29,7 @@ export class StateChecks {
 
   constructor(options: StateChecksOptions) {
     this.#options = options
-    this.#reconciler = new Reconciler({ ...options, differences: () => this.#differences() })
+    this.#reconciler = new CommandReconciler({ ...options, differences: () => this.#differences() })
   }
 
   /** Call when the checks or the Raft status change. Reports before it evaluates, so that peers see a mismatch too. */

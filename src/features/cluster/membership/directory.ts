@@ -10,7 +10,7 @@ import type { Command } from '../../cluster-state/command.ts'
 import type { CommandResult } from '../../../state/machine/result.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { Reconciler } from '../../../state/reconciler.ts'
+import { CommandReconciler } from '../../../state/command-reconciler.ts'
 
 /**
  * Keeps the directory of members to the nodes of the configuration. The leader's node takes out who has left, and says who
@@ -20,7 +20,7 @@ import { Reconciler } from '../../../state/reconciler.ts'
  */
 export class Directory {
   readonly #options: DirectoryOptions
-  readonly #reconciler: Reconciler
+  readonly #reconciler: CommandReconciler
   /** Raft addresses of learners by an operator's word, while they are not in the directory. */
   readonly #told = new Map<NodeId, string>()
   /** Who is dead to gossip and Raft, with the last status of Raft that said so. */
@@ -28,7 +28,7 @@ export class Directory {
 
   constructor(options: DirectoryOptions) {
     this.#options = options
-    this.#reconciler = new Reconciler({ ...options, differences: () => this.#differences() })
+    this.#reconciler = new CommandReconciler({ ...options, differences: () => this.#differences() })
   }
 
   /** After a change of the state, of Raft's status, of the links, or of who lives by gossip. */

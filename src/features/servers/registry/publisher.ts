@@ -9,17 +9,17 @@ import type { Member } from '../../../model/member.ts'
 import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import type { Log } from '../../../std/log/log.ts'
-import { Reconciler } from '../../../state/reconciler.ts'
+import { CommandReconciler } from '../../../state/command-reconciler.ts'
 
 /** Brings what the cluster knows of this node (its directory entry, its replicas) to what is true here. */
 export class Publisher {
   readonly #options: PublisherOptions
   readonly #replicas = new Map<ServerName, Replica>()
-  readonly #reconciler: Reconciler
+  readonly #reconciler: CommandReconciler
 
   constructor(options: PublisherOptions) {
     this.#options = options
-    this.#reconciler = new Reconciler({
+    this.#reconciler = new CommandReconciler({
       ...options,
       differences: () => this.#differences(),
       batchMax,
@@ -32,7 +32,7 @@ export class Publisher {
     const { state, member } = this.#options
     const { node, generation } = member
     const isKnown = state.members().some((known) => known.node === node && known.generation === generation)
-    return isKnown || this.#reconciler.isWithoutRoom
+    return isKnown || this.#reconciler.isDiskFull
   }
 
   /** What is to be known of one server of this node from now on. */
