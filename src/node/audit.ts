@@ -5,6 +5,7 @@ import { AuditFiles } from '../features/security/audit/files.ts'
 import { handleAudit } from '../features/security/audit/handlers.ts'
 import { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { auditState } from '../features/security/audit/state.ts'
+import { auditFailingKey } from '../features/security/audit/warnings.ts'
 import type { NodeId } from '../model/ids.ts'
 import { systemContext } from '../model/principal.ts'
 import type { Parts } from './parts.ts'
@@ -18,13 +19,21 @@ export function startAudit(
   const config = (): typeof settings => settings
   const isEnabled = (): boolean => settings.enabled ?? access.isEnabled
   const files = new AuditFiles(join(parts.config.node.dataDir, 'audit'))
-  const auditLog = new AuditLog({ node, files, state: cluster.module(auditState), config, clock, random, log })
+  const onFailing = (isFailing: boolean): void => peers.gossip.setState(auditFailingKey, String(isFailing))
+  const auditLog = new AuditLog({ node, files, onFailing, state: cluster.module(auditState), config, clock, random, log })
   const onDenial = registerMetrics(metrics, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
   const recorder = new AuditRecorder({ auditLog, operations, config, isEnabled, isWatching, onDenial, clock })
 
   const members = (): NodeId[] => [...new Set([node, ...cluster.state.members().map((member) => member.node)])].sort()
   handleAudit(operations, { auditLog, files, isEnabled, members, ready: consensus.regained, rpc: peers.rpc })
+
+  // Reports a broken folder, and records what an earlier process lost, without waiting for a request.
+  void consensus.regained.then(async () => {
+    if (!isEnabled() || stops.isRunning) return
+    await auditLog.check()
+    if (!stops.isRunning) await auditLog.flush()
+  })
 
   // A signal or a file watch reloads without an operation.
   const recordReload = (target: string): void =>

@@ -8,6 +8,7 @@ import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { traceAttempts, traceCalls, traceOperations } from '../features/observability/tracing/call-spans.ts'
 import { authorizeCalls, authorizeOperations } from '../features/security/access/enforcement.ts'
+import { checkOwnership } from '../features/security/access/ownership.ts'
 import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
 import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
@@ -95,6 +96,7 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     audit.recordOperations,
     authorizeOperations(access, limiter),
     recheckAfterCatchUp(access, () => catchUp.isDone),
+    checkOwnership(access, operations),
     // Last, so that only an authorized request learns of a drain or delays it.
     drainOperations(node, draining, traffic),
   ]

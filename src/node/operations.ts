@@ -11,6 +11,7 @@ import { handleTools } from '../features/clients/tools/handlers.ts'
 import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './backup.ts'
 import type { Parts } from './parts.ts'
+import { auditWarnings } from '../features/security/audit/warnings.ts'
 import { stateWarnings } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
 import { startAlerts } from './alerts.ts'
@@ -97,6 +98,7 @@ function nodeStatus(
       ...namings.warnings(),
       ...stateWarnings(consensus),
       ...alerts.warnings,
+      ...auditWarnings(parts.cluster.state.members().map(({ node }) => node), (node) => peers.gossip.said(node).state),
       ...parts.access.policies.warnings(),
     ],
     reachable: (other) => peers.reachable(other),

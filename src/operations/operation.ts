@@ -32,8 +32,16 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * Default: the operation counts once, and its calls are marked `isMediated`.
    */
   readonly charge?: 'calls'
-  /** The input field that names an entry of the catalog. A name that the caller's role forbids is denied, even if it is unknown. */
-  readonly entry?: { readonly list: 'tools'; readonly field: string }
+  /**
+   * The input field that names an entry of the catalog. A name that the caller's role forbids is denied, even if it is
+   * unknown. With `isConcealed`, the caller gets `not-found` instead.
+   */
+  readonly entry?: { readonly list: 'tools' | 'prompts' | 'resources'; readonly field: string; readonly isConcealed?: true }
+  /**
+   * Acts on objects that belong to a principal; see `OperationRegistry.defineOwners`. `field` holds the object's id.
+   * A list has no `field`, and filters by `context.isVisible`.
+   */
+  readonly owned?: { readonly kind: string; readonly field?: string }
   readonly audit?: AuditRule
   /**
    * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests
@@ -123,6 +131,8 @@ export type OperationContext = {
   /** Does nothing if the caller cannot receive progress. */
   readonly progress: (update: Progress) => void
   readonly mcp?: McpCaller | undefined
+  /** Set for a list of owned objects if the caller may see only some of them. */
+  readonly isVisible?: ((id: string) => boolean) | undefined
 }
 
 /** The client that invoked the operation as a built-in tool. */

@@ -1,5 +1,6 @@
 import type { z } from 'zod'
 import { OperatingError } from '../model/operating-error.ts'
+import type { Principal } from '../model/principal.ts'
 import { timeoutDefaultMs } from './operation.ts'
 import type { Operation, OperationContext, View } from './operation.ts'
 import { parseInput } from './validation.ts'
@@ -11,6 +12,7 @@ import { compose, type Stage } from '../std/stage.ts'
  */
 export class OperationRegistry {
   readonly #entries = new Map<string, Entry>()
+  readonly #owners = new Map<string, Owners>()
   #invoke: Invoke = runHandler
 
   register<Input extends z.ZodType, Output extends z.ZodType>(
@@ -21,6 +23,17 @@ export class OperationRegistry {
     const clash = this.list().find((other) => other.name === operation.name || routeOf(other) === routeOf(operation))
     if (clash !== undefined) throw new Error(`operation ${operation.name} has the same name or route as ${clash.name}`)
     this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
+  }
+
+  /** Says who owns the objects that operations name in `owned.kind`. */
+  defineOwners(kind: string, owners: Owners): void {
+    this.#owners.set(kind, owners)
+  }
+
+  ownersOf(kind: string): Owners {
+    const owners = this.#owners.get(kind)
+    if (owners === undefined) throw new Error(`no owners are defined for the kind ${kind}`)
+    return owners
   }
 
   /** Installs the stages that every invocation passes before its handler runs. */
@@ -61,6 +74,15 @@ export class OperationRegistry {
   }
 }
 
+export type Owners = {
+  /** Undefined if this node knows no such object. */
+  isOwnedBy(id: string, principal: Principal): boolean | undefined
+  /** Waits for objects that were created through other nodes. */
+  catchUp?(timeoutMs: number): Promise<unknown>
+  /** The handlers' error for an unknown id. */
+  notFound(id: string): OperatingError
+}
+
 export type Handler<Input extends z.ZodType, Output extends z.ZodType> = (
   input: z.output<Input>,
   context: OperationContext,
@@ -84,8 +106,8 @@ const runHandler: Invoke = async ({ run, context }) => await run(context)
 
 /** The invocation with a changed context. A spread alone would lose the context's getters. */
 export function withContext(invocation: Invocation, changes: Partial<OperationContext>): Invocation {
-  const { request, via, signal, timeoutMs, idempotencyKey, progress, mcp } = invocation.context
-  return { ...invocation, context: { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, ...changes } }
+  const { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, isVisible } = invocation.context
+  return { ...invocation, context: { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, isVisible, ...changes } }
 }
 
 /** A context with defaults, for callers in this process. */

@@ -6,6 +6,7 @@ import type { Operation, OperationContext, View } from '../../operations/operati
 import { pageOf } from '../../operations/paging.ts'
 import type { OperationRegistry } from '../../operations/registry.ts'
 import * as declared from './operations.ts'
+import { isRunOf, runNotFound } from './run-owner.ts'
 import type { WorkflowServices } from './service/index.ts'
 import type { WorkflowState } from './state/module.ts'
 
@@ -34,6 +35,12 @@ export function handleWorkflows(
     })
   }
 
+  operations.defineOwners('run', {
+    isOwnedBy: (id, principal) => isRunOf(state.tables.specs.get(id), principal),
+    catchUp: (timeoutMs) => state.barrier(timeoutMs),
+    notFound: runNotFound,
+  })
+
   // Monitors poll the two lists, which must not load the engine in a cluster that has no workflows.
   operations.register(declared.workflowList, async (input, context) => {
     await catchUp(input, context)
@@ -44,7 +51,7 @@ export function handleWorkflows(
   })
   operations.register(declared.runList, async (input, context) => {
     await catchUp(input, context)
-    return state.tables.runs.size === 0 ? { runs: [] } : (await load()).runs.list(input)
+    return state.tables.runs.size === 0 ? { runs: [] } : (await load()).runs.list(input, context.isVisible)
   })
   operations.register(declared.workflowSchema, async () =>
     (await import('./definition/schema.ts')).definitionJsonSchema(),
@@ -71,22 +78,10 @@ export function handleWorkflows(
   handle(declared.workflowPause, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, true, context))
   handle(declared.workflowResume, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, false, context))
 
-  handle(declared.runShow, ({ runs }, { id, values }, { request }) => {
-    runs.authorize(id, request, 'read')
-    return runs.show(id, { values })
-  })
-  handle(declared.runStep, ({ runs }, { id, step }, { request }) => {
-    runs.authorize(id, request, 'read')
-    return runs.step(id, step)
-  })
-  handle(declared.runReport, ({ runs }, { id }, { request }) => {
-    runs.authorize(id, request, 'read')
-    return runs.report(id)
-  })
-  handle(declared.runCancel, ({ runs, controls }, { id }, context) => {
-    runs.authorize(id, context.request, 'operate')
-    return controls.request(id, { kind: 'cancel' }, context)
-  })
+  handle(declared.runShow, ({ runs }, { id, values }) => runs.show(id, { values }))
+  handle(declared.runStep, ({ runs }, { id, step }) => runs.step(id, step))
+  handle(declared.runReport, ({ runs }, { id }) => runs.report(id))
+  handle(declared.runCancel, ({ controls }, { id }, context) => controls.request(id, { kind: 'cancel' }, context))
   handle(declared.runPause, ({ controls }, { id }, context) => controls.request(id, { kind: 'pause' }, context))
   handle(declared.runResume, ({ controls }, { id }, context) => controls.resume(id, context))
   handle(declared.runRetry, ({ controls }, { id }, context) => controls.retry(id, context))

@@ -1,7 +1,7 @@
 /** The operations on workflows and runs. */
 import { z } from 'zod'
 import { consistency } from '../../operations/fields.ts'
-import { defineOperation, type AuditRule, type Operation } from '../../operations/operation.ts'
+import { defineOperation, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
 import { plan, report, run, runStatus, runSummary, taskDetail, workflowSummary } from './schemas.ts'
@@ -123,7 +123,11 @@ export const workflowRun = defineOperation({
   statusOf: (_, { wait }) => (wait ? 200 : 202),
 })
 
-const auditedWithRun: AuditRule = { fields: ({ id }) => ({ run: id }) }
+/** Every operation on one run includes this. */
+const onRun: Pick<Operation, 'audit' | 'owned'> = {
+  audit: { fields: ({ id }) => ({ run: id }) },
+  owned: { kind: 'run', field: 'id' },
+}
 
 export const runList = defineOperation({
   name: 'run.list',
@@ -134,6 +138,7 @@ export const runList = defineOperation({
   output: z.object({ runs: z.array(runSummary), ...pageOutput }),
   permission: 'read',
   mutates: false,
+  owned: { kind: 'run' },
 })
 
 export const runShow = defineOperation({
@@ -145,7 +150,7 @@ export const runShow = defineOperation({
   output: run,
   permission: 'discover',
   mutates: false,
-  audit: auditedWithRun,
+  ...onRun,
   description: 'Without the `read` permission, a principal sees only its own runs.',
   tool: { name: 'get_run', tier: 'read' },
 })
@@ -159,7 +164,7 @@ export const runStep = defineOperation({
   output: taskDetail,
   permission: 'discover',
   mutates: false,
-  audit: auditedWithRun,
+  ...onRun,
 })
 
 export const runReport = defineOperation({
@@ -171,7 +176,7 @@ export const runReport = defineOperation({
   output: report,
   permission: 'discover',
   mutates: false,
-  audit: auditedWithRun,
+  ...onRun,
 })
 
 export const runDelete = defineOperation({
@@ -183,7 +188,7 @@ export const runDelete = defineOperation({
   output: z.object({ deleted: z.boolean() }),
   permission: 'operate',
   mutates: true,
-  audit: auditedWithRun,
+  ...onRun,
 })
 
 function control<Input extends z.ZodType>(verb: string, summary: string, input: Input): Operation<Input, typeof run> {
@@ -197,7 +202,7 @@ function control<Input extends z.ZodType>(verb: string, summary: string, input: 
     output: run,
     permission: 'operate',
     mutates: true,
-    audit: auditedWithRun,
+    ...onRun,
   }
 }
 

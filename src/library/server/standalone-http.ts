@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
 import { answerError } from '../../api/http/error-response.ts'
 import { checkedJson, readTextBody } from '../../api/http/request-body.ts'
-import { callerFingerprint } from '../../features/security/access/hook.ts'
+import { callerFingerprint, logHookFailure } from '../../features/security/access/hook.ts'
 import { Cors } from '../../mcp/gateway/cors.ts'
 import { claimsModern } from '../../mcp/gateway/modern/request.ts'
 import { errorText, rpcCodes, rpcError } from '../../mcp/protocol/json-rpc.ts'
@@ -18,6 +18,7 @@ import type { ModernHttp } from './modern-transports.ts'
 import { connectSession, isModernMessage, type Connection, type StandaloneServer } from './standalone-session.ts'
 import type { HttpOptions } from './types.ts'
 import { isObject } from '../../std/is-object.ts'
+import type { Log } from '../../std/log/log.ts'
 
 /** Serves a standalone server over Streamable HTTP, with a health path. */
 export async function serveHttp(
@@ -46,7 +47,7 @@ export async function serveHttp(
       throw new OperatingError('not-found', `MCP is served at ${endpoint}`)
     cors.allow(req, res)
     if (!cors.answersPreflight(req, res))
-      await sessions.serve(req, res, authenticate && (await identify(authenticate, req)))
+      await sessions.serve(req, res, authenticate && (await identify(authenticate, req, server.definition.log)))
   }
   const failed = (error: unknown): void => server.definition.log.error('http-request-failed', { error })
   http.on('error', failed).on('request', (req, res) => {
@@ -161,10 +162,10 @@ function ownerOf(req: IncomingMessage, data: JsonObject | undefined): string {
   return data === undefined ? '' : JSON.stringify(data['id'] ?? [callerFingerprint(req, data)])
 }
 
-async function identify(authenticate: Authenticate, req: IncomingMessage): Promise<JsonObject> {
+async function identify(authenticate: Authenticate, req: IncomingMessage, log: Log): Promise<JsonObject> {
   const data = await Promise.resolve(req)
     .then(authenticate)
-    .catch(() => null)
+    .catch((thrown: unknown) => logHookFailure(log, thrown, req))
   // Programs written for fastmcp also refuse with `{ authenticated: false }`.
   if (isObject(data) && !(data instanceof Response || data instanceof Error) && data['authenticated'] !== false)
     return data

@@ -27,7 +27,7 @@ export type Call = {
   readonly context?: RequestContext
   /** Amounts of `node.capacity` to hold during the call. They override the tool's declared amounts by name. */
   readonly resources?: Readonly<Record<string, number>>
-  /** Made by an operation that has charged the caller's rate limit, and that filters the lists it receives. */
+  /** Made by an operation or a resource search that has charged the caller's rate limit, and filters any lists that it gets. */
   readonly isMediated?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true

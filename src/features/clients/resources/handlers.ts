@@ -41,7 +41,6 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
     let reason = ''
     const owners = ownersOf(ports.catalog(request), uri, only)
     for (const server of owners) {
-      if (!ports.mayRead(request, server, uri)) continue
       const outcome = await send(ports, { server, method: 'resources/read', params: { uri } }, context)
       if (outcome.kind === 'result') return { server, result: new RawJson(outcome.result) }
       if (!missingCodes.has(errorCodeOf(outcome))) failure ??= errorOf(server, outcome)

@@ -100,6 +100,7 @@ export const resourceRead = defineOperation({
   output: serverResult,
   permission: 'use',
   mutates: false,
+  entry: { list: 'resources', field: 'uri', isConcealed: true },
   drain: 'wait',
 })
 
@@ -112,5 +113,6 @@ export const promptGet = defineOperation({
   output: serverResult,
   permission: 'use',
   mutates: false,
+  entry: { list: 'prompts', field: 'name', isConcealed: true },
   drain: 'wait',
 })

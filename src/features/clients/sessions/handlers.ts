@@ -1,6 +1,7 @@
 import { isSessionId, type SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
+import { isSessionOf } from '../../security/access/authorizer.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import { sessionClose, sessionList, sessionMount, sessionUnmount } from './operations.ts'
 import { sessionViews } from './views.ts'
@@ -8,7 +9,8 @@ import type { SessionSettings } from './session-settings.ts'
 
 /** Handles the session operations. */
 export function handleSessions(operations: OperationRegistry, sessions: Pick<ClientSessions, 'all' | 'close'>): void {
-  operations.register(sessionList, () => ({ sessions: sessionViews(sessions.all()) }))
+  operations.defineOwners('session', { isOwnedBy: isSessionOf, notFound })
+  operations.register(sessionList, (_, { isVisible }) => ({ sessions: sessionViews(sessions.all()).filter(({ id }) => isVisible?.(id) !== false) }))
   operations.register(
     sessionClose,
     async ({ id }) => {

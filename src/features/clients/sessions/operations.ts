@@ -23,6 +23,7 @@ export const sessionList = defineOperation({
   output: z.object({ sessions: z.array(session) }),
   permission: 'read',
   mutates: false,
+  owned: { kind: 'session' },
 })
 
 export const sessionClose = defineOperation({
@@ -34,6 +35,7 @@ export const sessionClose = defineOperation({
   output: z.object({ id: z.string() }),
   permission: 'operate',
   mutates: true,
+  owned: { kind: 'session', field: 'id' },
 })
 
 export const sessionUnmount = defineOperation({
@@ -45,6 +47,7 @@ export const sessionUnmount = defineOperation({
   output: z.object({ id: z.string(), unmounted: z.array(z.string()) }),
   permission: 'operate',
   mutates: true,
+  owned: { kind: 'session', field: 'id' },
 })
 
 export const sessionMount = defineOperation({

@@ -83,6 +83,7 @@ export const toolShow = defineOperation({
   output: namedEntries.element,
   permission: 'discover',
   mutates: false,
+  entry: { list: 'tools', field: 'name', isConcealed: true },
 })
 
 export const toolSearch = defineOperation({

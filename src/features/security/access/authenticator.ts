@@ -36,7 +36,7 @@ export class Authenticator {
   }
 
   async #verify(request: IncomingMessage, credential: string, hash: string): Promise<Identity> {
-    const { policies, hook, clock } = this.#options
+    const { policies, hook, clock, log } = this.#options
     if (credential.startsWith(createdKeyPrefix)) {
       // Another node may have created the key a moment ago.
       await ignoreRefusal(policies.state.barrier(newKeyWaitMs))
@@ -49,7 +49,7 @@ export class Authenticator {
         if (hook === undefined) throw error
       }
     }
-    if (hook !== undefined) return { principal: await askHook(hook, request, clock) }
+    if (hook !== undefined) return { principal: await askHook(hook, request, clock, log) }
     throw new OperatingError(
       'unauthenticated',
       credential === '' ? missing : 'the API key is unknown, expired or revoked',

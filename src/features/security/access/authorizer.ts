@@ -68,7 +68,8 @@ export class Authorizer implements GatewayAccess {
   }
 
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */
-  isForbiddenName(context: RequestContext, list: 'tools' | 'prompts', name: string): boolean {
+  isForbiddenName(context: RequestContext, list: 'tools' | 'prompts' | 'resources', name: string): boolean {
+    if (list === 'resources') return !this.grantsOf(context).allowsUri(name)
     if (this.grantsOf(context).role[list].some((pattern) => matchesWildcard(pattern, name))) return false
     return this.catalog(context).all[list].find(name) === undefined
   }
@@ -97,12 +98,16 @@ export class Authorizer implements GatewayAccess {
       this.#report(context, list === 'tools' ? 'tools/call' : 'prompts/get', name)
   }
 
+  reportUnknownUri(context: RequestContext, method: string, uri: string): void {
+    if (this.isForbiddenName(context, 'resources', uri)) this.#report(context, method, uri)
+  }
+
   newSessionId({ principal }: RequestContext): SessionId {
     return (principal === null ? randomUUID() : boundTo(principal, randomUUID())) as SessionId
   }
 
   ownsSession(context: RequestContext, id: string): boolean {
-    if (context.principal === null ? !this.isEnabled : boundTo(context.principal, id) === id) return true
+    if (context.principal === null ? !this.isEnabled : isSessionOf(id, context.principal)) return true
     this.#report(context, 'session.use', id.slice(0, 8))
     return false
   }
@@ -130,6 +135,10 @@ export class Authorizer implements GatewayAccess {
 }
 
 type DenialListener = (context: RequestContext, action: string, target: string) => void
+
+export function isSessionOf(id: string, principal: Principal): boolean {
+  return boundTo(principal, id) === id
+}
 
 /** A session id ends in a 60-bit hash of its random part and its owner, so any node can check ownership without state. */
 function boundTo({ id }: Principal, uuid: string): string {

@@ -14,7 +14,7 @@ import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { Stage } from '../../../std/stage.ts'
 
 type Limiter = Pick<RateLimiter, 'take' | 'refund'>
-type Quota = { readonly subject: string; readonly limit: RateLimit }
+type Quota = { readonly scope: 'principal' | 'server'; readonly subject: string; readonly limit: RateLimit }
 
 /** Every other method counts against rate limits, because a non-standard one can do any amount of work. */
 export const freeMethods: ReadonlySet<string> = new Set([
@@ -47,8 +47,11 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
       )
     const { entry } = operation
     const name = entry && input?.[entry.field]
-    if (entry && typeof name === 'string' && access.isForbiddenName(request, entry.list, name))
-      throw await chargedDenial(access, limiter, request, `call the tool ${quoted(name)}`)
+    if (entry && typeof name === 'string' && access.isForbiddenName(request, entry.list, name)) {
+      const subject = `${entry.list.slice(0, -1)} ${quoted(name)}`
+      const error = await chargedDenial(access, limiter, request, `call the ${subject}`)
+      throw entry.isConcealed && error.code === 'denied' ? concealed(new OperatingError('not-found', `unknown ${subject}`)) : error
+    }
     if (operation.charge === 'calls') return next(invocation)
     const refusal = await charge(limiter, quotasOf(access, request))
     if (refusal !== null) throw refusal
@@ -74,7 +77,7 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     if (freeMethods.has(method) || server === builtinServerName) return null
     const quotas = call.isMediated ? [] : quotasOf(access, context)
     const limit = policyOf(server)?.rateLimit
-    if (limit) quotas.push({ subject: `server ${server}`, limit })
+    if (limit) quotas.push({ scope: 'server', subject: `server ${server}`, limit })
     return quotas.length === 0 ? null : charge(limiter, quotas)
   }
 }
@@ -83,6 +86,18 @@ export function denial(context: RequestContext | undefined, action: string): Ope
   const principal = context?.principal
   if (!principal) return new OperatingError('unauthenticated', `authentication is required to ${action}`)
   return new OperatingError('denied', `${principal.id} may not ${action}; "quorate whoami" shows its rights`)
+}
+
+const concealedDenials = new WeakSet<OperatingError>()
+
+/** Marks an error that the caller gets in place of a denial. The audit log records the denial. */
+export function concealed(error: OperatingError): OperatingError {
+  concealedDenials.add(error)
+  return error
+}
+
+export function isConcealedDenial(error: OperatingError): boolean {
+  return concealedDenials.has(error)
 }
 
 /** A denial counts against the caller's rate limit. Over the limit, the result is the rate-limit refusal instead. */
@@ -97,17 +112,17 @@ export async function chargedDenial(
 
 function quotasOf(access: Authorizer, context: RequestContext | undefined): Quota[] {
   const limit = access.grantsOf(context).role.rateLimit
-  return limit !== null && context?.principal ? [{ subject: context.principal.id, limit }] : []
+  return limit !== null && context?.principal ? [{ scope: 'principal', subject: context.principal.id, limit }] : []
 }
 
 /** Takes a permit from every quota, or from none. */
 async function charge(limiter: Limiter, quotas: readonly Quota[]): Promise<OperatingError | null> {
-  for (const [index, { subject, limit }] of quotas.entries()) {
+  for (const [index, { scope, subject, limit }] of quotas.entries()) {
     const retryAfterMs = await limiter.take(subject, limit)
     if (retryAfterMs === 0) continue
     for (const taken of quotas.slice(0, index)) limiter.refund(taken.subject, taken.limit)
     const message = `rate limit exceeded: ${subject} is limited to ${limit.requests} requests per ${limit.perMs} ms`
-    return new OperatingError('rate-limited', message, { retry: 'after', retryAfterMs })
+    return new OperatingError('rate-limited', message, { retry: 'after', retryAfterMs, details: { scope } })
   }
   return null
 }

@@ -1,10 +1,13 @@
 import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
+import { redacted } from '../../../model/secrets.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { silentLog, type Log } from '../../../std/log/log.ts'
 
 /**
  * An embedding program's own authentication. It returns a JSON object to admit the request; anything else, or an exception,
@@ -16,21 +19,41 @@ export type Authenticate = (request: IncomingMessage) => unknown
 const hookTimeoutMs = 10_000
 const dataLengthMax = 65_536
 
-export async function askHook(hook: Authenticate, request: IncomingMessage, clock: Clock): Promise<Principal> {
+export async function askHook(hook: Authenticate, request: IncomingMessage, clock: Clock, log: Log = silentLog): Promise<Principal> {
   const late = deferred<never>()
   const timer = clock.after(hookTimeoutMs, () =>
     late.reject(new OperatingError('server-unavailable', `authentication took longer than ${hookTimeoutMs} ms`)),
   )
-  // The exception is dropped because it may quote the credential.
   const asked = Promise.resolve(request)
     .then(hook)
-    .catch((thrown: unknown) => (thrown instanceof Response ? thrown : null))
+    .catch((thrown: unknown) => {
+      logHookFailure(log, thrown, request)
+      return thrown instanceof Response ? thrown : null
+    })
   const result = await Promise.race([asked, late.promise]).finally(() => timer.cancel())
   if (result instanceof Response && result.status === 403) throw new OperatingError('denied', 'access denied')
   if (!isObject(result) || result instanceof Response || result instanceof Error || result['authenticated'] === false)
     throw new OperatingError('unauthenticated', 'the credential is missing or invalid')
   return principalOf(JSON.stringify(result), request)
 }
+
+/** A hook may refuse by throwing a plain `Error`, so only other classes count as errors. The text may quote the credential. */
+export function logHookFailure(log: Log, thrown: unknown, { headers, url = '' }: IncomingMessage): void {
+  if (!(thrown instanceof Error)) return
+  const values = Object.entries(headers).flatMap(([name, value = []]) => (publicHeaders.has(name) ? [] : value))
+  const parts = [...values, url.split('?')[1] ?? ''].flatMap((value) => [value, ...value.split(/[\s;,&=]+/, partsMax)])
+  const basic = Buffer.from(/^Basic +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '', 'base64').toString()
+  const known = new KnownSecrets([...parts.slice(0, partsMax), basic, basic.slice(basic.indexOf(':') + 1)])
+  const credential = headers['x-api-key']?.toString() || headers.authorization?.split(' ').at(-1)
+  const masked = known.mask(thrown.stack ?? `${thrown.name}: ${thrown.message}`)
+  // Unlike other short values, a short credential is certainly a secret.
+  const stack = credential ? masked.replaceAll(credential, redacted) : masked
+  log[thrown.name === 'Error' ? 'warn' : 'error']('authenticate-failed', { stack })
+}
+
+const publicHeaders: ReadonlySet<string> = new Set(['accept', 'content-type', 'host', 'origin', 'user-agent'])
+/** Bounds the work that an unauthenticated request can cause. */
+const partsMax = 200
 
 function principalOf(json: string, request: IncomingMessage): Principal {
   if (json.length > dataLengthMax)

@@ -109,6 +109,7 @@ export class AuditLog {
   #attempt(work: () => Promise<void>): Promise<void> {
     const { log, files } = this.#options
     return (this.#writing = this.#writing.then(async () => {
+      const wasFailing = this.#isFailing
       try {
         await work()
         if (this.#isFailing) log.info('audit-write-recovered', {})
@@ -122,6 +123,7 @@ export class AuditLog {
           .then(() => files.unwritten.save(this.#unwritten()))
           .catch(() => undefined)
       }
+      if (this.#isFailing !== wasFailing) this.#options.onFailing?.(this.#isFailing)
       if (this.#isFailing) this.#writes.trigger(retryMs)
       else if (this.#queue.length > 0) this.#writes.trigger(writeDelayMs)
     }))
@@ -245,6 +247,8 @@ export class AuditLog {
 export type AuditLogOptions = LoopPorts & {
   readonly node: string
   readonly files: AuditFiles
+  /** Called when writing starts to fail, and when it recovers. */
+  readonly onFailing?: (isFailing: boolean) => void
   readonly state: ModuleHandle<typeof auditState>
   readonly config: () => Pick<AuditConfig, 'fileBytesMax' | 'filesMax' | 'checkpointIntervalMs'>
 }

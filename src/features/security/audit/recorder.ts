@@ -9,7 +9,7 @@ import type { Clock, Timer } from '../../../std/clock.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { jsonMember, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
 import { redact } from '../../../std/log/redactor.ts'
-import { freeMethods } from '../access/enforcement.ts'
+import { freeMethods, isConcealedDenial } from '../access/enforcement.ts'
 import type { Invocation, Invoke, OperationRegistry } from '../../../operations/registry.ts'
 import type { AuditLog } from './audit-log.ts'
 import type { AuditEvent } from './operations.ts'
@@ -29,7 +29,11 @@ export class AuditRecorder {
     this.#options = options
   }
 
-  readonly refuseIfUnrecordable: CallGuard = () => this.#blockage()
+  readonly refuseIfUnrecordable: CallGuard = () => {
+    const { auditLog } = this.#options
+    if (!this.#blocksOnFailure()) return null
+    return auditLog.isChecked || auditLog.isFailing ? this.#blockage() : auditLog.check().then(() => this.#blockage())
+  }
 
   readonly recordOperations: Stage<Invoke> = (next) => (invocation) =>
     this.#options.isWatching() ? this.#invoke(invocation, next) : next(invocation)
@@ -129,15 +133,18 @@ export class AuditRecorder {
       })
     }
     try {
-      const blockage = isChange && !audit?.isNeverBlocked ? this.#blockage() : null
-      if (blockage !== null) throw blockage
+      if (isChange && !audit?.isNeverBlocked && this.#blocksOnFailure()) {
+        if (!auditLog.isFailing) await auditLog.check()
+        const blockage = this.#blockage()
+        if (blockage !== null) throw blockage
+      }
       const output = await next(invocation)
       if (isChange) record('change', undefined, output)
       if (isChange && permission === 'admin' && isEnabled()) await auditLog.flush()
       return output
     } catch (error) {
       if (error instanceof OperatingError && this.#recordedErrors.has(error)) throw error
-      const code = error instanceof OperatingError ? error.code : 'internal'
+      const code = error instanceof OperatingError ? (isConcealedDenial(error) ? 'denied' : error.code) : 'internal'
       if (denialCodes.has(code)) record('denial', code)
       else if (isChange) record('change', code)
       throw error
@@ -149,16 +156,19 @@ export class AuditRecorder {
     return this.#options.operations.list().some((each) => each.tool?.name === tool && each.audit?.hidesArguments)
   }
 
+  #blocksOnFailure(): boolean {
+    return this.#options.config().onFailure === 'block' && this.#options.isEnabled()
+  }
+
   #blockage(): OperatingError | null {
-    const { auditLog, config, isEnabled } = this.#options
-    if (!auditLog.isFailing || config().onFailure !== 'block' || !isEnabled()) return null
+    if (!this.#options.auditLog.isFailing) return null
     const message = 'this node cannot write its audit log, and audit.onFailure is "block"'
     return new OperatingError('overloaded', message, { retry: 'elsewhere' })
   }
 }
 
 export type AuditRecorderOptions = {
-  readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'isFailing'>
+  readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'check' | 'isChecked' | 'isFailing'>
   readonly operations: Pick<OperationRegistry, 'list'>
   readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'>
   readonly isEnabled: () => boolean
@@ -202,7 +212,7 @@ function callTarget(server: string, method: string, params: JsonText): string | 
 }
 
 function targetOf(input: Invocation['input'], output: unknown): unknown {
-  const named = ['name', 'key', 'id', 'node', 'to'].map((field) => input?.[field])
+  const named = ['name', 'key', 'id', 'node', 'to', 'uri'].map((field) => input?.[field])
   return named.find((value) => typeof value === 'string') ?? (isObject(output) ? output['id'] : undefined)
 }
 

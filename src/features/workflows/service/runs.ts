@@ -8,6 +8,7 @@ import { hashOf } from '../../../blobs/keys.ts'
 import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
+import { isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
@@ -119,10 +120,10 @@ export class RunService {
     })
   }
 
-  /** Another principal's run looks like one that does not exist. */
+  /** For MCP tasks, which are not operations and so do not pass `checkOwnership`. */
   authorize(id: string, { principal }: RequestContext, permission: 'read' | 'operate'): void {
     const { spec } = this.find(id)
-    if (principal !== null && principal.id !== spec.context.principal?.id && !this.#access(principal, permission))
+    if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, permission))
       throw runNotFound(id)
   }
 
@@ -143,11 +144,12 @@ export class RunService {
     return summaryOf(this.find(id))
   }
 
-  list({ workflow, status, after, limit }: RunFilter): { runs: RunSummary[]; next: string | undefined } {
+  list({ workflow, status, after, limit }: RunFilter, isVisible?: (id: string) => boolean): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
-    const isFiltered = workflow !== undefined || status !== undefined
+    const isFiltered = isVisible !== undefined || workflow !== undefined || status !== undefined
     const ids = specs
       .keys({ reverse: true, after, limit: isFiltered ? undefined : limit + 1 })
+      .filter((id) => isVisible?.(id) !== false)
       .filter((id) => workflow === undefined || specs.get(id)?.workflow === workflow)
       .filter((id) => status === undefined || runs.get(id)?.progress.status === status)
     return {
@@ -187,11 +189,4 @@ export class RunService {
 export function checkValue(name: string, value: unknown): void {
   if (isDeeperThan(value, limits.valueDepth))
     throw new OperatingError('bad-request', `${name}: nested deeper than the limit of ${limits.valueDepth} levels`)
-}
-
-function runNotFound(id: string): OperatingError {
-  return new OperatingError(
-    'not-found',
-    `run ${JSON.stringify(id)} not found; finished runs are kept for a limited time`,
-  )
 }

@@ -66,8 +66,8 @@ export class ClientCalls {
       const candidates = calls.map((call): Candidate => {
         const id = this.#options.nextCallId()
         return {
-          ask: (own, has) => {
-            const asked = { id, at, isKept }
+          ask: (own, { has, isCharged }) => {
+            const asked = { id, at, isKept, isCharged }
             return call.method === 'resources/subscribe'
               ? this.#subscribeIfThere({ call, notFound, has }, asked, own)
               : this.#callServer(call, asked, own)
@@ -106,11 +106,12 @@ export class ClientCalls {
 
   #callServer(
     { server, method, params, first }: ClientCall,
-    { id, at, isKept }: CallIdentity,
+    { id, at, isKept, isCharged }: CallIdentity,
     caller: Caller,
   ): Promise<Outcome> {
     const origin: CallOrigin = { session: at.session.id, requestId: at.id.text, isKept, isContinued: false }
-    const call: Call = { id, server, method, params, timeoutMs: null, origin, context: at.context }
+    const plain: Call = { id, server, method, params, timeoutMs: null, origin, context: at.context }
+    const call: Call = isCharged === true ? { ...plain, isMediated: true } : plain
     const before = first()
     return before === null ? this.#options.calls.call(call, caller) : this.#callAfter(before, call, caller)
   }
@@ -123,7 +124,7 @@ export class ClientCalls {
     asked: CallIdentity,
     caller: Caller,
   ): Promise<Outcome> {
-    const reading = { id: this.#options.nextCallId(), at: asked.at, isKept: false }
+    const reading = { ...asked, id: this.#options.nextCallId(), isKept: false }
     const { cancelled } = caller
     const read = await this.#callServer({ ...call, method: 'resources/read' }, reading, {
       onEvent: () => undefined,
@@ -417,7 +418,9 @@ function routeOf(
 }
 
 /** Identifies a call and the request that it serves. */
-type CallIdentity = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean }
+type CallIdentity = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean
+  /** An earlier call for the same request has counted against the rate limit. */
+  readonly isCharged?: boolean }
 
 /** Whether the scope combines several servers, so that names must be translated. */
 function hasNames({ server }: Scope): boolean {

@@ -92,6 +92,7 @@ export class LegacyRequests {
     }
     if (target?.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
     if (target?.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
+    if (target?.uri !== undefined) this.#options.access.reportUnknownUri(context, method, target.uri)
     if (target !== undefined) return finish(errorMessage(id, target.error))
     const fanOut = this.#fanOut(session, request, shown)
     if (fanOut !== undefined) return this.calls.gather(at, fanOut)

@@ -69,6 +69,7 @@ export class ModernCalls {
         return this.call(exchange, true)
       }
       if (target.missing !== undefined) access.reportUnknown(context, target.missing)
+      if (target.uri !== undefined) access.reportUnknownUri(context, request.method, target.uri)
       return exchange.fail(modernError(target.error))
     }
     if (request.requestState !== undefined)
@@ -134,7 +135,7 @@ export class ModernCalls {
     let chosen = this.#callOf(exchange, calls[0])
     const candidates = calls.map((target): Candidate => {
       const call = this.#callOf(exchange, target)
-      return { ask: (caller) => this.#options.calls.call(call, caller), found: () => (chosen = call) }
+      return { ask: (caller, { isCharged }) => this.#options.calls.call(isCharged ? { ...call, isMediated: true } : call, caller), found: () => (chosen = call) }
     })
     const outcome = await searchResource({ candidates, notFound, caller: exchange, clock, limits })
     this.#settle(exchange, chosen, outcome)

@@ -18,6 +18,8 @@ export type GatewayAccess = {
   rolesRevision(): number
   /** Reports a request for a name that the caller's catalog lacks. */
   reportUnknown(context: RequestContext, missing: UnknownName): void
+  /** Reports a request for a resource that no server in the caller's catalog can have. */
+  reportUnknownUri(context: RequestContext, method: string, uri: string): void
   newSessionId(context: RequestContext): SessionId
   ownsSession(context: RequestContext, id: string): boolean
 }
@@ -29,6 +31,7 @@ export function openAccess(catalog: () => Catalog): GatewayAccess {
     mayReceive: () => true,
     rolesRevision: () => 0,
     reportUnknown: () => undefined,
+    reportUnknownUri: () => undefined,
     newSessionId: () => randomUUID() as SessionId,
     ownsSession: () => true,
   }

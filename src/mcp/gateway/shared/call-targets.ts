@@ -25,7 +25,7 @@ export type Target =
       readonly notFound: JsonText
     }
   /** `unknown`: not in this node's catalog, which may lag behind the one that the client listed. */
-  | { readonly kind: 'refused' | 'unknown'; readonly error: JsonText; readonly missing?: UnknownName }
+  | { readonly kind: 'refused' | 'unknown'; readonly error: JsonText; readonly missing?: UnknownName; readonly uri?: string }
 
 export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
 
@@ -88,7 +88,7 @@ function resource(context: TargetContext, { method, params }: RoutedRequest): Ta
   const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(context, uri) : undefined)
   const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
   const [first, ...others] = servers.slice(0, searchServersMax).map((server) => resourceCall(server, method, params))
-  if (first === undefined) return { kind: 'unknown', error: notFoundError(uri) }
+  if (first === undefined) return { kind: 'unknown', error: notFoundError(uri), uri }
   // With only one candidate, its response is final.
   if (others.length === 0) return { kind: 'call', ...first }
   return { kind: 'search', calls: [first, ...others], notFound: notFoundError(uri) }

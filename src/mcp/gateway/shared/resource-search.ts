@@ -26,8 +26,11 @@ export type ResourceSearch = {
 }
 
 export type Candidate = {
-  /** Starts the call. It may invoke `has` before its outcome, to declare that the server has the resource. */
-  ask(caller: Caller, has: () => void): Promise<Outcome>
+  /**
+   * Starts the call. It may invoke `has` before its outcome, to declare that the server has the resource. `isCharged`
+   * says that an earlier call of this search has counted against the caller's rate limit.
+   */
+  ask(caller: Caller, search: { readonly has: () => void; readonly isCharged: boolean }): Promise<Outcome>
   /** Called for at most one candidate, the winner, before the caller receives any of its events. */
   found(): void
 }
@@ -55,6 +58,8 @@ class SearchRun {
   readonly #open = new Set<Probe>()
   #count = 0
   #next: Timer | null = null
+  /** The call that counts against the caller's rate limit. */
+  #charged: Probe | null = null
   #found: Probe | null = null
   /** The first refusal that may have had a cause other than a missing resource. */
   #doubtful: { readonly probe: Probe; readonly outcome: Outcome } | null = null
@@ -99,7 +104,8 @@ class SearchRun {
     const has = (): void => {
       if (this.#found === null && this.#open.has(probe)) this.#choose(probe)
     }
-    candidate.ask(own, has).then(
+    this.#charged ??= probe
+    candidate.ask(own, { has, isCharged: this.#charged !== probe }).then(
       (outcome) => this.#answered(probe, outcome),
       (error: unknown) => {
         this.#stopProbing()
@@ -119,7 +125,9 @@ class SearchRun {
   #answered(probe: Probe, outcome: Outcome): void {
     if (!this.#open.delete(probe)) return
     const refusal = this.#found === probe ? null : refusalOf(outcome)
-    if (refusal === null) return this.#settle(probe, outcome)
+    if (refusal === null || isCallerRefused(outcome)) return this.#settle(probe, outcome)
+    // A server's rate limit refunds the caller's permit.
+    if (probe === this.#charged && outcome.kind === 'rejected' && outcome.error.code === 'rate-limited') this.#charged = null
     if (refusal === 'doubtful') this.#doubtful ??= { probe, outcome }
     this.#probeNext()
   }
@@ -199,6 +207,13 @@ export function refusalOf(outcome: Outcome): 'surely-not' | 'doubtful' | null {
   // The server has the resource, but the user must visit a URL first.
   if (code === rpcCodes.urlElicitationRequired) return null
   return notFoundCodes.has(code) ? 'surely-not' : 'doubtful'
+}
+
+/** Roles allow a URI on all servers or on none, so asking another server would only repeat the denial. */
+function isCallerRefused(outcome: Outcome): boolean {
+  if (outcome.kind !== 'rejected') return false
+  const { code, details } = outcome.error
+  return code === 'denied' || code === 'unauthenticated' || (code === 'rate-limited' && details?.['scope'] === 'principal')
 }
 
 const notFoundCodes: ReadonlySet<number> = new Set([

@@ -7,12 +7,12 @@ export async function startModelEndpoint() {
   const requests = []
   const replies = []
   const server = createServer((request, response) => {
-    void json(request).then((body) => {
+    void json(request).then(async (body) => {
       requests.push({ path: request.url, headers: request.headers, body })
       const problem = problemOf(body)
       const scripted = problem ? fails(400, problem) : (replies.shift() ?? fails(400, 'the script has ended'))
       if (scripted === 'hang') return
-      const reply = typeof scripted === 'function' ? scripted(body) : scripted
+      const reply = typeof scripted === 'function' ? await scripted(body) : scripted
       response.writeHead(reply.status ?? 200, { 'content-type': 'application/json', ...reply.headers })
       response.end(JSON.stringify(reply.body))
     })

@@ -254,6 +254,12 @@ describe('a folder that cannot be written', () => {
   })
 })
 
+it('blocks the first call after the folder breaks', async () => {
+  const { folder, recorder } = setup({ onFailure: 'block' })
+  writeFileSync(folder, '')
+  expect(await recorder.refuseIfUnrecordable({})).toMatchObject({ code: 'overloaded' })
+})
+
 it('summarizes a flood of failed authentications', async () => {
   const { log, recorder, find } = setup()
   for (let n = 0; n < 1000; n++)
