@@ -20,7 +20,16 @@ export function startAudit(
   const isEnabled = (): boolean => settings.enabled ?? access.isEnabled
   const files = new AuditFiles(join(parts.config.node.dataDir, 'audit'))
   const onFailing = (isFailing: boolean): void => peers.gossip.setState(auditFailingKey, String(isFailing))
-  const auditLog = new AuditLog({ node, files, onFailing, state: cluster.module(auditState), config, clock, random, log })
+  const auditLog = new AuditLog({
+    node,
+    files,
+    onFailing,
+    state: cluster.module(auditState),
+    config,
+    clock,
+    random,
+    log,
+  })
   const onDenial = registerMetrics(metrics, auditLog)
   const isWatching = (): boolean => isEnabled() || access.isEnabled
   const recorder = new AuditRecorder({ auditLog, operations, config, isEnabled, isWatching, onDenial, clock })

@@ -98,7 +98,10 @@ function nodeStatus(
       ...namings.warnings(),
       ...stateWarnings(consensus),
       ...alerts.warnings,
-      ...auditWarnings(parts.cluster.state.members().map(({ node }) => node), (node) => peers.gossip.said(node).state),
+      ...auditWarnings(
+        parts.cluster.state.members().map(({ node }) => node),
+        (node) => peers.gossip.said(node).state,
+      ),
       ...parts.access.policies.warnings(),
     ],
     reachable: (other) => peers.reachable(other),

@@ -36,7 +36,11 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * The input field that names an entry of the catalog. A name that the caller's role forbids is denied, even if it is
    * unknown. With `isConcealed`, the caller gets `not-found` instead.
    */
-  readonly entry?: { readonly list: 'tools' | 'prompts' | 'resources'; readonly field: string; readonly isConcealed?: true }
+  readonly entry?: {
+    readonly list: 'tools' | 'prompts' | 'resources'
+    readonly field: string
+    readonly isConcealed?: true
+  }
   /**
    * Acts on objects that belong to a principal; see `OperationRegistry.defineOwners`. `field` holds the object's id.
    * A list has no `field`, and filters by `context.isVisible`.

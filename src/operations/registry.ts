@@ -107,7 +107,10 @@ const runHandler: Invoke = async ({ run, context }) => await run(context)
 /** The invocation with a changed context. A spread alone would lose the context's getters. */
 export function withContext(invocation: Invocation, changes: Partial<OperationContext>): Invocation {
   const { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, isVisible } = invocation.context
-  return { ...invocation, context: { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, isVisible, ...changes } }
+  return {
+    ...invocation,
+    context: { request, via, signal, timeoutMs, idempotencyKey, progress, mcp, isVisible, ...changes },
+  }
 }
 
 /** A context with defaults, for callers in this process. */

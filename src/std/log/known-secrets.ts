@@ -74,8 +74,10 @@ export function redactSpans(text: string, spans: readonly Span[]): string {
 
 export const secretLengthMin = 8
 const decodedLengthMin = 6
+/** After this many occurrences of one secret, the rest of the text counts as secret. */
+const occurrencesMax = 10_000
 /** Undoing escapes costs time per escape. A longer text is searched only for the forms in `encodings`. */
-const decodedCharactersMax = 1024 * 1024
+const decodedCharactersMax = 256 * 1024
 
 function encodings(value: string): string[] {
   const json = JSON.stringify(value).slice(1, -1)
@@ -163,8 +165,10 @@ function inSource(spans: readonly Span[], views: readonly string[], depth: numbe
 
 function occurrences(text: string, form: string): Span[] {
   const spans: Span[] = []
-  for (let start = text.indexOf(form); start !== -1; start = text.indexOf(form, start + form.length))
+  for (let start = text.indexOf(form); start !== -1; start = text.indexOf(form, start + form.length)) {
+    if (spans.length === occurrencesMax) return [...spans, { start, end: text.length }]
     spans.push({ start, end: start + form.length })
+  }
   return spans
 }
 

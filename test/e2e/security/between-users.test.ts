@@ -17,7 +17,15 @@ const roles = {
   narrow: { resources: ['open://*'], rateLimit: { requests: 4, perMs: 600_000 } },
   toolsOnly: { tools: ['absent__*'] },
 }
-const holders = { admin: 'admin', ada: 'runner', bob: 'runner', old: 'narrow', new: 'narrow', web: 'narrow', blind: 'toolsOnly' }
+const holders = {
+  admin: 'admin',
+  ada: 'runner',
+  bob: 'runner',
+  old: 'narrow',
+  new: 'narrow',
+  web: 'narrow',
+  blind: 'toolsOnly',
+}
 const apiKeys = Object.entries(holders).map(([name, role]) => ({ name, key: keyOf(name), roles: [role] }))
 const declared = Object.values(import.meta.glob('../../../src/**/*operations.ts', { eager: true }))
   .flatMap((module) => Object.values(module))
@@ -86,7 +94,12 @@ describe('ownership', () => {
     const samples = { step: 'gate', outcome: 'failed', server: 'a', name: 'file' }
     const operations = declared.filter(({ owned }) => owned?.kind in ids)
     expect(operations.length).toBeGreaterThanOrEqual(16)
-    for (const { name, method, path, input, owned } of operations) {
+    for (const { name, path, owned } of operations.filter((each) => each.owned.field === undefined)) {
+      const lists = await Promise.all(['ada', 'admin', 'bob'].map((who) => send(who, `GET ${path}`)))
+      const shown = lists.map(({ status, text }) => `${status} ${text.includes(ids[owned.kind])}`)
+      expect(shown, name).toEqual(['200 true', '200 true', '200 false'])
+    }
+    for (const { name, method, path, input, owned } of operations.filter((each) => each.owned.field !== undefined)) {
       const ask = (who, id) => {
         const inBody = Object.entries(samples).filter(([field]) => field in input.shape && !path.includes(`{${field}}`))
         const filled = path.replaceAll(/\{(\w+)\}/g, (_, field) => (field === owned.field ? id : samples[field]))
@@ -94,11 +107,6 @@ describe('ownership', () => {
       }
       const id = ids[owned.kind]
       const answer = await ask('bob', id)
-      if (owned.field === undefined) {
-        expect([answer.status, answer.text.includes(id)], name).toEqual([200, false])
-        for (const who of ['ada', 'admin']) expect((await ask(who)).text, name).toContain(id)
-        continue
-      }
       expect(answer.status, name).toBe(404)
       expect(await records(`principal=key:bob&action=${name}`), name).toMatchObject([{ kind: 'denial' }])
       const absent = id.replace(/.$/, (last) => (last === '0' ? '1' : '0'))

@@ -10,7 +10,9 @@ import type { SessionSettings } from './session-settings.ts'
 /** Handles the session operations. */
 export function handleSessions(operations: OperationRegistry, sessions: Pick<ClientSessions, 'all' | 'close'>): void {
   operations.defineOwners('session', { isOwnedBy: isSessionOf, notFound })
-  operations.register(sessionList, (_, { isVisible }) => ({ sessions: sessionViews(sessions.all()).filter(({ id }) => isVisible?.(id) !== false) }))
+  operations.register(sessionList, (_, { isVisible }) => ({
+    sessions: sessionViews(sessions.all()).filter(({ id }) => isVisible?.(id) !== false),
+  }))
   operations.register(
     sessionClose,
     async ({ id }) => {

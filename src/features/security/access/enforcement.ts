@@ -50,7 +50,9 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
     if (entry && typeof name === 'string' && access.isForbiddenName(request, entry.list, name)) {
       const subject = `${entry.list.slice(0, -1)} ${quoted(name)}`
       const error = await chargedDenial(access, limiter, request, `call the ${subject}`)
-      throw entry.isConcealed && error.code === 'denied' ? concealed(new OperatingError('not-found', `unknown ${subject}`)) : error
+      throw entry.isConcealed && error.code === 'denied'
+        ? concealed(new OperatingError('not-found', `unknown ${subject}`))
+        : error
     }
     if (operation.charge === 'calls') return next(invocation)
     const refusal = await charge(limiter, quotasOf(access, request))

@@ -2,10 +2,11 @@ import type { IncomingMessage } from 'node:http'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import { redacted } from '../../../model/secrets.ts'
-import type { Clock } from '../../../std/clock.ts'
+import { realClock, type Clock } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { LogThrottle } from '../../../std/log-throttle.ts'
 import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 import { silentLog, type Log } from '../../../std/log/log.ts'
 
@@ -19,7 +20,12 @@ export type Authenticate = (request: IncomingMessage) => unknown
 const hookTimeoutMs = 10_000
 const dataLengthMax = 65_536
 
-export async function askHook(hook: Authenticate, request: IncomingMessage, clock: Clock, log: Log = silentLog): Promise<Principal> {
+export async function askHook(
+  hook: Authenticate,
+  request: IncomingMessage,
+  clock: Clock,
+  log: Log = silentLog,
+): Promise<Principal> {
   const late = deferred<never>()
   const timer = clock.after(hookTimeoutMs, () =>
     late.reject(new OperatingError('server-unavailable', `authentication took longer than ${hookTimeoutMs} ms`)),
@@ -40,6 +46,10 @@ export async function askHook(hook: Authenticate, request: IncomingMessage, cloc
 /** A hook may refuse by throwing a plain `Error`, so only other classes count as errors. The text may quote the credential. */
 export function logHookFailure(log: Log, thrown: unknown, { headers, url = '' }: IncomingMessage): void {
   if (!(thrown instanceof Error)) return
+  const throttle = throttles.get(log) ?? new LogThrottle(realClock)
+  throttles.set(log, throttle)
+  const count = throttle.count()
+  if (count === null) return
   const values = Object.entries(headers).flatMap(([name, value = []]) => (publicHeaders.has(name) ? [] : value))
   const parts = [...values, url.split('?')[1] ?? ''].flatMap((value) => [value, ...value.split(/[\s;,&=]+/, partsMax)])
   const basic = Buffer.from(/^Basic +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '', 'base64').toString()
@@ -48,9 +58,11 @@ export function logHookFailure(log: Log, thrown: unknown, { headers, url = '' }:
   const masked = known.mask(thrown.stack ?? `${thrown.name}: ${thrown.message}`)
   // Unlike other short values, a short credential is certainly a secret.
   const stack = credential ? masked.replaceAll(credential, redacted) : masked
-  log[thrown.name === 'Error' ? 'warn' : 'error']('authenticate-failed', { stack })
+  log[thrown.name === 'Error' ? 'warn' : 'error']('authenticate-failed', { stack, count })
 }
 
+/** Anyone can make the hook throw, so each log gets one stack per second. */
+const throttles = new WeakMap<Log, LogThrottle>()
 const publicHeaders: ReadonlySet<string> = new Set(['accept', 'content-type', 'host', 'origin', 'user-agent'])
 /** Bounds the work that an unauthenticated request can cause. */
 const partsMax = 200

@@ -123,8 +123,7 @@ export class RunService {
   /** For MCP tasks, which are not operations and so do not pass `checkOwnership`. */
   authorize(id: string, { principal }: RequestContext, permission: 'read' | 'operate'): void {
     const { spec } = this.find(id)
-    if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, permission))
-      throw runNotFound(id)
+    if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, permission)) throw runNotFound(id)
   }
 
   find(id: string): { spec: RunSpec; run: Run } {
@@ -144,7 +143,10 @@ export class RunService {
     return summaryOf(this.find(id))
   }
 
-  list({ workflow, status, after, limit }: RunFilter, isVisible?: (id: string) => boolean): { runs: RunSummary[]; next: string | undefined } {
+  list(
+    { workflow, status, after, limit }: RunFilter,
+    isVisible?: (id: string) => boolean,
+  ): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
     const isFiltered = isVisible !== undefined || workflow !== undefined || status !== undefined
     const ids = specs

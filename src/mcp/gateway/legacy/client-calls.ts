@@ -418,9 +418,13 @@ function routeOf(
 }
 
 /** Identifies a call and the request that it serves. */
-type CallIdentity = { readonly id: CallId; readonly at: ClientRequest; readonly isKept: boolean
+type CallIdentity = {
+  readonly id: CallId
+  readonly at: ClientRequest
+  readonly isKept: boolean
   /** An earlier call for the same request has counted against the rate limit. */
-  readonly isCharged?: boolean }
+  readonly isCharged?: boolean
+}
 
 /** Whether the scope combines several servers, so that names must be translated. */
 function hasNames({ server }: Scope): boolean {

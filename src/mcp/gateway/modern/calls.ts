@@ -135,7 +135,11 @@ export class ModernCalls {
     let chosen = this.#callOf(exchange, calls[0])
     const candidates = calls.map((target): Candidate => {
       const call = this.#callOf(exchange, target)
-      return { ask: (caller, { isCharged }) => this.#options.calls.call(isCharged ? { ...call, isMediated: true } : call, caller), found: () => (chosen = call) }
+      return {
+        ask: (caller, { isCharged }) =>
+          this.#options.calls.call(isCharged ? { ...call, isMediated: true } : call, caller),
+        found: () => (chosen = call),
+      }
     })
     const outcome = await searchResource({ candidates, notFound, caller: exchange, clock, limits })
     this.#settle(exchange, chosen, outcome)

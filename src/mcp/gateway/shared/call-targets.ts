@@ -25,7 +25,12 @@ export type Target =
       readonly notFound: JsonText
     }
   /** `unknown`: not in this node's catalog, which may lag behind the one that the client listed. */
-  | { readonly kind: 'refused' | 'unknown'; readonly error: JsonText; readonly missing?: UnknownName; readonly uri?: string }
+  | {
+      readonly kind: 'refused' | 'unknown'
+      readonly error: JsonText
+      readonly missing?: UnknownName
+      readonly uri?: string
+    }
 
 export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
 

@@ -127,7 +127,8 @@ class SearchRun {
     const refusal = this.#found === probe ? null : refusalOf(outcome)
     if (refusal === null || isCallerRefused(outcome)) return this.#settle(probe, outcome)
     // A server's rate limit refunds the caller's permit.
-    if (probe === this.#charged && outcome.kind === 'rejected' && outcome.error.code === 'rate-limited') this.#charged = null
+    if (probe === this.#charged && outcome.kind === 'rejected' && outcome.error.code === 'rate-limited')
+      this.#charged = null
     if (refusal === 'doubtful') this.#doubtful ??= { probe, outcome }
     this.#probeNext()
   }
@@ -213,7 +214,9 @@ export function refusalOf(outcome: Outcome): 'surely-not' | 'doubtful' | null {
 function isCallerRefused(outcome: Outcome): boolean {
   if (outcome.kind !== 'rejected') return false
   const { code, details } = outcome.error
-  return code === 'denied' || code === 'unauthenticated' || (code === 'rate-limited' && details?.['scope'] === 'principal')
+  return (
+    code === 'denied' || code === 'unauthenticated' || (code === 'rate-limited' && details?.['scope'] === 'principal')
+  )
 }
 
 const notFoundCodes: ReadonlySet<number> = new Set([

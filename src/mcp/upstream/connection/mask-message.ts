@@ -1,7 +1,8 @@
 import { OperatingError } from '../../../model/operating-error.ts'
-import { editJson, jsonScalarAt, jsonStrings, replaceJson, sliceJson } from '../../../std/json-text.ts'
+import { editJson, jsonScalarAt, jsonStrings, replaceJson, sliceJson, toJsonText } from '../../../std/json-text.ts'
 import type { JsonEdit, JsonText } from '../../../std/json-text.ts'
 import type { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { readServerMessages, type ServerMessage } from '../../protocol/server-messages.ts'
 import type { LinkFailure } from './link.ts'
 
@@ -11,14 +12,17 @@ import type { LinkFailure } from './link.ts'
  */
 export function maskMessage(message: ServerMessage, secrets: KnownSecrets | undefined): ServerMessage {
   if (secrets === undefined || secrets.isEmpty) return message
-  if (message.kind === 'error') return { ...message, error: maskJson(message.error, secrets) }
+  if (message.kind === 'error') return { ...message, error: maskJson(message.error, secrets) ?? withheldError }
   if (message.kind === 'result')
-    return isFailure(message.result) ? { ...message, result: maskJson(message.result, secrets) } : message
+    return isFailure(message.result)
+      ? { ...message, result: maskJson(message.result, secrets) ?? withheldResult }
+      : message
   if (message.kind !== 'notification' || !diagnostics.has(message.method)) return message
   const range = message.members.get('params')
   if (range === undefined) return message
   const params = sliceJson(message.text, range)
   const masked = maskJson(params, secrets)
+  if (masked === null) return { kind: 'rubbish' }
   return masked === params ? message : (readServerMessages(replaceJson(message.text, range, masked))[0] ?? message)
 }
 
@@ -26,7 +30,7 @@ export function maskMessage(message: ServerMessage, secrets: KnownSecrets | unde
 export function maskFailure(failure: LinkFailure, secrets: KnownSecrets | undefined): LinkFailure {
   if (secrets === undefined || !('error' in failure) || failure.error.said === undefined) return failure
   const { code, message, retry, retryAfterMs, details, cause } = failure.error
-  const said = maskJson(failure.error.said, secrets)
+  const said = maskJson(failure.error.said, secrets) ?? withheldError
   if (said === failure.error.said) return failure
   const options = {
     retry,
@@ -37,6 +41,11 @@ export function maskFailure(failure: LinkFailure, secrets: KnownSecrets | undefi
   }
   return { ...failure, error: new OperatingError(code, message, options) }
 }
+
+const spansMax = 1000
+const withheld = `the server's error is withheld, because it quotes a configured secret more than ${spansMax} times`
+const withheldError = rpcError(rpcCodes.internalError, withheld)
+const withheldResult = toJsonText({ content: [{ type: 'text', text: withheld }], isError: true })
 
 const diagnostics: ReadonlySet<string> = new Set([
   'notifications/message',
@@ -56,10 +65,11 @@ function isFailure(result: JsonText): boolean {
 const protocolWord =
   /^"(?:critical|emergency|progress|progressToken|complete|completed|cancelled|resource|resource_link|structuredContent)"$/
 
-/** Masks inside strings only, so the text stays JSON and every other byte is kept. */
-function maskJson(json: JsonText, secrets: KnownSecrets): JsonText {
+/** Masks inside strings only, so the text stays JSON and every other byte is kept. Null if there is too much to mask. */
+function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null {
   const spans = secrets.find(json)
   if (spans.length === 0) return json
+  if (spans.length > spansMax || spans.at(-1)?.end === json.length) return null
   const edits: JsonEdit[] = []
   let next = 0
   for (const range of jsonStrings(json)) {

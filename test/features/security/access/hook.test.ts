@@ -13,7 +13,7 @@ it('refuses when the hook throws, and logs the stack without the credentials', a
   const request = { headers: { authorization: 'Bearer k3y', cookie: 'session=cookie-value' } }
   await expect(askHook(brokenHook, request, realClock, log)).rejects.toMatchObject({ code: 'unauthenticated' })
   const stack = expect.stringMatching(/^TypeError: cannot look up \[redacted\] with \[redacted\]\n +at brokenHook/)
-  expect(log.lines).toEqual([{ event: 'authenticate-failed', fields: { stack } }])
+  expect(log.lines).toEqual([{ event: 'authenticate-failed', fields: { stack, count: 1 } }])
 })
 
 it('logs the stack on a standalone server too', async () => {

@@ -47,6 +47,14 @@ describe("a server's secret", () => {
     expect(resultOf(await test.call('s', 'say', { text: '$SECRET' })).content[0].text).toBe(password)
   })
 
+  it.each(['$SECRET, '.repeat(1001), '$SECRET'.repeat(20_000)])(
+    'withholds an error that repeats it too often (%#)',
+    async (error) => {
+      const test = await start()
+      expect(messageOf(await test.call('s', 'say', { error }))).toContain('withheld')
+    },
+  )
+
   it('is masked in an HTTP refusal, whether it is a header, part of the URL or an OAuth token', () => {
     const headers = { Authorization: `Basic ${btoa('user:basic-password')}` }
     let tokens = ['first-token']
