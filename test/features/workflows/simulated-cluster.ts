@@ -32,7 +32,7 @@ export class SimulatedCluster {
   reservations = 0
   /** Returns the tool result, or 'unknown'. */
   serve = ({ args }) => ({ structuredContent: args, isError: args.fail === true })
-  committed = memoryState(workflowState)
+  committed = newState()
   tables = this.committed.tables
   nodes = ['n1', 'n2', 'n3'].map((id) => ({
     id,
@@ -133,7 +133,7 @@ export class SimulatedCluster {
     const node = this.node(id)
     const process = {
       node,
-      replica: memoryState(workflowState),
+      replica: newState(),
       applied: 0,
       handlers: new Map(),
       onApplied: new Map(),
@@ -283,4 +283,10 @@ export class SimulatedCluster {
         }),
     }
   }
+}
+
+function newState() {
+  const state = memoryState(workflowState)
+  state.raiseLevel(3)
+  return state
 }

@@ -5,10 +5,11 @@ import type { Timer } from '../../../std/clock.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
-import { RunEngine } from '../core/engine.ts'
+import { RunEngine, type Turn } from '../core/engine.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { limits } from '../limits.ts'
+import { isQuarantined } from '../state/probation.ts'
 import { isFinished, tasksOf, type NewRun, type Run, type RunSpec, type WorkflowTables } from '../state/records.ts'
 import type { Attempts } from './attempts.ts'
 import type { Committer } from './committer.ts'
@@ -17,6 +18,7 @@ import { timerMaxMs } from './job.ts'
 import type { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
 import { RunAffinity } from './run-affinity.ts'
+import type { Probation } from './probation.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
 import type { ValueCache } from './value-cache.ts'
@@ -28,10 +30,14 @@ export type RunServices = {
   readonly values: ValueCache<unknown>
   readonly definitions: Definitions
   readonly committer: Committer
+  readonly probation: Probation
   readonly attempts: Attempts
   readonly liveness: Liveness
   readonly watchers: RunWatchers
 }
+
+/** Probation ends when a step finishes, or after this many turns of a run that only polls or retries. */
+const probationTurns = 20
 
 export class OwnedRun {
   readonly epoch: number
@@ -42,9 +48,11 @@ export class OwnedRun {
   readonly #timers = new Map<string, Timer>()
   #engine: RunEngine | undefined
   #wake: (() => void) | undefined
+  #probationTurns: number
 
   constructor(spec: RunSpec, epoch: number, services: RunServices) {
     this.epoch = epoch
+    this.#probationTurns = epoch > 1 && services.options.state.supports('probe') ? probationTurns : 0
     this.#spec = spec
     this.#services = services
     this.#values = new RunValues(spec.id, services)
@@ -52,16 +60,24 @@ export class OwnedRun {
 
   /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
   async drive(): Promise<void> {
-    const { options, committer } = this.#services
+    const { options, committer, probation } = this.#services
     await this.#values.fetchAll()
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
-      const engine = (this.#engine ??= this.#load(run))
-      if (!engine.hasWork(run)) {
+      if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
         if (run.progress.status !== 'running') this.#values.release()
         await new Promise<void>((resolve) => (this.#wake = resolve))
         continue
       }
-      const { update, weight, effects } = engine.turn(options.clock.now(), run)
+      const isOnProbation = this.#probationTurns > 0 || run.quarantine !== undefined
+      const turn = isOnProbation
+        ? await probation.guard({ run: this.#spec.id, epoch: this.epoch }, () => this.#turn())
+        : this.#turn()
+      if (turn === undefined) continue
+      const { update, weight, effects } = turn
+      if (isOnProbation) {
+        const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
+        this.#probationTurns = hasFinishedStep ? 0 : this.#probationTurns - 1
+      }
       const { unreadable } = this.#values
       if (unreadable !== null)
         throw new OperatingError('storage-failed', `blob ${unreadable} is missing or damaged here`)
@@ -90,6 +106,11 @@ export class OwnedRun {
   #current(): Run | undefined {
     const run = this.#services.tables.runs.get(this.#spec.id)
     return this.#stopped.aborted || run?.epoch !== this.epoch || isFinished(run) ? undefined : run
+  }
+
+  #turn(): Turn | undefined {
+    const run = this.#current()
+    return run && (this.#engine ??= this.#load(run)).turn(this.#services.options.clock.now(), run)
   }
 
   #load(run: Run): RunEngine {

@@ -15,6 +15,7 @@ import { Job } from './job.ts'
 import { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
 import { OwnedRun, type RunServices } from './owned-run.ts'
+import { Probation } from './probation.ts'
 import { deleteExpiredRuns } from './retention.ts'
 import { RunWatchers } from './run-watchers.ts'
 import { Schedules } from './schedules.ts'
@@ -30,6 +31,7 @@ export class WorkflowRuntime implements RunServices {
   readonly values = new ValueCache<unknown>(limits.valueBytes)
   readonly definitions: Definitions
   readonly committer: Committer
+  readonly probation: Probation
   readonly attempts: Attempts
   readonly liveness: Liveness
   readonly watchers: RunWatchers
@@ -48,6 +50,7 @@ export class WorkflowRuntime implements RunServices {
     this.blobs = new RunBlobs(options.blobs)
     this.definitions = new Definitions(options)
     this.committer = new Committer(options, this.#stopped)
+    this.probation = new Probation(options, this.#stopped)
     this.liveness = new Liveness(options)
     this.attempts = new Attempts(options, this.blobs, this.liveness)
     this.watchers = new RunWatchers(state.tables)

@@ -4,6 +4,7 @@ import { LightSignal } from '../../../std/signal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import type { RunView } from '../schemas.ts'
+import { endsQuarantine, isQuarantined } from '../state/probation.ts'
 import { isFinished, type RunRequest } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
 import { checkValue, type RunService } from './runs.ts'
@@ -23,8 +24,8 @@ export class RunControls {
 
   async resume(id: string, context: OperationContext): Promise<RunView> {
     const [unknown] = this.#unresolved(id)
-    const { status, isPaused } = this.#runs.find(id).run.progress
-    if (status === 'paused' && !isPaused && unknown !== undefined)
+    const { progress, quarantine } = this.#runs.find(id).run
+    if (progress.status === 'paused' && !progress.isPaused && quarantine === undefined && unknown !== undefined)
       throw conflict(`the outcome of step "${unknown}" is unknown; resolve it, or cancel the run`)
     return this.request(id, { kind: 'resume' }, context)
   }
@@ -68,6 +69,8 @@ export class RunControls {
 
   async request(id: string, request: RunRequest, { timeoutMs }: OperationContext): Promise<RunView> {
     const { options, watchers } = this.#runtime
+    if (isQuarantined(this.#runs.find(id).run) && !endsQuarantine(request))
+      throw conflict(`cannot ${request.kind}: run ${id} is quarantined; resume or cancel it first`)
     const result = await options.state.propose('request', { run: id, request }, { timeoutMs })
     const { status } = this.#runs.summary(id)
     if (result === 'too-many-requests')

@@ -5,6 +5,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
 import type { Context, Incarnation, NewRun, RunUpdate, Workflow } from './records.ts'
+import { probeRuns } from './probation.ts'
 import { requestRun } from './requests.ts'
 import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, saveTask, startRun } from './runs.ts'
 
@@ -21,8 +22,10 @@ export const workflowState = defineModule({
     request: requestRun,
     update: (context: Context, updates: readonly RunUpdate[]) => updates.map((update) => updateRun(context, update)),
     assign,
+    probe: probeRuns,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
+  commandLevels: { probe: 3 },
   onRestore: pauseEverything,
 })
 
@@ -121,7 +124,8 @@ function pauseEverything({ tables }: Context): void {
   for (const [id, run] of tables.runs.entries()) {
     if (isFinished(run)) continue
     const progress = { ...run.progress, status: 'paused', isPaused: true } as const
-    tables.runs.set(id, { ...run, progress, owner: null, epoch: run.epoch + 1, hasSlot: false, controls: [] })
+    const quarantine = run.quarantine && { ...run.quarantine, controls: 0 }
+    tables.runs.set(id, { ...run, progress, owner: null, epoch: run.epoch + 1, hasSlot: false, controls: [], quarantine })
     // No process of the new cluster knows what became of these attempts.
     for (const [key, task] of tables.tasks.entries({ prefix: `${id}/` }))
       if (task.attempt !== undefined) tables.tasks.set(key, { ...task, attempt: { ...task.attempt, generation: -1 } })

@@ -130,6 +130,21 @@ export type Run = {
   readonly controls: readonly Control[]
   readonly updatedAt: number
   readonly retriedAt?: number
+  /** Level 3. The latest turn that was taken on probation. */
+  readonly probe?: Probe | undefined
+  /** Level 3. `node` was lost in a turn. `controls` counts the requests that were pending then, which do not end it. */
+  readonly quarantine?: { readonly node: NodeId; readonly controls: number } | undefined
+}
+
+export type Probe = {
+  readonly node: NodeId
+  readonly epoch: number
+  readonly round: number
+  /** The run's sequence when the turn began. */
+  readonly sequence: number
+  /** No other run took its turn under this probe. */
+  readonly isAlone: boolean
+  readonly isOpen: boolean
 }
 
 export type Control =

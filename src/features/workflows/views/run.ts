@@ -6,6 +6,7 @@ import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { limits } from '../limits.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
+import { isQuarantined, quarantineReason } from '../state/probation.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import { outlineOf } from './plan.ts'
@@ -38,7 +39,10 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
     createdAt,
     updatedAt,
     finishedAt: isFinished(run) ? updatedAt : undefined,
-    error: progress.error,
+    error:
+      run.quarantine !== undefined && isQuarantined(run)
+        ? { code: 'quarantined', message: quarantineReason(run.quarantine.node) }
+        : progress.error,
   }
 }
 

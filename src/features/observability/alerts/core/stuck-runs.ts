@@ -1,3 +1,4 @@
+import { isQuarantined, quarantineReason } from '../../../workflows/state/probation.ts'
 import { tasksOf, type Run, type Task, type WorkflowTables } from '../../../workflows/state/records.ts'
 import type { Condition } from './tracker.ts'
 
@@ -40,7 +41,10 @@ type Stall = { readonly since: number; readonly reason: string }
 const conditionsMax = 100
 const notStalled: Stall = { since: Infinity, reason: '' }
 
-function stallOf({ progress, updatedAt }: Run, tasks: ReadonlyMap<string, Task>): Stall {
+function stallOf(run: Run, tasks: ReadonlyMap<string, Task>): Stall {
+  const { progress, updatedAt, quarantine } = run
+  if (quarantine !== undefined && isQuarantined(run))
+    return { since: -Infinity, reason: `it is quarantined: ${quarantineReason(quarantine.node)}` }
   const stalls: Stall[] = []
   for (const [step, { status, blockedSince, wakeAt, items }] of tasks) {
     if (status === 'unknown')

@@ -1,0 +1,126 @@
+import { beforeEach, describe, expect, it } from 'vitest'
+import { StuckRuns } from '../../../src/features/observability/alerts/core/stuck-runs.ts'
+import { SimulatedCluster } from './simulated-cluster.ts'
+
+let cluster
+/** The nodes on which a turn reached the tool `poison`. */
+let victims
+let harm
+
+/** A turn routes its calls, so the router stands in for whatever harms the node. */
+function infect(id) {
+  const { tools } = cluster.node(id).process.services.runtime.options
+  const { route } = tools
+  tools.route = (action, preferred) => {
+    if (action.tool === 'poison' && harm !== null && cluster.node(id).process?.services.runtime.options.tools === tools) {
+      victims.push(id)
+      harm(id)
+    }
+    return route(action, preferred)
+  }
+}
+
+function restart(id) {
+  cluster.restart(id)
+  infect(id)
+}
+
+function crash(id) {
+  cluster.kill(id)
+  cluster.after(5000, () => restart(id))
+}
+
+beforeEach(() => {
+  cluster = new SimulatedCluster()
+  victims = []
+  harm = crash
+  for (const { id } of cluster.nodes) infect(id)
+})
+
+const poisoned = { name: 'bad', steps: { nap: { sleepMs: 1000 }, a: { tool: 'poison', dependsOn: ['nap'] } } }
+const runOf = (id) => cluster.tables.runs.get(id)
+const alerts = () => new StuckRuns(cluster.tables).conditions(cluster.now, 3_600_000)
+
+describe('a run that kills its owner', () => {
+  it('is paused with a reason and an alert after the second loss, and stays so across restarts', async () => {
+    const id = await cluster.start(poisoned)
+    await cluster.advance(30_000)
+    expect(victims).toHaveLength(2)
+    for (const { id: node } of cluster.nodes) restart(node)
+    await cluster.advance(30_000)
+    expect(victims).toHaveLength(2)
+    const message = expect.stringContaining(`node ${victims[1]} died or stalled`)
+    expect(await cluster.call('run.show', { id })).toMatchObject({ status: 'paused', error: { code: 'quarantined', message } })
+    expect(alerts()).toEqual([{ rule: 'run_stuck', subject: id, message }])
+    expect(cluster.tables.slots.size).toBe(0)
+    await expect(cluster.call('run.pause', { id })).rejects.toThrow(/quarantined; resume or cancel/)
+  })
+
+  it('costs one node for each resume, and finishes once it is harmless', async () => {
+    const id = await cluster.start(poisoned)
+    await cluster.advance(30_000)
+    cluster.invoke('run.resume', { id }).catch(() => null)
+    await cluster.advance(60_000)
+    expect(runOf(id).progress.status).toBe('paused')
+    expect(victims).toHaveLength(3)
+    harm = null
+    await cluster.call('run.resume', { id })
+    expect(await cluster.reach(id)).toMatchObject({ status: 'succeeded', error: undefined })
+    expect([cluster.keys(), alerts()]).toEqual([['a'], []])
+  })
+
+  it('can be cancelled', async () => {
+    const id = await cluster.start(poisoned)
+    await cluster.advance(30_000)
+    await cluster.call('run.cancel', { id })
+    expect([(await cluster.reach(id)).status, victims.length]).toEqual(['cancelled', 2])
+  })
+
+  it.each([5, 200])('is told apart from %i other runs', async (count) => {
+    await cluster.apply({ name: 'good', steps: { nap: { sleepMs: 60_000 } } })
+    for (let made = 0; made < count; made++) await cluster.call('workflow.run', { name: 'good', inputs: {} })
+    const id = await cluster.start(poisoned)
+    await cluster.advance(90_000)
+    expect(cluster.tables.unfinished.keys()).toEqual([id])
+    expect(runOf(id).progress.status).toBe('paused')
+    expect(victims.length).toBeLessThanOrEqual(count > 16 ? 3 : 2)
+  })
+})
+
+describe('a run that stalls its owner', () => {
+  it('stays paused when the owner comes back', async () => {
+    harm = (id) => {
+      const { clock } = cluster.node(id).process.services.runtime.options
+      const { monotonic } = clock
+      clock.monotonic = () => monotonic() + 10_000
+      cluster.node(id).isCut = true
+      cluster.after(10_000, () => (cluster.node(id).isCut = false))
+    }
+    const id = await cluster.start(poisoned)
+    await cluster.advance(60_000)
+    expect([runOf(id).progress.status, victims.length]).toEqual(['paused', 2])
+  })
+})
+
+describe('an ordinary fail-over', () => {
+  it('pauses nothing, however often it happens', async () => {
+    const id = await cluster.start({ steps: { nap: { sleepMs: 100_000 }, a: { tool: 't', dependsOn: ['nap'] } } })
+    for (let round = 0; round < 8; round++) {
+      crash(runOf(id).owner.node)
+      await cluster.advance(10_000)
+    }
+    expect(runOf(id)).toMatchObject({ epoch: 9, progress: { status: 'waiting' } })
+    expect((await cluster.reach(id)).status).toBe('succeeded')
+  })
+
+  it('continues a run whose owner was cut off within a turn', async () => {
+    harm = (id) => {
+      if (victims.length === 2) harm = null
+      cluster.node(id).isCut = true
+      cluster.after(10_000, () => (cluster.node(id).isCut = false))
+    }
+    const id = await cluster.start(poisoned)
+    await cluster.until(() => runOf(id).quarantine !== undefined)
+    expect([(await cluster.reach(id)).status, cluster.keys()]).toEqual(['succeeded', ['a']])
+  })
+})
