@@ -2,6 +2,7 @@
 import { uuidv7 } from 'uuidv7'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
+import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -55,6 +56,7 @@ export function startWorkflowEngine(
     tools,
     rpc: peers.rpc,
     blobs: parts.blobs,
+    turnMarks: turnMarkFiles(config.node.dataDir),
     retention: config.workflows,
     contextOf: (spec, task) => spans.contextOf(spec, task),
     committed(spec, update) {

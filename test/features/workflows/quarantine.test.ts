@@ -12,7 +12,11 @@ function infect(id) {
   const { tools } = cluster.node(id).process.services.runtime.options
   const { route } = tools
   tools.route = (action, preferred) => {
-    if (action.tool === 'poison' && harm !== null && cluster.node(id).process?.services.runtime.options.tools === tools) {
+    if (
+      action.tool === 'poison' &&
+      harm !== null &&
+      cluster.node(id).process?.services.runtime.options.tools === tools
+    ) {
       victims.push(id)
       harm(id)
     }
@@ -50,7 +54,10 @@ describe('a run that kills its owner', () => {
     await cluster.advance(30_000)
     expect(victims).toHaveLength(2)
     const message = expect.stringContaining(`node ${victims[1]} died or stalled`)
-    expect(await cluster.call('run.show', { id })).toMatchObject({ status: 'paused', error: { code: 'quarantined', message } })
+    expect(await cluster.call('run.show', { id })).toMatchObject({
+      status: 'paused',
+      error: { code: 'quarantined', message },
+    })
     expect(alerts()).toEqual([{ rule: 'run_stuck', subject: id, message }])
     expect(cluster.tables.slots.size).toBe(0)
     await expect(cluster.call('run.pause', { id })).rejects.toThrow(/quarantined; resume or cancel/)
@@ -110,6 +117,16 @@ describe('an ordinary fail-over', () => {
       await cluster.advance(10_000)
     }
     expect(runOf(id)).toMatchObject({ epoch: 9, progress: { status: 'waiting' } })
+    expect((await cluster.reach(id)).status).toBe('succeeded')
+  })
+
+  it('continues a run whose owner was killed just before a turn', async () => {
+    const id = await cluster.start({ steps: { nap: { sleepMs: 20_000 } } })
+    crash(runOf(id).owner.node)
+    await cluster.advance(10_000)
+    await cluster.until(() => runOf(id).probe.isOpen)
+    crash(runOf(id).owner.node)
+    await cluster.until(() => runOf(id).quarantine !== undefined)
     expect((await cluster.reach(id)).status).toBe('succeeded')
   })
 

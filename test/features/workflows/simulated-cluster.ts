@@ -38,6 +38,7 @@ export class SimulatedCluster {
     id,
     generation: 0,
     disk: new Map(),
+    turnMarks: new Set(),
     isCut: false,
     isDraining: false,
     process: null,
@@ -192,7 +193,8 @@ export class SimulatedCluster {
 
   #propose(process, name, input) {
     return new Promise((resolve, reject) => {
-      if (process.node.isCut || !this.leader) throw new OperatingError('no-leader', 'no leader')
+      if (process.node.process !== process || process.node.isCut || !this.leader)
+        throw new OperatingError('no-leader', 'no leader')
       const [text, time] = [JSON.stringify(input), this.now]
       if (Buffer.byteLength(text) > 2 ** 21) throw new OperatingError('too-large', 'command too large')
       const entry = Object.assign((replica) => name && replica.apply(name, JSON.parse(text), time), {
@@ -238,6 +240,13 @@ export class SimulatedCluster {
         barrier: () => this.#propose(process, null, null),
       }),
       rpc: { request: (id, { name }, input) => this.#request(process, this.node(id), name, input) },
+      // A killed process still finishes its synchronous work here, but no longer changes its disk.
+      turnMarks: {
+        add: (run) => node.process === process && node.turnMarks.add(run),
+        delete: (run) => node.process === process && node.turnMarks.delete(run),
+        has: (run) => node.turnMarks.has(run),
+        keys: () => node.turnMarks.keys(),
+      },
       tools: this.#toolsOf(process, isReachable),
       members: () => this.nodes.map(({ id, generation }) => ({ node: id, generation })),
       voters: () => this.nodes.map(({ id }) => id),

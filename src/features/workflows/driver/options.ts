@@ -11,12 +11,14 @@ import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate } from '../state/records.ts'
 import type { AttemptRequest } from './messages.ts'
 import type { RunAffinity } from './run-affinity.ts'
+import type { TurnMarks } from './turn-marks.ts'
 
 export type RuntimeOptions = {
   readonly self: Incarnation
   readonly state: WorkflowState
   readonly rpc: Pick<Rpc, 'request'>
   readonly blobs: BlobStore
+  readonly turnMarks: TurnMarks
   readonly tools: Tools
   readonly members: () => readonly Incarnation[]
   readonly voters: () => readonly NodeId[]

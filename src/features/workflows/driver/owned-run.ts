@@ -36,7 +36,7 @@ export type RunServices = {
   readonly watchers: RunWatchers
 }
 
-/** Probation ends when a step finishes, or after this many turns of a run that only polls or retries. */
+/** Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them. */
 const probationTurns = 20
 
 export class OwnedRun {
@@ -49,6 +49,7 @@ export class OwnedRun {
   #engine: RunEngine | undefined
   #wake: (() => void) | undefined
   #probationTurns: number
+  #wasQuarantined = false
 
   constructor(spec: RunSpec, epoch: number, services: RunServices) {
     this.epoch = epoch
@@ -68,7 +69,8 @@ export class OwnedRun {
         await new Promise<void>((resolve) => (this.#wake = resolve))
         continue
       }
-      const isOnProbation = this.#probationTurns > 0 || run.quarantine !== undefined
+      if (run.quarantine !== undefined) [this.#probationTurns, this.#wasQuarantined] = [probationTurns, true]
+      const isOnProbation = this.#probationTurns > 0
       const turn = isOnProbation
         ? await probation.guard({ run: this.#spec.id, epoch: this.epoch }, () => this.#turn())
         : this.#turn()
@@ -76,7 +78,7 @@ export class OwnedRun {
       const { update, weight, effects } = turn
       if (isOnProbation) {
         const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
-        this.#probationTurns = hasFinishedStep ? 0 : this.#probationTurns - 1
+        this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1
       }
       const { unreadable } = this.#values
       if (unreadable !== null)

@@ -3,9 +3,10 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { hasAbandonedProbe, type ProbeCommand, type ProbeTarget } from '../state/probation.ts'
+import type { Run } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 
-type Waiting = ProbeTarget & { readonly isSuspect: boolean; readonly settle: (mayRun: boolean) => void }
+type Waiting = ProbeTarget & { readonly isSuspect: boolean; readonly settle: (round: number | null) => void }
 
 /** More turns than this share a probe, so that a large fail-over does not cost a commit per run. */
 const aloneMax = 16
@@ -25,26 +26,45 @@ export class Probation {
   constructor(options: RuntimeOptions, stopped: Signal) {
     this.#options = options
     this.#stopped = stopped
+    const { turnMarks, state } = options
+    for (const id of turnMarks.keys()) if (state.tables.runs.get(id)?.progress.phase === 'done') turnMarks.delete(id)
   }
 
   /** Calls `turn` once the probe is committed. Undefined: the run has moved on, or is quarantined. */
   guard<Result>(target: ProbeTarget, turn: () => Result): Promise<Result | undefined> {
-    const { state, clock, defer } = this.#options
+    const { state, clock, turnMarks } = this.#options
     const run = state.tables.runs.get(target.run)
     return new Promise((resolve, reject) => {
-      const settle = (mayRun: boolean): void => {
+      const settle = (round: number | null): void => {
+        if (round === null) return resolve(undefined)
         const startedAt = clock.monotonic()
+        turnMarks.add(target.run)
         try {
-          resolve(mayRun ? turn() : undefined)
+          resolve(turn())
         } catch (error) {
           reject(error as Error)
         }
-        this.#ended.push({ ...target, isStalled: clock.monotonic() - startedAt >= stallMs })
+        const isStalled = clock.monotonic() - startedAt >= stallMs
+        if (!isStalled) turnMarks.delete(target.run)
+        this.#ended.push({ ...target, round, isStalled })
       }
       this.#waiting.push({ ...target, isSuspect: run !== undefined && hasAbandonedProbe(run), settle })
-      if (!this.#isBusy) defer(() => void this.#work())
-      this.#isBusy = true
+      this.#schedule()
     })
+  }
+
+  /** Closes a probe that an earlier process of this node left open, unless that process ended within the turn. */
+  observe(id: string, { probe }: Run): void {
+    const { self, turnMarks } = this.#options
+    if (probe?.isOpen !== true || probe.node !== self.node || probe.generation >= self.generation) return
+    if (turnMarks.has(id)) return
+    this.#ended.push({ run: id, epoch: probe.epoch, round: probe.round, isStalled: false })
+    this.#schedule()
+  }
+
+  #schedule(): void {
+    if (!this.#isBusy) this.#options.defer(() => void this.#work())
+    this.#isBusy = true
   }
 
   async #work(): Promise<void> {
@@ -53,11 +73,12 @@ export class Probation {
       const batch = this.#nextBatch()
       const open = batch.map(({ run, epoch }) => ({ run, epoch }))
       const round = ++this.#round
-      const quarantined = await this.#propose({ round, close: this.#ended.splice(0), open })
-      for (const run of quarantined) log.warn('run-quarantined', { run, node: state.tables.runs.get(run)?.quarantine?.node })
+      const quarantined = await this.#propose({ round, close: this.#ended.splice(0, batchMax), open })
+      for (const run of quarantined)
+        log.warn('run-quarantined', { run, node: state.tables.runs.get(run)?.quarantine?.node })
       for (const { run: id, epoch, settle } of batch) {
         const run = state.tables.runs.get(id)
-        settle(run?.epoch === epoch && run.probe?.epoch === epoch && run.probe.round === round)
+        settle(run?.epoch === epoch && run.probe?.epoch === epoch && run.probe.round === round ? round : null)
       }
     }
     this.#isBusy = false

@@ -100,6 +100,7 @@ export class WorkflowRuntime implements RunServices {
     const run = this.tables.runs.get(id)
     this.watchers.changed(id)
     if (run !== undefined) this.#assignments.observe(run)
+    if (run !== undefined) this.probation.observe(id, run)
     const isMine = run !== undefined && !isFinished(run) && isSameIncarnation(run.owner, this.options.self)
     const owned = this.#owned.get(id)
     if (isMine && owned?.epoch === run.epoch) return owned.wake()

@@ -125,7 +125,15 @@ function pauseEverything({ tables }: Context): void {
     if (isFinished(run)) continue
     const progress = { ...run.progress, status: 'paused', isPaused: true } as const
     const quarantine = run.quarantine && { ...run.quarantine, controls: 0 }
-    tables.runs.set(id, { ...run, progress, owner: null, epoch: run.epoch + 1, hasSlot: false, controls: [], quarantine })
+    tables.runs.set(id, {
+      ...run,
+      progress,
+      owner: null,
+      epoch: run.epoch + 1,
+      hasSlot: false,
+      controls: [],
+      quarantine,
+    })
     // No process of the new cluster knows what became of these attempts.
     for (const [key, task] of tables.tasks.entries({ prefix: `${id}/` }))
       if (task.attempt !== undefined) tables.tasks.set(key, { ...task, attempt: { ...task.attempt, generation: -1 } })

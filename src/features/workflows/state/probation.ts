@@ -11,8 +11,8 @@ export type ProbeTarget = { readonly run: string; readonly epoch: number }
 export type ProbeCommand = {
   /** Increases with each command of one process, so that a repeat that is applied late changes nothing. */
   readonly round: number
-  /** Turns that ended. */
-  readonly close: readonly (ProbeTarget & { readonly isStalled: boolean })[]
+  /** Turns that ended or never began, with the round that opened their probe. */
+  readonly close: readonly (ProbeTarget & { readonly round: number; readonly isStalled: boolean })[]
   /** Turns that are about to start. */
   readonly open: readonly ProbeTarget[]
 }
@@ -36,10 +36,10 @@ export const quarantineReason = (node: string): string =>
 /** Returns the ids of the runs that it quarantined. */
 export function probeRuns(context: Context, { round, close, open }: ProbeCommand): string[] {
   const { tables, time } = context
-  for (const { run: id, epoch, isStalled } of close) {
+  for (const { run: id, epoch, round: opened, isStalled } of close) {
     const run = tables.runs.get(id)
-    if (run?.probe?.epoch !== epoch || run.probe.round >= round || !run.probe.isOpen) continue
-    // An owner that was only cut off clears the run, also of a quarantine. One that lost it by stalling does not.
+    if (run?.probe?.epoch !== epoch || run.probe.round !== opened || !run.probe.isOpen) continue
+    // An owner that was lost outside the turn clears the run, also of a quarantine. One that lost it by stalling does not.
     if (isStalled && run.epoch !== epoch) continue
     tables.runs.set(id, { ...run, probe: { ...run.probe, isOpen: false }, quarantine: undefined })
   }
@@ -47,7 +47,8 @@ export function probeRuns(context: Context, { round, close, open }: ProbeCommand
   const quarantined: string[] = []
   for (const { run: id, epoch } of open) {
     const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
-    if (spec === undefined || run?.epoch !== epoch || run.owner === null || isFinished(run) || isQuarantined(run)) continue
+    if (spec === undefined || run?.epoch !== epoch || run.owner === null || isFinished(run) || isQuarantined(run))
+      continue
     if (run.probe?.epoch === epoch && run.probe.round >= round) continue
     if (run.quarantine === undefined && run.probe?.isAlone === true && hasAbandonedProbe(run)) {
       const quarantine = { node: run.probe.node, controls: run.controls.length }
@@ -56,7 +57,7 @@ export function probeRuns(context: Context, { round, close, open }: ProbeCommand
       quarantined.push(id)
     } else {
       const { owner, sequence } = run
-      const probe = { node: owner.node, epoch, round, sequence, isAlone: open.length === 1, isOpen: true }
+      const probe = { ...owner, epoch, round, sequence, isAlone: open.length === 1, isOpen: true }
       tables.runs.set(id, { ...run, probe, quarantine: undefined })
     }
   }

@@ -136,8 +136,7 @@ export type Run = {
   readonly quarantine?: { readonly node: NodeId; readonly controls: number } | undefined
 }
 
-export type Probe = {
-  readonly node: NodeId
+export type Probe = Incarnation & {
   readonly epoch: number
   readonly round: number
   /** The run's sequence when the turn began. */

@@ -1,0 +1,32 @@
+/** Empty files that name the runs whose turn did not end well. They tell a restarted node whether it died within a turn. */
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+
+export type TurnMarks = {
+  add(run: string): void
+  delete(run: string): void
+  has(run: string): boolean
+  keys(): Iterable<string>
+}
+
+/** They are not synced: a run can end a process, but not its machine. Without a usable disk, every run is cleared of blame. */
+export function turnMarkFiles(dataDir: string): TurnMarks {
+  const directory = path.join(dataDir, 'turns')
+  function attempt<Value>(work: () => Value): Value | undefined {
+    try {
+      return work()
+    } catch {
+      return undefined
+    }
+  }
+  return {
+    add: (run) =>
+      attempt(() => {
+        mkdirSync(directory, { recursive: true })
+        writeFileSync(path.join(directory, run), '')
+      }),
+    delete: (run) => attempt(() => rmSync(path.join(directory, run))),
+    has: (run) => existsSync(path.join(directory, run)),
+    keys: () => attempt(() => readdirSync(directory)) ?? [],
+  }
+}
