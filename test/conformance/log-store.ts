@@ -5,10 +5,10 @@ import type { LogBatch, LogStore, StoredNode } from '../../src/cluster/storage/l
 import type { ClusterId, ProposalId } from '../../src/model/ids.ts'
 import { batch, entry, n1, n2, snapshotOf } from '../fixtures/log-batches.ts'
 
-/** A place that outlives its stores; `newStore` makes one over it, as a restart does. */
+/** Storage that outlives its stores. `newStore` opens a new store on it, as a restart does. */
 export type LogStorePlace = { newStore(): LogStore; remove(): Promise<void> }
 
-/** What every log store keeps. */
+/** The contract of every LogStore. */
 export function logStoreConformance(name: string, makePlace: () => Promise<LogStorePlace>): void {
   describe(`the log store ${name}`, () => {
     const undo: (() => Promise<void>)[] = []
@@ -43,7 +43,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       return { hardState, snapshot, entries }
     }
 
-    /** Entries 1 to `last` of term 1, of which `commit` are committed. */
+    /** Entries 1 to `last` of term 1, committed up to `commit`. */
     async function filled(at: LogStorePlace, last: number, commit: number): Promise<LogStore> {
       const store = await openStore(at)
       const entries = Array.from({ length: last }, (_, n) => entry(n + 1, 1))
@@ -66,7 +66,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       })
     })
 
-    it('makes an id when none is given, and keeps it', async () => {
+    it('generates an id when none is given, and keeps it', async () => {
       const at = await place()
       const first = storeIn(at)
       const { nodeId } = await first.open({ nodeId: null })
@@ -75,7 +75,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       expect(await storeIn(at).open({ nodeId: null })).toMatchObject({ nodeId, generation: 2 })
     })
 
-    it('refuses another id than the stored one, naming both', async () => {
+    it('rejects an id that differs from the stored one, naming both', async () => {
       const at = await place()
       const first = await openStore(at)
       await first.close()
@@ -100,7 +100,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       })
     })
 
-    it('replaces a truncated suffix by the new entries in the same batch', async () => {
+    it('replaces a truncated suffix with new entries in the same batch', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.write(batch({ term: 1, entries: [1, 2, 3, 4, 5].map((index) => entry(index, 1)) }))
@@ -115,7 +115,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       ])
     })
 
-    it('truncates to nothing and begins again', async () => {
+    it('truncates the whole log and appends again', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.write(batch({ term: 1, entries: [entry(1, 1), entry(2, 1)] }))
@@ -143,7 +143,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       expect(await storeIn(at).open({ nodeId: null })).toMatchObject({ promise, generation: 2 })
     })
 
-    it('keeps which cluster it joined, and joins no other and forms none', async () => {
+    it('remembers the joined cluster, and refuses to join or bootstrap another', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.writeJoined('c1' as ClusterId)
@@ -160,7 +160,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       await expect(third.writeJoined('c1' as ClusterId)).rejects.toThrow(InvariantError)
     })
 
-    it('begins behind what was compacted, with the snapshot that stands for it', async () => {
+    it('starts after the compacted entries, with their snapshot', async () => {
       const at = await place()
       const store = await filled(at, 9, 8)
       await store.write(
@@ -174,7 +174,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       })
     })
 
-    it('compacts all there is, truncates back to the snapshot, and goes on', async () => {
+    it('compacts everything, truncates back to the snapshot and continues', async () => {
       const at = await place()
       const store = await filled(at, 6, 5)
       await store.write(batch({ term: 1, commit: 5, compact: { firstIndex: 6, snapshot: snapshotOf(5, 1) } }))
@@ -186,7 +186,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       expect([snapshot, entries]).toEqual([snapshotOf(6, 2), [entry(7, 2)]])
     })
 
-    it('replaces the whole log by a snapshot, and follows on behind it', async () => {
+    it('replaces the whole log with a snapshot and appends after it', async () => {
       const at = await place()
       const store = await filled(at, 40, 3)
       await store.write(batch({ term: 4, commit: 30, install: snapshotOf(30, 3) }))
@@ -198,7 +198,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       })
     })
 
-    it('installs a snapshot far ahead of an empty log, with what follows in the same batch', async () => {
+    it('installs a snapshot far ahead of an empty log, with later entries in the same batch', async () => {
       const at = await place()
       const store = await openStore(at)
       const index = 4_000_000_000
@@ -209,7 +209,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       expect([snapshot, entries]).toEqual([snapshotOf(index, 3), [entry(index + 1, 4)]])
     })
 
-    it('opens with nothing behind an installed snapshot', async () => {
+    it('opens with no entries after an installed snapshot', async () => {
       const at = await place()
       const store = await filled(at, 5, 5)
       await store.write(batch({ term: 4, commit: 9, install: snapshotOf(9, 3) }))
@@ -229,21 +229,21 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       ['before its present beginning', 2, 4],
       ['with an older snapshot', 3, 2],
       ['with a snapshot of what is not committed', 3, 5],
-    ])('refuses to let the log begin %s', async (_what, firstIndex, index) => {
+    ])('refuses to let the log start %s', async (_what, firstIndex, index) => {
       const store = await filled(await place(), 6, 4)
       await store.write(batch({ term: 1, commit: 4, compact: { firstIndex: 3, snapshot: snapshotOf(3, 1) } }))
       const bad = batch({ term: 1, commit: 4, compact: { firstIndex, snapshot: snapshotOf(index, 1) } })
       await expect(store.write(bad)).rejects.toThrow(InvariantError)
     })
 
-    it('refuses to be opened while another store holds the place', async () => {
+    it('refuses to open while another store holds the lock', async () => {
       const at = await place()
       const store = await openStore(at)
       await expect(storeIn(at).open({ nodeId: n1 })).rejects.toMatchObject({ code: 'locked' })
       await store.write(batch({ term: 1 }))
     })
 
-    it('refuses a write that starts before the one before has ended', async () => {
+    it('refuses a write that starts before the previous one has finished', async () => {
       const store = await openStore()
       const first = store.write(batch({ term: 1 }))
       await expect(store.write(batch({ term: 1 }))).rejects.toThrow('second write')
@@ -263,7 +263,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       ['a commit index that goes back', batch({ term: 2, vote: n1, commit: 1 })],
       ['a commit index behind the end', batch({ term: 2, vote: n1, commit: 4 })],
       ['a truncation of what is committed', batch({ term: 2, vote: n1, commit: 2, truncateFrom: 2 })],
-    ])('refuses %s, and everything after it', async (_what, bad) => {
+    ])('refuses %s, and every later write', async (_what, bad) => {
       const at = await place()
       const store = await openStore(at)
       const entries = [entry(1, 1), entry(2, 2), entry(3, 2)]

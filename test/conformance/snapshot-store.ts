@@ -4,7 +4,7 @@ import type { SnapshotMeta } from '../../src/cluster/raft/effects.ts'
 import type { SnapshotStore } from '../../src/cluster/storage/snapshot-store.ts'
 import { snapshotOf } from '../fixtures/log-batches.ts'
 
-/** A place that outlives its stores; `newStore` makes one over it, as a restart does. */
+/** Storage that outlives its stores. `newStore` opens a new store on it, as a restart does. */
 export type SnapshotStorePlace = {
   newStore(): SnapshotStore
   /** Flips a bit of the stored snapshot. */
@@ -12,7 +12,7 @@ export type SnapshotStorePlace = {
   remove(): Promise<void>
 }
 
-/** What every snapshot store keeps. */
+/** The contract of every SnapshotStore. */
 export function snapshotStoreConformance(name: string, makePlace: () => Promise<SnapshotStorePlace>): void {
   describe(`the snapshot store ${name}`, () => {
     const undo: (() => Promise<void>)[] = []
@@ -36,7 +36,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
     const [older, newer] = [snapshotOf(10, 2), snapshotOf(25, 3)]
     const bytes = (length: number): Uint8Array => Uint8Array.from({ length }, (_, at) => (at * 7) % 251)
 
-    /** Everything that is stored of a snapshot, as it travels. */
+    /** A snapshot's stored bytes, as they are sent to a peer. */
     async function stored(snapshot: SnapshotMeta, data: Uint8Array): Promise<Uint8Array> {
       const store = await openStore()
       await store.write(snapshot, data)
@@ -58,11 +58,11 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       return answers
     }
 
-    it('has nothing at first', async () => {
+    it('is empty at first', async () => {
       expect(await (await place()).newStore().open()).toEqual({ newest: null, damaged: [] })
     })
 
-    it.each([0, 1, 5000, 3_000_000])('gives back what was written, after a restart too (%i bytes)', async (length) => {
+    it.each([0, 1, 5000, 3_000_000])('returns what was written, also after a restart (%i bytes)', async (length) => {
       const at = await place()
       const first = await openStore(at)
       const data = bytes(length)
@@ -74,7 +74,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect(Buffer.compare(await second.read(older), data)).toBe(0)
     })
 
-    it('answers the newest, and can read the older until it is pruned', async () => {
+    it('reports the newest snapshot, and reads an older one until it is pruned', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.write(newer, bytes(20))
@@ -89,7 +89,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect(await store.read(newer)).toEqual(bytes(20))
     })
 
-    it('takes a snapshot in parts, and it counts once it is whole', async () => {
+    it('receives a snapshot in chunks, and lists it once complete', async () => {
       const whole = await stored(newer, bytes(4500))
       const at = await place()
       const store = await openStore(at)
@@ -102,7 +102,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect((await at.newStore().open()).newest).toEqual(newer)
     })
 
-    it('says where a part that is being received ends, and takes the rest', async () => {
+    it('reports the offset of a partial download, and accepts the rest', async () => {
       const whole = await stored(newer, bytes(4500))
       const store = await openStore()
       expect(await store.receivedOffset(newer, whole.length)).toBe(0)
@@ -112,7 +112,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect(await store.read(newer)).toEqual(bytes(4500))
     })
 
-    it('forgets the part of one snapshot when another is received', async () => {
+    it('discards a partial download when another snapshot arrives', async () => {
       const [first, second] = [await stored(older, bytes(3000)), await stored(newer, bytes(3000))]
       const store = await openStore()
       await store.receive(older, { offset: 0, size: first.length, bytes: first.subarray(0, 1000) })
@@ -121,7 +121,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect((await receive(store, older, first)).at(-1)).toBe('done')
     })
 
-    it('goes on with a part after a restart', async () => {
+    it('resumes a partial download after a restart', async () => {
       const whole = await stored(newer, bytes(3000))
       const at = await place()
       const store = await openStore(at)
@@ -134,7 +134,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect(await again.read(newer)).toEqual(bytes(3000))
     })
 
-    it('tells whether a snapshot is what was written, and sets all aside when told', async () => {
+    it('verifies a snapshot, and sets all aside on request', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.write(older, bytes(10))
@@ -148,7 +148,7 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect(await at.newStore().open()).toEqual({ newest: null, damaged: [] })
     })
 
-    it.each([0, 5, 13, 60, 4000, -1])('throws a part away that came damaged at byte %i', async (where) => {
+    it.each([0, 5, 13, 60, 4000, -1])('discards a download that is corrupt at byte %i', async (where) => {
       const whole = await stored(newer, bytes(4500))
       const damaged = new Uint8Array(whole)
       const flipped = where < 0 ? damaged.length + where : where
@@ -161,19 +161,19 @@ export function snapshotStoreConformance(name: string, makePlace: () => Promise<
       expect((await receive(store, newer, whole)).at(-1)).toBe('done')
     })
 
-    it('takes no snapshot for another one', async () => {
+    it('rejects a download that contains a different snapshot', async () => {
       const whole = await stored(newer, bytes(100))
       const store = await openStore()
       expect((await receive(store, snapshotOf(26, 3), whole)).at(-1)).toBe('damaged')
     })
 
-    it('asserts that parts come without a gap', async () => {
+    it('asserts that chunks are contiguous', async () => {
       const store = await openStore()
       const bad = store.receive(newer, { offset: 10, size: 100, bytes: bytes(10) })
       await expect(bad).rejects.toThrow(InvariantError)
     })
 
-    it('does not count what was damaged on the disk, and falls back to the older', async () => {
+    it('ignores a snapshot that is corrupt on disk, and falls back to the older one', async () => {
       const at = await place()
       const store = await openStore(at)
       await store.write(older, bytes(10))

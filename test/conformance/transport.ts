@@ -6,7 +6,7 @@ import { OperatingError } from '../../src/model/operating-error.ts'
 import { helloOf, Recorder } from '../net/transport/rig.ts'
 import { waitFor } from '../wait.ts'
 
-/** What every Transport does, whatever carries it. Lanes are `ctl` and `log`. */
+/** The contract of every Transport, with the lanes `ctl` and `log`. */
 export function describeTransport(name: string, world: () => TransportWorld): void {
   describe(`the ${name} transport`, () => {
     const lanes = ['ctl', 'log']
@@ -54,7 +54,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect([a.said.closes, b.said.closes]).toEqual([[], []])
     })
 
-    it('delivers the frames of a lane in order, each to the one peer', async () => {
+    it('delivers the frames of a lane in order, only to the addressed peer', async () => {
       const [a, b, c] = [await start('a'), await start('b'), await start('c')]
       a.transport.dial(b.address)
       a.transport.dial(c.address)
@@ -70,7 +70,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(c.said.frames).toEqual([{ node: 'a', lane: 'log', type: 20, text: 'c' }])
     })
 
-    it('takes frames back from within `opened`', async () => {
+    it('allows sending from within `opened`', async () => {
       const a = await start('a')
       const b = await start('b')
       const opened = b.said.opened.bind(b.said)
@@ -83,7 +83,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(a.said.frames.map((frame) => frame.text).sort()).toEqual(['hello on ctl', 'hello on log'])
     })
 
-    it('says false for a peer or lane that is not open', async () => {
+    it('returns false for a peer or lane that is not open', async () => {
       const a = await start('a')
       const b = await start('b')
       expect(a.transport.send(b.node, 'ctl', 16, new Uint8Array(1))).toBe(false)
@@ -93,7 +93,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(a.transport.isOpen(b.node, 'nowhere')).toBe(false)
     })
 
-    it('says that the lanes are closed when a peer goes, and finds it again when it is back', async () => {
+    it('reports closed lanes when a peer stops, and reconnects when it returns', async () => {
       const a = await start('a')
       const b = await start('b')
       a.transport.dial(b.address)
@@ -108,7 +108,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(a.transport.isOpen(b.node, 'log')).toBe(true)
     })
 
-    it('says once that a peer is gone when nobody listens there any more, and again only after it was back', async () => {
+    it('reports a peer as gone once when its port is closed, and again only after it has returned', async () => {
       const [a, b, c] = [await start('a'), await start('b'), await start('c')]
       a.transport.dial(b.address)
       b.transport.dial(a.address)
@@ -125,7 +125,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect([a.said.gones, b.said.gones]).toEqual([['b', 'b'], []])
     })
 
-    it('does not say so of a peer that it does not dial', async () => {
+    it('does not report a peer that it does not dial as gone', async () => {
       const [a, b] = [await start('a'), await start('b')]
       a.transport.dial(b.address)
       await linked(a, b)
@@ -134,7 +134,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(b.said.gones).toEqual([])
     })
 
-    it('asks for admission anew after a disconnect', async () => {
+    it('repeats admission after a disconnect', async () => {
       let welcome = true
       const admit: AdmitPeer = () => (welcome ? null : new OperatingError('denied', 'no part of it any more'))
       const [a, b] = [await start('a'), await start('b', { admit })]
@@ -160,7 +160,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(a.said.refusals).toEqual([])
     })
 
-    it('dials no more after undial', async () => {
+    it('stops dialing after undial', async () => {
       const a = await start('a')
       const b = await start('b')
       a.transport.dial(b.address)
@@ -175,7 +175,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect(again.said.opens).toEqual([])
     })
 
-    it('tells both sides once when one does not admit the other', async () => {
+    it('notifies both sides once when admission is refused', async () => {
       const a = await start('a')
       const error = new OperatingError('wiped-node', 'comes without its data')
       const b = await start('b', { admit: () => error })
@@ -194,7 +194,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       expect([a.said.refusals[0]?.code, b.said.refusals[0]?.code]).toEqual(['wrong-cluster', 'wrong-cluster'])
     })
 
-    it('refuses an address that is taken', async () => {
+    it('fails to listen on an address that is in use', async () => {
       const a = await start('a')
       await expect(start('b', { address: a.address })).rejects.toMatchObject({ code: 'listen-failed' })
     })

@@ -16,7 +16,7 @@ import { advanceTail, assertFree, assertSamePromise, keptIndex } from '../../src
 import type { LogTail } from '../../src/cluster/storage/log-tail.ts'
 import { settleNodeId } from '../../src/cluster/storage/node-id.ts'
 
-/** What outlives a store in memory, as a disk outlives a process. One store holds it at a time. */
+/** Storage that outlives a store, as a disk outlives a process. One store holds it at a time. */
 export class MemoryDisk {
   nodeId: NodeId | null = null
   generation = 0
@@ -29,14 +29,14 @@ export class MemoryDisk {
   readonly entries: Entry[] = []
   quarantine: Quarantine | null = null
   condemned: string | null = null
-  /** Set by a test: what the next open tells to be damaged. */
+  /** Set by a test: the damage that the next open reports. */
   damage: string | null = null
   held = false
-  /** Set by a test: the next write ends with this. */
+  /** Set by a test: the error of the next write. */
   failure: Error | null = null
 }
 
-/** The log store of clusters that live in one process (tests, the simulator): the same rules as on LevelDB, no bytes. */
+/** An in-memory log store for tests and the simulator. It enforces the same rules as LevelDB's, without encoding. */
 export class MemoryLogStore implements LogStore {
   readonly #disk: MemoryDisk
   lastQuarantine: Quarantine | null = null
@@ -136,7 +136,7 @@ export class MemoryLogStore implements LogStore {
     this.#isOpen = false
   }
 
-  /** As on a disk, a write takes a turn of the event loop, one runs at a time, and a failed one is the last. */
+  /** As on a disk, writes are asynchronous, run one at a time, and stop for good after a failure. */
   async #exclusively(write: () => void): Promise<void> {
     assert(this.#isOpen && !this.#isDamaged, 'the log store is not open')
     if (this.#dead !== undefined) throw this.#dead

@@ -10,15 +10,15 @@ import {
 } from '../../src/cluster/storage/snapshot-record.ts'
 import type { SnapshotStore } from '../../src/cluster/storage/snapshot-store.ts'
 
-/** The files that outlive a snapshot store in memory. */
+/** The files that outlive an in-memory snapshot store. */
 export class MemorySnapshots {
   readonly whole = new Map<string, Uint8Array>()
   part: { readonly name: string; readonly size: number; bytes: Uint8Array } | null = null
-  /** Set by a test: what is written next ends with this. */
+  /** Set by a test: the error of the next write. */
   failure: Error | null = null
 }
 
-/** The snapshot store of nodes that live in one process (tests, the simulator): the same bytes as in files. */
+/** An in-memory snapshot store for tests and the simulator, with the same encoding as the files. */
 export class MemorySnapshotStore implements SnapshotStore {
   readonly #files: MemorySnapshots
 
@@ -118,7 +118,7 @@ export class MemorySnapshotStore implements SnapshotStore {
     throw new OperatingError('storage-failed', `read snapshot ${snapshotName(snapshot)} in memory: it is not there`)
   }
 
-  /** As on a disk, a write takes a turn of the event loop and may fail. */
+  /** As on a disk, a write is asynchronous and may fail. */
   async #writing(): Promise<void> {
     await new Promise((resume) => setImmediate(resume))
     const { failure } = this.#files

@@ -11,9 +11,9 @@ import type { Refusal } from '../../src/net/transport/refusal-reports.ts'
 import type { Transport, TransportEvents } from '../../src/net/transport/transport.ts'
 
 /**
- * The network of nodes that live in one process: the same contract as over sockets, without secret or bytes. Everything is
- * delivered later, through the clock and in order, so a simulated clock makes it repeatable. Links can be cut and healed. A
- * link comes and goes with all its lanes, whichever is named.
+ * An in-process network with the Transport contract, without authentication or encoding. Everything is delivered
+ * asynchronously and in order through the clock, so a simulated clock makes it deterministic. Links can be cut and
+ * healed. All lanes of a link open and close together.
  */
 export class MemoryNetwork {
   readonly clock: Clock
@@ -32,7 +32,7 @@ export class MemoryNetwork {
     return new MemoryTransport(this, options)
   }
 
-  /** Breaks the links between both nodes and lets no new one come up until `heal`. */
+  /** Breaks the link between two nodes, and blocks new ones until `heal`. */
   cut(a: NodeId, b: NodeId): void {
     this.#cuts.add(pairKey(a, b))
     for (const transport of this.#listening.values()) {
@@ -45,13 +45,13 @@ export class MemoryNetwork {
     this.#cuts.delete(pairKey(a, b))
   }
 
-  /** Who answers at the address, as seen from the node. */
+  /** The transport at the address, if the node can reach it. */
   reach(from: NodeId, address: string): MemoryTransport | undefined {
     const found = this.#listening.get(address)
     return found === undefined || this.#cuts.has(pairKey(from, found.node)) ? undefined : found
   }
 
-  /** Whether the machine at the address, if the node can reach it, answers that nobody listens there. */
+  /** Whether the node can reach the host and finds no listener there. */
   refuses(from: NodeId, peer: NodeId, address: string): boolean {
     return !this.#cuts.has(pairKey(from, peer)) && !this.#listening.has(address)
   }
@@ -65,7 +65,7 @@ export class MemoryNetwork {
     this.#listening.delete(address)
   }
 
-  /** Runs it after the delay, behind everything that was said before. */
+  /** Runs the callback after the delay, and after all earlier deliveries. */
   later(deliver: () => void): void {
     this.#due.push(deliver)
     if (this.#scheduled) return
@@ -91,7 +91,7 @@ export class MemoryTransport implements Transport {
   readonly #network: MemoryNetwork
   readonly #options: MemoryTransportOptions
   readonly #dialled = new Map<string, Timer | null>()
-  /** One link a peer, with all lanes; the same object at both ends. */
+  /** One link per peer, with all lanes. Both ends share the object. */
   readonly #links = new Map<NodeId, Link>()
   readonly #refusals = new RefusalReports()
   #events: TransportEvents | null = null
@@ -146,7 +146,7 @@ export class MemoryTransport implements Transport {
     return Promise.resolve()
   }
 
-  /** Both ends hear of it. */
+  /** Notifies both ends. */
   breakLinks(peer: NodeId): void {
     const link = this.#links.get(peer)
     if (link === undefined) return
@@ -163,7 +163,7 @@ export class MemoryTransport implements Transport {
     for (const lane of this.#options.lanes) this.#network.later(() => this.#events?.closed(peer, lane))
   }
 
-  /** At once after a link broke, as over sockets. */
+  /** Redials immediately after a link breaks, as the real transport does. */
   #dialAgain(peer: NodeId, address: string): void {
     if (!this.#dialled.has(address) || this.#links.has(peer)) return
     if (this.#network.refuses(this.node, peer, address)) this.#events?.gone?.(peer)

@@ -23,7 +23,7 @@ describe('the Host check', () => {
     '10.1.2.3',
     '[fd00::1]:6270',
     'tls.example',
-  ])('lets %s in', (host) => expect(check({ host })).toBeNull())
+  ])('allows %s', (host) => expect(check({ host })).toBeNull())
 
   it.each([
     '',
@@ -64,7 +64,7 @@ describe('the Origin check', () => {
     'https://tls.example',
     'https://slash.example',
     'vscode-webview://abc',
-  ])('lets %s in', (origin) => expect(check({ host: 'localhost', origin })).toBeNull())
+  ])('allows %s', (origin) => expect(check({ host: 'localhost', origin })).toBeNull())
 
   it.each([
     'null',
@@ -81,7 +81,7 @@ describe('the Origin check', () => {
     'vscode-webview://other',
   ])('refuses %j', (origin) => expect(check({ host: 'localhost', origin })?.code).toBe('forbidden-host'))
 
-  it('names the header, the value cut to a bound, and the key of the configuration', () => {
+  it('names the header, the truncated value and the configuration key', () => {
     const error = check({ host: 'localhost', origin: `http://${'x'.repeat(5000)}.example` })
     expect(error?.message).toMatch(/^Origin "http:\/\/xxx+\.\.\." is not allowed here \(see http\.allowedOrigins\)$/)
     expect(error?.message.length).toBeLessThan(200)

@@ -2,12 +2,12 @@ import { describe, expect, it } from 'vitest'
 import { httpStatus } from '../../src/model/http-status.ts'
 import { errorCodes } from '../../src/model/operating-error.ts'
 
-describe('the table of HTTP status', () => {
-  it('has one for every error code and for nothing else', () => {
+describe('the HTTP status table', () => {
+  it('covers exactly the error codes', () => {
     expect(Object.keys(httpStatus).sort()).toEqual([...errorCodes].sort())
   })
 
-  it('says 503 only of what provably was not begun', () => {
+  it('uses 503 only for requests that certainly had no effect', () => {
     expect(errorCodes.filter((code) => httpStatus[code] === 503).sort()).toEqual([
       'disk-full',
       'draining',

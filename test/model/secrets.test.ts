@@ -5,7 +5,7 @@ import { recordDuration } from '../durations.ts'
 const joinToken =
   'qj1.9f3c6a1e-2b7d-4c58-8e0f-1a2b3c4d5e6f.0123456789abcdef.Ab-_cdefghijklmnopqrstuvwxyz0123456789ABCDEFG'
 
-describe('running text', () => {
+describe('redactText', () => {
   it.each([
     ['failed with password=hunter2 now', 'failed with password=[redacted] now'],
     ['spawn x --api-key=hunter2, then', 'spawn x --api-key=[redacted], then'],
@@ -18,7 +18,7 @@ describe('running text', () => {
     [`joins with ${joinToken}.`, 'joins with [redacted]'],
     [`"${joinToken}",(${joinToken.slice(0, 40)})`, '"[redacted]",([redacted])'],
     [`F_${joinToken.replace('qj1', 'qj27')}\nx`, 'F_[redacted]\nx'],
-  ])('%s has its secrets hidden', (text, shown) => expect(redactText(text)).toBe(shown))
+  ])('hides the secrets in %s', (text, shown) => expect(redactText(text)).toBe(shown))
 
   it.each([
     'a=1, b=2',
@@ -28,9 +28,9 @@ describe('running text', () => {
     'tokenFile=/run/t',
     'a join token begins with qj1. and is a secret',
     'qj1.CLUSTER.ID.KEY',
-  ])('%s stays as it is', (text) => expect(redactText(text)).toBe(text))
+  ])('leaves %s unchanged', (text) => expect(redactText(text)).toBe(text))
 
-  it('of any length is read in one pass', () => {
+  it('handles long text in linear time', () => {
     const begun = performance.now()
     const redacted = redactText(
       `${'a'.repeat(1_000_000)} ${'x='.repeat(200_000)} ${'token='.repeat(100_000)} ${'qj1.'.repeat(100_000)} qj1.${'a'.repeat(100_000)}${'.a'.repeat(100_000)}`,

@@ -11,7 +11,9 @@ import type { Replica } from '../../src/model/replica.ts'
 import type { SessionOpening } from '../../src/model/client-session.ts'
 import { ClusterState } from '../../src/features/cluster-state/state.ts'
 
-/** Commands as they come: few keys, nodes and servers, so that they meet; text of every kind in the places that take it. */
+/**
+ * Command generators. They use few keys, nodes and servers so that commands collide, and arbitrary text where allowed.
+ */
 const anyText = fc.string({ unit: 'binary', maxLength: 20 })
 const key = fc.oneof(
   fc.constantFrom('a', 'a/b', 'a/c', 'b', 'ab', '\u{1F600}', '\uFF21', '\uFEFFx', 'é'),
@@ -111,12 +113,12 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
   { arbitrary: sessionCommand, weight: 5 },
 )
 
-/** Few idempotency keys, so that they meet. */
+/** Few idempotency keys, so that they collide. */
 const idempotencyKey = fc.oneof(fc.constant(null), fc.constantFrom('k1', 'k2', '~!"{}'))
 
 export const anyEnvelope: fc.Arbitrary<Envelope> = fc.record({ command: anyCommand, idempotencyKey })
 
-/** Entries of a log: what is applied (null: one of Raft's own), and how far log time has gone on, at times by a day. */
+/** Log entries: a command (null for Raft's own entries) and the advance of log time, sometimes by a day. */
 export const anyLog = (maxLength = 60): fc.Arbitrary<readonly { envelope: Envelope | null; laterMs: number }[]> =>
   fc.array(
     fc.record({
@@ -126,12 +128,12 @@ export const anyLog = (maxLength = 60): fc.Arbitrary<readonly { envelope: Envelo
     { maxLength },
   )
 
-/** The n-th of ids that look alike. */
+/** The nth of a series of similar ids. */
 export function sessionIdOf(n: number): SessionId {
   return `00000000-0000-4000-8000-${n.toString(16).padStart(12, '0')}` as SessionId
 }
 
-/** A state with nothing in it at that index, as a snapshot makes one. */
+/** An empty state at the given index, as if restored from a snapshot. */
 export function stateAt(appliedIndex: number): ClusterState {
   const state = new ClusterState()
   state.restore({ ...state.capture(), appliedIndex })

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { CatchUp } from '../../src/state/catch-up.ts'
 
-describe('a node has caught up', () => {
-  it('when a read that it asked for under a leader is answered, however many failed before', async () => {
+describe('CatchUp', () => {
+  it('finishes when a read succeeds under a leader, however many failed before', async () => {
     const did: string[] = []
     let leader = false
     let failures = 1

@@ -16,7 +16,7 @@ const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId]
 const done = expect.objectContaining({ kind: 'done' }) as CommandResult
 const refusedFor = (part: string): unknown => ({ kind: 'refused', reason: expect.stringContaining(part) })
 
-/** Log time is what `at` says. */
+/** `at` sets the log time. */
 class Fed extends ClusterState {
   at = 1_000_000
 
@@ -34,7 +34,7 @@ class Fed extends ClusterState {
     return this.feed({ kind: 'session-open', session: { id, ...usual, ...words, ...given } })
   }
 
-  /** Nothing but time. */
+  /** Advances log time only. */
   pass(ms: number): void {
     this.at += ms
     this.feed(null)
@@ -69,8 +69,8 @@ const unsubscribe = (id: SessionId, uri: string, server = files): Command => ({
 })
 const pin = (id: SessionId, server: ServerName, node: NodeId): Command => ({ kind: 'session-pin', id, server, node })
 
-describe("a client's session", () => {
-  it('is known as it was opened, from then until it is closed, and that it has ended is told once', () => {
+describe('a client session', () => {
+  it('is stored as opened until it is closed, and its end is reported once', () => {
     const state = new Fed()
     const capabilities = asJsonText('{"roots":{}}')
     expect(state.open(s1, { path: '/mcp/files', transport: 'sse', capabilities })).toEqual(done)
@@ -96,14 +96,14 @@ describe("a client's session", () => {
     expect(state.takeChange().sessionsEnded).toEqual([])
   })
 
-  it('is not opened where there is one with its id, which stays as it is', () => {
+  it('cannot be opened with an existing id, and the existing session is unchanged', () => {
     const state = new Fed()
     state.open(s1)
     expect(state.open(s1, { path: '/mcp/files' })).toEqual(refusedFor('a session with this id'))
     expect(state.clientSession(s1)?.path).toBe('/mcp')
   })
 
-  it('may be opened anew when it has ended, and remembers nothing', () => {
+  it('can be reopened after it ends, with no earlier state', () => {
     const state = new Fed()
     state.open(s1)
     state.feed(pin(s1, files, n1))
@@ -118,14 +118,14 @@ describe("a client's session", () => {
     ['given a subscription', subscribe(s1, 'a:')],
     ['rid of a subscription', unsubscribe(s1, 'a:')],
     ['pinned', pin(s1, files, n1)],
-  ])('that is not there is not %s', (_, command) => {
+  ])('that does not exist is not %s', (_, command) => {
     const state = new Fed()
     state.open(s2)
     expect(state.feed(command)).toEqual({ kind: 'not-found' })
     expect(state.ids()).toEqual([s2])
   })
 
-  it('keeps the last log level that its client asked for', () => {
+  it('keeps the last log level that its client requested', () => {
     const state = new Fed()
     state.open(s1)
     for (const level of ['debug', 'error'] as const) state.feed({ kind: 'session-level', id: s1, level })
@@ -133,8 +133,8 @@ describe("a client's session", () => {
   })
 })
 
-describe('the end of a session by disuse', () => {
-  it('comes with the first entry at which it was unused for its idle time, of whatever kind', () => {
+describe('session expiry', () => {
+  it('happens at the first entry of any kind after the idle timeout', () => {
     const state = new Fed()
     state.open(s1)
     state.pass(59_999)
@@ -143,7 +143,7 @@ describe('the end of a session by disuse', () => {
     expect([state.ids(), state.takeChange().sessionsEnded]).toEqual([[], [s1]])
   })
 
-  it('is put off by a use that the cluster is told of, and by nothing else', () => {
+  it('is postponed only by a replicated touch', () => {
     const state = new Fed()
     state.open(s1)
     state.open(s2)
@@ -159,7 +159,7 @@ describe('the end of a session by disuse', () => {
     expect([state.ids(), state.takeChange().sessionsEnded]).toEqual([[], [s2, s1]])
   })
 
-  it('comes before the entry that would use it at that time', () => {
+  it('happens before a touch at the same time is applied', () => {
     const state = new Fed()
     state.open(s1)
     state.at += 60_000
@@ -167,7 +167,7 @@ describe('the end of a session by disuse', () => {
     expect(state.ids()).toEqual([])
   })
 
-  it('is foretold for the next of all, whatever the idle time of each', () => {
+  it('is predicted for the earliest session, whatever each idle timeout is', () => {
     const state = new Fed()
     expect(state.nextSessionEnd).toBeNull()
     state.open(s1, { idleMs: 60_000 })
@@ -184,8 +184,8 @@ describe('the end of a session by disuse', () => {
   })
 })
 
-describe('what a session has subscribed', () => {
-  it('is one subscription of each URI at each server, in the order of subscribing', () => {
+describe('the subscriptions of a session', () => {
+  it('are unique per URI and server, in subscription order', () => {
     const state = new Fed()
     state.open(s1)
     for (const command of [subscribe(s1, 'b:'), subscribe(s1, 'a:'), subscribe(s1, 'b:'), subscribe(s1, 'b:', sql)])
@@ -198,7 +198,7 @@ describe('what a session has subscribed', () => {
     ])
   })
 
-  it('has a limit, at which what is subscribed already is still done', () => {
+  it('have a limit, at which repeating a subscription still succeeds', () => {
     const state = new Fed()
     state.open(s1)
     for (let n = 0; n < subscriptionsMax; n += 1) expect(state.feed(subscribe(s1, `u:${n}`))).toEqual(done)
@@ -210,7 +210,7 @@ describe('what a session has subscribed', () => {
 })
 
 describe('the pins of a session', () => {
-  it('are told when they change, and when the session subscribes to something there', () => {
+  it('are reported when they change, and when the session subscribes on a pinned server', () => {
     const state = new Fed()
     state.open(s1)
     state.takeChange()
@@ -227,7 +227,7 @@ describe('the pins of a session', () => {
     expect(state.takeChange().sessionsPinned).toEqual([])
   })
 
-  it('are the last node of each server, and the oldest goes for one too many', () => {
+  it('hold the last node of each server, and the oldest is evicted at the limit', () => {
     const state = new Fed()
     state.open(s1)
     const server = (n: number): ServerName => `server-${n}` as ServerName
@@ -257,10 +257,10 @@ describe('the sessions of a cluster', () => {
     expect([state.clientSessionCount, state.takeChange().sessionsEnded.length]).toEqual([0, clientSessionsMax + 2])
   })
 
-  it('hold no more text than a limit, restored ones too, which what ends makes free', () => {
+  it('have a total text limit, which survives a restore and frees up as sessions end', () => {
     let state = new Fed()
     const length = sessionsLengthMax / 4
-    // Longer than a codec lets through, so that few fill it.
+    // Longer than the codec allows, so that a few sessions reach the limit.
     const long = { clientInfo: asJsonText('x'.repeat(length)) }
     for (const id of [s1, s2, s3]) expect(state.open(id, long)).toEqual(done)
     expect(state.feed(subscribe(s1, 'u'.repeat(length - 6)))).toEqual(done)
@@ -278,7 +278,7 @@ describe('the sessions of a cluster', () => {
     expect(state.open(sessionIdOf(5), long)).toEqual(done)
   })
 
-  it('that a restored state does not have have ended, and those that were not told of before are told', () => {
+  it('end if a restored snapshot lacks them, and unreported ends are reported', () => {
     const state = new Fed()
     const before = new Fed()
     for (const id of [s1, s2]) before.open(id)
@@ -289,7 +289,7 @@ describe('the sessions of a cluster', () => {
     expect(state.takeChange().sessionsEnded).toEqual([s1, s3])
   })
 
-  it('that have subscribed to something are told to be pinned when they are restored', () => {
+  it('are reported as pinned after a restore if they have subscriptions', () => {
     const state = new Fed()
     for (const id of [s1, s2]) state.open(id)
     for (const server of [files, sql]) state.feed(pin(s1, server, n1))
@@ -297,7 +297,7 @@ describe('the sessions of a cluster', () => {
     expect(restored(state).takeChange().sessionsPinned).toEqual([{ session: s1, server: files, node: n1 }])
   })
 
-  it('that were pinned elsewhere in what a restored state has passed over are told as well', () => {
+  it('are also reported if the restored snapshot pinned them elsewhere', () => {
     const state = new Fed()
     const ahead = new Fed()
     for (const each of [state, ahead]) {
@@ -319,7 +319,7 @@ describe('the sessions of a cluster', () => {
     ])
   })
 
-  it('are restored in the order in which they end', () => {
+  it('are restored in expiry order', () => {
     const state = new Fed()
     for (const id of [s1, s2, s3]) state.open(id)
     state.at += 1000
@@ -333,7 +333,7 @@ describe('the sessions of a cluster', () => {
     }
   })
 
-  it('are what a plain list of them would be, and those that end are told, whatever is logged', () => {
+  it('match a reference model for any log, and their ends are reported', () => {
     fc.assert(
       fc.property(anyLog(100), (log) => {
         const state = new Fed()

@@ -18,9 +18,9 @@ type Submitted = { id: ProposalId; content: ProposalContent }
 function makeCluster(clock: Clock = realClock): {
   cluster: Cluster
   submitted: Submitted[]
-  /** Read indexes asked for. */
+  /** The requested read indexes. */
   asked: number[]
-  /** What consensus was told to be applied. */
+  /** The applied indexes reported to consensus. */
   applied: number[]
   failures: OperatingError[]
   commit: (n?: number) => void
@@ -77,8 +77,8 @@ function emptySnapshot(): Uint8Array {
   return new Uint8Array(Buffer.concat([...encodeSnapshot(makeCluster().cluster.capture())]))
 }
 
-describe('a node before its cluster', () => {
-  it('settles each proposer with the result of its own entry', async () => {
+describe('the replicated state', () => {
+  it('resolves each proposal with the result of its own entry', async () => {
     const { cluster, commit } = makeCluster()
     const first = cluster.propose(set('a', 1), 5000)
     const second = cluster.propose({ kind: 'kv-delete', key: 'missing', expect: null }, 5000)
@@ -96,14 +96,14 @@ describe('a node before its cluster', () => {
     ['disk-full', 'disk-full'],
     ['too-large', 'too-large'],
     ['overwritten', 'outcome-unknown'],
-  ])('answers a proposal refused as %s with %s', async (why, code) => {
+  ])('maps the refusal %s to %s', async (why, code) => {
     const { cluster, submitted } = makeCluster()
     const outcome = codeOf(cluster.propose(set('a', 1), 5000))
     cluster.refused(submitted[0]?.id ?? ('' as ProposalId), why)
     expect(await outcome).toBe(code)
   })
 
-  it('says outcome-unknown, never failed, when the time is over or the node stops', async () => {
+  it('reports outcome-unknown, never a failure, on timeout or stop', async () => {
     const { cluster } = makeCluster()
     expect(await codeOf(cluster.propose(set('a', 1), 1))).toBe('outcome-unknown')
     const waiting = codeOf(cluster.propose(set('a', 1), 5000))
@@ -112,7 +112,7 @@ describe('a node before its cluster', () => {
     expect(await codeOf(cluster.propose(set('a', 1), 5000))).toBe('stopped')
   })
 
-  it('says how many proposals and reads wait for their outcome', async () => {
+  it('counts pending proposals and reads', async () => {
     const { cluster, asked, commit } = makeCluster()
     const [first] = [cluster.propose(set('a', 1), 5000), cluster.propose(set('b', 1), 5000)]
     const read = cluster.barrier(5000)
@@ -125,7 +125,7 @@ describe('a node before its cluster', () => {
     commit()
   })
 
-  it('tells consensus up to where it has applied, after each batch', () => {
+  it('reports the applied index to consensus after each batch', () => {
     const { cluster, applied, commit } = makeCluster()
     for (const key of ['a', 'b', 'c']) void cluster.propose(set(key, 1), 5000)
     commit(2)
@@ -134,7 +134,7 @@ describe('a node before its cluster', () => {
     cluster.stop()
   })
 
-  it('settles a change of the configuration with its own entry, and says why one is refused', async () => {
+  it('resolves a membership change with its own entry, and explains a refusal', async () => {
     const { cluster, submitted, commit } = makeCluster()
     const node = 'n4' as NodeId
     const added = cluster.change({ kind: 'add-learner', node, promote: true }, 5000)
@@ -152,7 +152,7 @@ describe('a node before its cluster', () => {
     expect(cluster.figures.changes).toBe(4)
   })
 
-  it('answers writes under one idempotency key alike and applies the first', async () => {
+  it('applies only the first write with an idempotency key, and gives repeats the same result', async () => {
     const { cluster, commit } = makeCluster()
     const write = (): Promise<unknown> => cluster.proposeOnce({ command: set('a', 1), idempotencyKey: 'k' }, 5000)
     const [first, again] = [write(), write()]
@@ -164,7 +164,7 @@ describe('a node before its cluster', () => {
     expect(cluster.figures.answers).toBe(1)
   })
 
-  it('refuses early when too many proposals wait', async () => {
+  it('refuses proposals when too many are pending', async () => {
     const { cluster } = makeCluster()
     const waiting = Array.from({ length: 4096 }, () => codeOf(cluster.propose(set('a', 1), 60_000)))
     expect(await codeOf(cluster.propose(set('a', 1), 60_000))).toBe('overloaded')
@@ -172,20 +172,20 @@ describe('a node before its cluster', () => {
     expect(new Set(await Promise.all(waiting))).toEqual(new Set(['outcome-unknown']))
   })
 
-  it('skips a command that it can not read, as every node does, and goes on', () => {
+  it('skips an undecodable command, as every node does', () => {
     const { cluster } = makeCluster()
     const data = new Uint8Array([0xc1, 1, 2, 3])
     cluster.committed([{ index: 1, term: 1, kind: 'command', id: '' as ProposalId, time: 1, data }])
     expect(cluster.state.appliedIndex).toBe(1)
   })
 
-  it('holds an entry out of order to be a broken invariant', () => {
+  it('treats an out-of-order entry as an invariant violation', () => {
     const { cluster } = makeCluster()
     const entry: Entry = { index: 2, term: 1, kind: 'noop', id: '' as ProposalId, time: 1, data: new Uint8Array() }
     expect(() => cluster.committed([entry])).toThrow('out of order')
   })
 
-  it('is not known before anything is applied: what it would say is not there may well be', async () => {
+  it('refuses reads before anything is applied', async () => {
     const { cluster, commit } = makeCluster()
     expect(() => cluster.known).toThrow('this node has not received the cluster state yet')
     const put = cluster.propose(set('a', 1), 5000)
@@ -194,7 +194,7 @@ describe('a node before its cluster', () => {
     expect(cluster.known.kvGet('a')?.revision).toBe(1)
   })
 
-  it('begins anew from a snapshot: waiting reads, watches and whoever watches the state hear of it', async () => {
+  it('restores a snapshot, and notifies pending reads, key watches and state watchers', async () => {
     const source = makeCluster()
     for (const key of ['a', 'b', 'c']) void source.cluster.propose(set(key, 1), 5000)
     source.commit()
@@ -226,7 +226,7 @@ describe('a node before its cluster', () => {
   it.each([
     ['bytes that are no snapshot', () => new Uint8Array([1, 2, 3]), 'no block begins at byte 0'],
     ['a snapshot of another index', () => emptySnapshot(), 'it contains the state at index 0'],
-  ])('has no state any more after %s, and applies nothing behind it', async (_, makeBytes, why) => {
+  ])('halts after %s, and applies nothing further', async (_, makeBytes, why) => {
     const { cluster, applied, failures } = makeCluster()
     const ends = [codeOf(cluster.barrier(5000)), codeOf(cluster.watchKv({ pattern: '*', from: null }).take())]
     cluster.restore({ ...at3, bytes: makeBytes() })
@@ -242,7 +242,7 @@ describe('a node before its cluster', () => {
     expect(await codeOf(cluster.propose(set('a', 1), 5000))).toBe('storage-failed')
   })
 
-  it('goes on past reports of the state: no watch is woken, and its progress is that of the log', async () => {
+  it('applies digest reports without waking watches, but advances their progress', async () => {
     const { cluster, commit } = makeCluster()
     const heard: unknown[] = []
     cluster.watch(({ kv, checks }) => heard.push([kv.length, checks]))
@@ -277,7 +277,7 @@ describe('a node before its cluster', () => {
     await taken
   })
 
-  it('that is lost answers nothing any more, and never says of a write that it failed', async () => {
+  it('serves nothing once halted, and never reports a pending write as failed', async () => {
     const { cluster, commit } = makeCluster()
     const settled = cluster.propose(set('a', 1), 5000)
     commit()
@@ -300,7 +300,7 @@ describe('a node before its cluster', () => {
     expect(await codeOf(cluster.barrier(5000))).toBe('stopped')
   })
 
-  it('does not wait for a snapshot to become its state when it stops', async () => {
+  it('stops without waiting for a restore', async () => {
     const source = makeCluster()
     for (const key of ['a', 'b', 'c']) void source.cluster.propose(set(key, 1), 5000)
     source.commit()

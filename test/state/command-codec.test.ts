@@ -8,7 +8,7 @@ import type { NodeId, ServerName } from '../../src/model/ids.ts'
 import { keyBytesMax, valueBytesMax } from '../../src/model/kv-limits.ts'
 import { anyEnvelope, sessionIdOf } from './arbitrary.ts'
 
-/** Fields of a session's opening, with what a row is about. */
+/** The fields of a session-open command, with overrides. */
 function opening(given: Readonly<Record<string, unknown>>): unknown[] {
   const usual = { id: sessionIdOf(1), path: '/mcp', transport: 0, version: 'v', clientInfo: '{}', capabilities: '{}' }
   return Object.values({ ...usual, idleMs: 1000, ...given })
@@ -18,8 +18,8 @@ const bare = (command: Command): Envelope => ({ command, idempotencyKey: null })
 const set = (key: string, value = '1'): Envelope =>
   bare({ kind: 'kv-set', key, value: asJsonText(value), expect: null })
 
-describe('the codec of commands', () => {
-  it('gives back every command as it was', () => {
+describe('the command codec', () => {
+  it('round-trips every command', () => {
     fc.assert(
       fc.property(anyEnvelope, (command) => {
         expect(decodeCommand(encodeCommand(command))).toEqual(command)
@@ -30,7 +30,7 @@ describe('the codec of commands', () => {
     )
   })
 
-  it('keeps a value byte for byte: space, escapes, big numbers, a byte order mark in a string, long text', () => {
+  it('preserves a value byte for byte: whitespace, escapes, big numbers, byte order marks, long text', () => {
     for (const value of [
       ' { "a" : 1.0e+2 }\n',
       '"\\u00e9é"',
@@ -59,14 +59,14 @@ describe('the codec of commands', () => {
     expect(encodeCommand(member({ a: '1', b: '2' }))).toEqual(encodeCommand(member({ b: '2', a: '1' })))
   })
 
-  it('returns bytes that stay as they are while others are encoded', () => {
+  it('returns bytes that later encodings do not overwrite', () => {
     const bytes = encodeCommand(set('a'))
     const before = Buffer.from(bytes)
     for (let more = 0; more < 10_000; more += 1) encodeCommand(set(`k${more}`))
     expect(before.equals(bytes)).toBe(true)
   })
 
-  it('takes keys and values up to their limits in UTF-8, and no longer ones', () => {
+  it('accepts keys and values up to their UTF-8 limits, and no longer', () => {
     const longestKey = 'é'.repeat(keyBytesMax / 2)
     const longestValue = `"${'x'.repeat(valueBytesMax - 2)}"`
     expect(decodeCommand(encodeCommand(set(longestKey, longestValue)))).toMatchObject({ command: { kind: 'kv-set' } })
@@ -75,7 +75,7 @@ describe('the codec of commands', () => {
     expect(decodeCommand(encodeCommand(set(longestKey.replaceAll('é', '€'))))).toHaveProperty('malformed')
   })
 
-  it('finds a later format, a later kind and another number of fields malformed, and says so', () => {
+  it('reports an unknown format, an unknown kind or a wrong field count as malformed', () => {
     expect(decodeCommand(pack([1, 1, 'a', '1', null]))).toEqual({ malformed: 'format 1 is not known, only 2' })
     expect(decodeCommand(pack([2, null, 6]))).toEqual({
       malformed: 'kind 6 is not known, or its fields are not what it takes',
@@ -212,11 +212,11 @@ describe('the codec of commands', () => {
     ['an idempotency key of 256 characters', [2, 'x'.repeat(256), 2, 'a', null]],
     ['an idempotency key with a space', [2, 'a b', 2, 'a', null]],
     ['an idempotency key that is no text', [2, 7, 2, 'a', null]],
-  ])('finds %s malformed', (_, value) => {
+  ])('reports %s as malformed', (_, value) => {
     expect(decodeCommand(new Packr({ useRecords: false }).pack(value))).toHaveProperty('malformed')
   })
 
-  it('takes the rows above when their fault is mended', () => {
+  it('accepts the valid versions of the rows above', () => {
     const replica = decodeCommand(pack([2, null, 4, 'n1', 1, 'files', 1, 1, '', -3, offer, 2, 1, ['a', 'b']]))
     expect(replica).toEqual(
       bare({
@@ -244,7 +244,7 @@ describe('the codec of commands', () => {
     )
   })
 
-  it('takes the sessions above when their fault is mended, and a thousand of them at once', () => {
+  it('accepts the valid versions of the sessions above, and a thousand at once', () => {
     expect(decodeCommand(pack([2, null, 13, ...opening({})]))).toEqual(
       bare({
         kind: 'session-open',
@@ -268,7 +268,7 @@ describe('the codec of commands', () => {
     expect(decodeCommand(pack(subscribe))).toMatchObject({ command: { kind: 'session-subscribe', server: 'files' } })
   })
 
-  it('never throws on random, cut or changed bytes', () => {
+  it('never throws on random, truncated or mutated bytes', () => {
     const decode = (bytes: Uint8Array): void => {
       expect(typeof decodeCommand(bytes)).toBe('object')
     }
@@ -284,7 +284,7 @@ describe('the codec of commands', () => {
     )
   })
 
-  it('finds cut bytes malformed, at whatever place', () => {
+  it('reports bytes truncated at any position as malformed', () => {
     const bytes = encodeCommand(set('a/b', '{"x":[1,2,3]}'))
     for (let length = 0; length < bytes.length; length += 1) {
       expect(decodeCommand(bytes.subarray(0, length))).toHaveProperty('malformed')

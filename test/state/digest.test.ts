@@ -17,7 +17,7 @@ import { noChange } from './no-change.ts'
 const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId]
 const [d1, d2] = ['1111111111111111', '2222222222222222']
 
-/** What an encoder finds the records to be, one by one. */
+/** The sum that the encoder computes from the records. */
 function sumOf(image: StateImage): unknown {
   const encoding = encodeSnapshot(image)
   for (;;) {
@@ -57,7 +57,7 @@ const makeToken = (id: string): Command => ({
 })
 const drain = (wanted: Drain): Command => ({ kind: 'member-drain', node: n1, drain: wanted })
 
-/** With n1 and n2 as members, so many check indexes further than the first. */
+/** A state with the members n1 and n2, advanced by this many check intervals. */
 function checked(indexes: number): ClusterState {
   const state = new ClusterState()
   for (const node of [n1, n2]) feed(state, member(node))
@@ -65,8 +65,8 @@ function checked(indexes: number): ClusterState {
   return state
 }
 
-describe('the digest of the state', () => {
-  it('is brought up to date as if all records were hashed anew, after any entries and any reads of it between', () => {
+describe('the state digest', () => {
+  it('equals a full rehash after any entries, however often it is read', () => {
     fc.assert(
       fc.property(anyLog(100), fc.func(fc.boolean()), (log, isRead) => {
         const state = stateAt(4060)
@@ -86,7 +86,7 @@ describe('the digest of the state', () => {
     )
   })
 
-  it('is the same when much changes between two reads of it as when little does', () => {
+  it('does not depend on how much changes between two reads', () => {
     const [often, seldom] = [new ClusterState(), new ClusterState()]
     for (let n = 0; n < 10_000; n += 1) {
       const command =
@@ -153,7 +153,7 @@ describe('the digest of the state', () => {
     ],
     ['a report', reported, nothing],
     ['another report', (state) => feed(state, report(n1, 4096, d2)), reported],
-  ])('is another with %s', (_, ...changes) => {
+  ])('differs with %s', (_, ...changes) => {
     const digests = changes.map((change) => {
       const state = stateAt(4089)
       for (const node of [n1, n2]) feed(state, member(node))
@@ -166,7 +166,7 @@ describe('the digest of the state', () => {
     expect(new Set(digests).size).toBe(2)
   })
 
-  it('tells of a record that was damaged in memory, though it has been overwritten since', () => {
+  it('reveals a record that was corrupted in memory, even after it is overwritten', () => {
     const damaged = new ClusterState()
     const sound = new ClusterState()
     for (const state of [damaged, sound]) {
@@ -179,7 +179,7 @@ describe('the digest of the state', () => {
     expect(damaged.digest()).not.toBe(sound.digest())
   })
 
-  it('is taken at each check index, applied to or restored at, and kept for the newest few', () => {
+  it('is recorded at each applied or restored check index, and the latest few are kept', () => {
     const state = stateAt(4095)
     feed(state, set('a', '1'))
     const atIndex = state.digest()
@@ -193,7 +193,7 @@ describe('the digest of the state', () => {
     expect(state.checks().map(({ index }) => index / checkInterval)).toEqual([9, 8, 7, 6, 5, 4, 3, 2])
   })
 
-  it('is not known of an index before that of the snapshot', () => {
+  it('is unknown for an index before the snapshot', () => {
     const state = checked(1)
     feed(state, report(n1, 4096))
     const restored = new ClusterState()
@@ -204,8 +204,8 @@ describe('the digest of the state', () => {
   })
 })
 
-describe('reports of the state', () => {
-  it('are kept by index and node, the last of a node at an index counts, and the change is told', () => {
+describe('digest reports', () => {
+  it('are stored by index and node, the last one wins, and watchers are notified', () => {
     const state = checked(2)
     state.takeChange()
     const results = [report(n2, 8192), report(n1, 4096), report(n1, 8192), report(n2, 8192, d2)].map((command) =>
@@ -230,7 +230,7 @@ describe('reports of the state', () => {
     expect(state.capture().checks).toEqual([])
   })
 
-  it('are kept of the newest few indexes only; what comes too late finds nothing', () => {
+  it('are kept only for the latest indexes, and a late one gets not-found', () => {
     const state = checked(checksMax + 2)
     for (let n = 2; n <= checksMax + 2; n += 1) feed(state, report(n1, n * checkInterval))
     expect(state.capture().checks.map(({ index }) => index / checkInterval)).toEqual([3, 4, 5, 6, 7, 8, 9, 10])
@@ -238,7 +238,7 @@ describe('reports of the state', () => {
     expect(feed(state, report(n2, 3 * checkInterval))).toMatchObject({ kind: 'done' })
   })
 
-  it('go with the member that made them', () => {
+  it('are dropped with their member', () => {
     const state = checked(1)
     for (const node of [n1, n2]) feed(state, report(node, 4096))
     feed(state, { kind: 'member-delete', node: n1, generation: 1 })
@@ -248,8 +248,8 @@ describe('reports of the state', () => {
   })
 })
 
-describe('the hash of a sequence', () => {
-  it('is another for every text with one or two bits flipped, short or long', () => {
+describe('SequenceHash', () => {
+  it('differs for short and long texts with one or two flipped bits', () => {
     for (const length of [1, 2, 9, 40, 513]) {
       const text = 'abcdefghij'.repeat(60).slice(0, length)
       const seen = new Set([hashed(text)])
@@ -271,7 +271,7 @@ describe('the hash of a sequence', () => {
     }
   })
 
-  it('tells apart where texts end, texts from numbers, numbers of any size, and lists', () => {
+  it('distinguishes text boundaries, texts from numbers, numbers of any size, and lists', () => {
     const values: SequenceValue[] = [
       ['ab', 'c'],
       ['a', 'bc'],

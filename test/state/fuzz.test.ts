@@ -10,8 +10,8 @@ import { Random } from '../../src/std/random.ts'
 import { mutate } from '../net/wire/mutate.ts'
 import { anyEnvelope, anyLog, sessionIdOf } from './arbitrary.ts'
 
-// What may stand in a log or a snapshot, and more: it is read, or called malformed in a sentence, alike on every node.
-// `FUZZ_SEED` and `FUZZ_ROUNDS` look further than the suite does.
+// Any log entry or snapshot is either decoded or reported as malformed, identically on every node. Set `FUZZ_SEED` and
+// `FUZZ_ROUNDS` to search further.
 const seed = Number(process.env['FUZZ_SEED'] ?? 1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? 20_000)
 
@@ -48,15 +48,15 @@ function shown(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex').slice(0, 2000)
 }
 
-/** What it takes while it is read, whatever is given back at once afterwards. */
+/** Heap growth during the call, including memory that is garbage afterwards. */
 function heapTakenBy(run: () => void): number {
   const before = process.memoryUsage().heapUsed
   run()
   return process.memoryUsage().heapUsed - before
 }
 
-describe('commands out of bytes that nobody wrote', () => {
-  it('are read as what they are when they are written again, and make the same state from the log and from a snapshot', () => {
+describe('fuzzed commands', () => {
+  it('round-trip if they decode, and give the same state from the log and from a snapshot', () => {
     const random = new Random(seed)
     let read = 0
     let state = new ClusterState()
@@ -81,7 +81,7 @@ describe('commands out of bytes that nobody wrote', () => {
     expect(read / rounds).toBeLessThan(0.9)
   })
 
-  it('of any kind are called malformed, and what is read afterwards is not touched by them', () => {
+  it('are reported as malformed without affecting later decoding', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), anyEnvelope, (bytes, envelope) => {
         const found = decodeCommand(bytes)
@@ -92,7 +92,7 @@ describe('commands out of bytes that nobody wrote', () => {
     )
   })
 
-  it('that are cut or lengthened are malformed', () => {
+  it('are malformed when truncated or extended', () => {
     for (const bytes of samples) {
       for (let length = 0; length < bytes.length; length += 1) {
         expect(decodeCommand(bytes.subarray(0, length)), shown(bytes)).toHaveProperty('malformed')
@@ -101,14 +101,14 @@ describe('commands out of bytes that nobody wrote', () => {
     }
   })
 
-  it.each([0, 1, 3, 2 ** 32, -1, '2', null, [2]])('of the format %j are refused, and say so', (format) => {
+  it.each([0, 1, 3, 2 ** 32, -1, '2', null, [2]])('in the format %j are rejected with an explanation', (format) => {
     const found = decodeCommand(packr.pack([format, null, 2, 'key', null]))
     expect(found).toEqual({ malformed: expect.stringMatching(/^format .* is not known, only 2$/) })
   })
 })
 
-describe('snapshots out of bytes that nobody wrote', () => {
-  it('are made a state that goes on alike, or called malformed', () => {
+describe('fuzzed snapshots', () => {
+  it('restore to a consistent state, or are reported as malformed', () => {
     const random = new Random(seed)
     for (let round = 0; round < rounds / 4; round += 1) {
       const bytes = mutate(random, pick(random, snapshots), pick(random, snapshots))
@@ -118,7 +118,7 @@ describe('snapshots out of bytes that nobody wrote', () => {
     }
   })
 
-  it('hold what they may hold, each once, in blocks of whatever values', () => {
+  it('decode only to valid, unique records, whatever their blocks hold', () => {
     const value = fc.letrec((tie) => ({
       any: fc.oneof(
         { maxDepth: 3 },
@@ -207,7 +207,7 @@ describe('snapshots out of bytes that nobody wrote', () => {
     expect(found).toEqual({ malformed: expect.stringContaining('a record before byte') })
   })
 
-  it('are refused with any record other than that of which they have the sum', () => {
+  it('are refused if a record does not match the sum', () => {
     const state = stateOf([])
     const command = { kind: 'kv-set', key: 'a', value: '1' as never, expect: null } as const
     state.apply({ index: 1, time: 1, command: { command, idempotencyKey: null } })
@@ -232,7 +232,7 @@ describe('snapshots out of bytes that nobody wrote', () => {
   })
 })
 
-describe('lengths that are only stated', () => {
+describe('false length fields', () => {
   const array30M = [0xdd, 0x01, 0xc9, 0xc3, 0x80]
   it.each<[string, readonly number[]]>([
     ['an array of 30 million values', array30M],
@@ -242,7 +242,7 @@ describe('lengths that are only stated', () => {
     ['a map', [0x91, 0xdf, 0x01, 0xc9, 0xc3, 0x80]],
     ['arrays as deep as they come', Array.from({ length: 100_000 }, () => 0x91)],
     ['a hundred thousand empty arrays', [0xdd, 0x00, 0x01, 0x86, 0xa0, ...Array.from({ length: 100_000 }, () => 0x90)]],
-  ])('take no memory: %s', (_, content) => {
+  ])('allocate no memory: %s', (_, content) => {
     const bytes = Uint8Array.from(content)
     const prefix = Buffer.alloc(4)
     prefix.writeUInt32BE(bytes.length)
@@ -256,7 +256,7 @@ describe('lengths that are only stated', () => {
   })
 })
 
-/** Fields of a session's record. */
+/** The fields of a session record. */
 function opened(subscriptions: readonly string[], pins: readonly string[]): unknown[] {
   return [sessionIdOf(1), '/mcp', 0, 'v', '{}', '{}', 1000, 0, 0, null, subscriptions, pins]
 }
@@ -277,7 +277,7 @@ function expectSameAgain(envelope: Envelope, bytes: Uint8Array): void {
   expect(encodeCommand(decodeCommand(again) as Envelope), shown(bytes)).toEqual(again)
 }
 
-/** It can be restored, is the same when it is written and read again, and takes commands. */
+/** Asserts that the image restores, round-trips and accepts commands. */
 function expectWhole(image: StateImage, bytes: Uint8Array): void {
   const [state, again] = [new ClusterState(), new ClusterState()]
   state.restore(image)

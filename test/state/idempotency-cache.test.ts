@@ -23,8 +23,8 @@ class Fed extends ClusterState {
   }
 }
 
-describe('a write under an idempotency key', () => {
-  it('is applied once; a repeated one is answered as the first was, and changes nothing', () => {
+describe('a write with an idempotency key', () => {
+  it('is applied once, and a repeat gets the first result and changes nothing', () => {
     const state = new Fed()
     expect(state.feed(set('a', '1'), 'k')).toEqual({ kind: 'done', revision: 1 })
     state.feed(set('a', '2'))
@@ -38,7 +38,7 @@ describe('a write under an idempotency key', () => {
   it.each<[string, Command, CommandResult]>([
     ['a mismatch', set('a', '2', 9), { kind: 'revision-mismatch', revision: 0 }],
     ['a key that is not there', remove('a'), { kind: 'not-found' }],
-  ])('is answered alike when the answer was %s, whatever was written since', (_, command, result) => {
+  ])('repeats the result %s, whatever was written since', (_, command, result) => {
     const state = new Fed()
     expect(state.feed(command, 'k')).toEqual(result)
     for (let n = 0; n < 10; n += 1) state.feed(set('a', '1'))
@@ -51,7 +51,7 @@ describe('a write under an idempotency key', () => {
     ['another key', set('b', '1')],
     ['another expectation', set('a', '1', 0)],
     ['another method', remove('a')],
-  ])('is refused when the key was used for %s, and the first answer stays', (_, other) => {
+  ])('is refused if the key was used for %s, and the first result is kept', (_, other) => {
     const state = new Fed()
     state.feed(set('a', '1'), 'k')
     expect(state.feed(other, 'k')).toMatchObject({
@@ -62,7 +62,7 @@ describe('a write under an idempotency key', () => {
     expect(state.kvGet('a')).toMatchObject({ value: '1' })
   })
 
-  it('is known for the window of log time to its last millisecond, and not longer, whatever entry ends it', () => {
+  it('is remembered for exactly the window of log time, whichever entry ends it', () => {
     const state = new Fed()
     state.feed(set('a', '1'), 'k')
     expect(state.feed(set('a', '1'), 'k', idempotencyWindowMs - 1)).toEqual({ kind: 'done', revision: 1 })
@@ -72,14 +72,14 @@ describe('a write under an idempotency key', () => {
     expect(state.feed(set('a', '1'), 'k')).toEqual({ kind: 'done', revision: 4 })
   })
 
-  it('expires by log time alone: an entry with an older time changes nothing', () => {
+  it('expires by log time only, which an older timestamp does not turn back', () => {
     const state = new Fed()
     state.apply({ index: 1, time: 5000, command: null })
     state.feed(set('a', '1'), 'k')
     expect(state.capture()).toMatchObject({ time: 5000, answers: [{ key: 'k', time: 5000 }] })
   })
 
-  it('is forgotten, the oldest first, when there are more newer ones than are kept', () => {
+  it('is evicted oldest first when the cache is full', () => {
     const state = new Fed()
     for (let n = 0; n <= idempotencyRecordsMax; n += 1) state.feed(remove('missing'), `k${n}`)
     expect(state.idempotencyCacheSize).toBe(idempotencyRecordsMax)

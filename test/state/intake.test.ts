@@ -16,7 +16,7 @@ function entries(from: number, to: number): Entry[] {
   return Array.from({ length: to - from + 1 }, (_, at) => ({ ...common, index: from + at }))
 }
 
-/** With one key for each entry. */
+/** A snapshot with one key per entry. */
 function snapshotAt(index: number): SnapshotMeta & { bytes: Uint8Array } {
   const state = new ClusterState()
   for (let at = 1; at <= index; at += 1) {
@@ -55,14 +55,14 @@ async function turnsUntilSettled(intake: Intake, eachTurn: () => void = () => un
   return turns
 }
 
-describe('what consensus hands to the state', () => {
-  it('is applied at once while no snapshot is being restored', () => {
+describe('Intake', () => {
+  it('applies entries immediately when no restore is in progress', () => {
     const { intake, told } = makeIntake()
     intake.committed(entries(1, 3))
     expect([told, intake.isBusy]).toEqual([['applied 3'], false])
   })
 
-  it('is restored between turns of the event loop, and what comes behind it waits, in order', async () => {
+  it('restores in time slices, and applies later entries afterwards in order', async () => {
     const { intake, state, told, largestBatch } = makeIntake()
     intake.committed(entries(1, 2))
     intake.restore(snapshotAt(60_000))
@@ -75,7 +75,7 @@ describe('what consensus hands to the state', () => {
       last += 2
     })
     expect(turns).toBeGreaterThan(3)
-    // Never anything between what it was and what it became.
+    // No intermediate state is ever visible.
     expect([...seen]).toEqual([2, 60_000])
     expect(state.appliedIndex).toBe(last)
     expect(told.slice(0, 3)).toEqual(['applied 2', 'restored 60000 with 60000, state at 60000', 'applied 60256'])
@@ -83,7 +83,7 @@ describe('what consensus hands to the state', () => {
     await intake.settled()
   })
 
-  it('is the newer of two snapshots, and nothing of what came between them', async () => {
+  it('restores only the newer of two snapshots, and drops the entries between them', async () => {
     const { intake, state, told } = makeIntake()
     intake.restore(snapshotAt(50_000))
     intake.committed(entries(50_001, 50_005))
@@ -95,7 +95,7 @@ describe('what consensus hands to the state', () => {
     expect(state.kvGet('key/60000')).toBeDefined()
   })
 
-  it('ends at bytes that are no snapshot, and leaves the state as it was', async () => {
+  it('halts on an invalid snapshot, and leaves the state unchanged', async () => {
     const { intake, state, told } = makeIntake()
     const snapshot = snapshotAt(10)
     intake.committed(entries(1, 2))
@@ -109,7 +109,7 @@ describe('what consensus hands to the state', () => {
     expect([state.appliedIndex, intake.isBusy]).toEqual([2, false])
   })
 
-  it('is left where it is when the node stops', async () => {
+  it('abandons its work when the node stops', async () => {
     const { intake, state, told } = makeIntake()
     intake.restore(snapshotAt(50_000))
     intake.committed(entries(50_001, 50_001))

@@ -17,7 +17,7 @@ const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const id = (n: number): string => n.toString(16).padStart(16, '0')
 const done = expect.objectContaining({ kind: 'done' }) as CommandResult
 
-/** Log time is what `at` says. */
+/** `at` sets the log time. */
 class Fed extends ClusterState {
   at = 1_000_000
 
@@ -47,7 +47,7 @@ const refusedFor = (reason: unknown): unknown => ({ kind: 'refused', reason })
 const refusedSaying = (part: string): unknown => refusedFor(expect.stringContaining(part))
 
 describe('a join token', () => {
-  it('lets in as many nodes as it was made for, each as often as it comes, and no other', () => {
+  it('admits only its allowed number of nodes, each any number of times', () => {
     const state = new Fed()
     expect(state.make(1, { usesMax: 2, note: 'two more' })).toEqual({ kind: 'done', revision: 1 })
     for (const node of [n1, n1, n2, n1, n2]) expect(state.use(1, node)).toEqual(done)
@@ -55,7 +55,7 @@ describe('a join token', () => {
     expect(state.token(id(1))).toMatchObject({ usedBy: [n1, n2], usesMax: 2, note: 'two more' })
   })
 
-  it('lets in until the millisecond before its expiry in log time, and then not even who was let in before', () => {
+  it('is valid until its expiry in log time, and then refuses even nodes that it admitted', () => {
     const state = new Fed()
     state.make(1, { usesMax: 9 })
     state.at += 59_999
@@ -66,7 +66,7 @@ describe('a join token', () => {
     expect(state.use(1, n2)).toEqual(refusedFor('expired'))
   })
 
-  it('that is revoked lets nobody in, who was let in before among them; revoking it again is done', () => {
+  it('admits no node once revoked, and revoking is idempotent', () => {
     const state = new Fed()
     state.make(1, { usesMax: 9 })
     state.use(1, n1)
@@ -75,13 +75,13 @@ describe('a join token', () => {
     expect(state.token(id(1))).toMatchObject({ isRevoked: true, usedBy: [n1] })
   })
 
-  it('that nobody made lets nobody in, and can not be revoked', () => {
+  it('that is unknown admits no node and cannot be revoked', () => {
     const state = new Fed()
     expect(state.use(1, n1)).toEqual(refusedFor('unknown'))
     expect(state.revoke(1)).toEqual({ kind: 'not-found' })
   })
 
-  it('is known for a day of log time after its expiry, whatever entry ends that', () => {
+  it('is retained for a day of log time after expiry, whichever entry ends that', () => {
     const state = new Fed()
     state.make(1)
     state.at += 60_000 + joinTokenKnownForMs - 1
@@ -93,7 +93,7 @@ describe('a join token', () => {
     expect(state.use(1, n1)).toEqual(refusedFor('unknown'))
   })
 
-  it('is refused for an id that exists, though that one is over', () => {
+  it('cannot reuse an existing id, even of an expired token', () => {
     const state = new Fed()
     state.make(1)
     state.revoke(1)
@@ -101,7 +101,7 @@ describe('a join token', () => {
     expect(state.make(1)).toEqual(refusedSaying('exists already'))
   })
 
-  it('is refused when it has expired as it becomes known, or is to last longer than any may by the log', () => {
+  it('is refused if it has already expired, or its lifetime in log time is too long', () => {
     const state = new Fed()
     expect(state.make(1, { createdAt: 0, expiresAt: state.at })).toEqual(refusedSaying('have expired'))
     expect(state.make(1, { createdAt: 0, expiresAt: state.at + 1 })).toEqual(done)
@@ -111,7 +111,7 @@ describe('a join token', () => {
     expect(state.make(2, { createdAt, expiresAt })).toEqual(done)
   })
 
-  it('is refused while as many have not expired as there may be, and made room for by the next expiry', () => {
+  it('is refused at the limit of unexpired tokens, until one expires', () => {
     const state = new Fed()
     for (let n = 0; n < joinTokensMax; n += 1) expect(state.make(n, { expiresAt: state.at + 1000 + n })).toEqual(done)
     state.revoke(5)
@@ -121,7 +121,7 @@ describe('a join token', () => {
     expect(state.make(joinTokensMax + 1)).toEqual(refusedSaying(`${joinTokensMax} join tokens`))
   })
 
-  it('makes the one forgotten that has been over for longest when more are known than may be', () => {
+  it('evicts the token that expired first at the storage limit', () => {
     const state = new Fed()
     for (let n = 0; n < joinTokensKnownMax; n += 1) {
       state.make(n, { createdAt: state.at, expiresAt: state.at + 1000 })
@@ -133,7 +133,7 @@ describe('a join token', () => {
     expect(state.tokens()).toHaveLength(joinTokensKnownMax)
   })
 
-  it('stands in the list by its creation, then its id, and each change of one is told, nothing else', () => {
+  it('is listed by creation time and id, and only real changes are reported', () => {
     const state = new Fed()
     state.takeChange()
     const told: boolean[] = []
@@ -155,7 +155,7 @@ describe('a join token', () => {
     expect(state.ids()).toEqual([id(2), id(3), id(1)])
   })
 
-  it('is the same for a reader that holds it, whatever becomes of it', () => {
+  it('is not mutated under a reader that holds it', () => {
     const state = new Fed()
     state.make(1)
     const held = state.tokens()
@@ -165,7 +165,7 @@ describe('a join token', () => {
     expect(held).toEqual(before)
   })
 
-  it('lets in at most as many as it was made for, in any order of any entries, restored from a snapshot between or not', () => {
+  it('never admits too many nodes, for any entries and with or without snapshots', () => {
     const step = fc.record({
       kind: fc.constantFrom('make', 'use', 'revoke', 'restore'),
       n: fc.nat({ max: 2 }),
@@ -202,14 +202,14 @@ describe('a join token', () => {
   })
 })
 
-describe('what operators want of a node', () => {
+describe("a node's drain request", () => {
   const memberSet = (node: NodeId, generation = 1): Command => ({
     kind: 'member-set',
     member: { node, generation, addresses: { http: '', peer: '', raft: '' }, labels: {}, version: '', startedAt: 0 },
   })
   const want = (node: NodeId, drain: 'drain' | 'leave' | null): Command => ({ kind: 'member-drain', node, drain })
 
-  it('is known, may be another, and may be taken back; members and catalog are told of each change', () => {
+  it('can be set, changed and cleared, and each change is reported to members and catalog', () => {
     const state = new Fed()
     for (const node of [n1, n2]) state.feed(memberSet(node))
     const told = ([null, 'drain', 'drain', 'leave', null] as const).map((drain) => {
@@ -230,13 +230,13 @@ describe('what operators want of a node', () => {
     ])
   })
 
-  it('is nothing of a node that is not in the directory', () => {
+  it('is not-found for a node that is not in the directory', () => {
     const state = new Fed()
     expect(state.feed(want(n1, 'drain'))).toEqual({ kind: 'not-found' })
     expect(state.drains()).toEqual(new Map())
   })
 
-  it('stays through a restart of the node and goes with its place in the directory', () => {
+  it('survives a restart of the node, and is removed with its directory entry', () => {
     const state = new Fed()
     for (const node of [n1, n2]) {
       state.feed(memberSet(node))

@@ -1,6 +1,6 @@
 import type { StateChange } from '../../src/features/cluster-state/reader.ts'
 
-/** What watchers are told when nothing has changed: a test names only what has. */
+/** An empty change notification. Tests override only the fields that changed. */
 export const noChange: StateChange = {
   kv: [],
   catalog: false,

@@ -4,7 +4,7 @@ import { realClock } from '../../src/std/clock.ts'
 import type { Clock } from '../../src/std/clock.ts'
 import { OperatingError } from '../../src/model/operating-error.ts'
 
-/** Timers that fire when the test says so, in the order in which they are due. */
+/** A clock whose timers fire in due order when the test advances it. */
 class HandClock implements Clock {
   #now = 0
   #timers: { at: number; fire: () => void }[] = []
@@ -57,7 +57,7 @@ function watched(promise: Promise<void>): { readonly end: () => string } {
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 describe('a linearizable read', () => {
-  it('waits for its read index, and then until the state has applied up to it', async () => {
+  it('waits for its read index, and then for the state to apply it', async () => {
     const { reads, asked, state } = makeReads()
     const read = watched(reads.read(5000))
     expect(asked).toEqual([1])
@@ -71,7 +71,7 @@ describe('a linearizable read', () => {
     expect(read.end()).toBe('read')
   })
 
-  it('is over at once when the state is there already', async () => {
+  it('resolves immediately if the index is already applied', async () => {
     const { reads, state } = makeReads()
     state.applied = 9
     const read = watched(reads.read(5000))
@@ -80,7 +80,7 @@ describe('a linearizable read', () => {
     expect(read.end()).toBe('read')
   })
 
-  it('that comes while a request is under way waits for the next one, and shares it', async () => {
+  it('that arrives during a request shares the next one', async () => {
     const { reads, asked, state } = makeReads()
     state.applied = 3
     const first = watched(reads.read(5000))
@@ -96,7 +96,7 @@ describe('a linearizable read', () => {
     expect(reads.stats).toEqual({ reads: 3, readsFailed: 0, readRequests: 2 })
   })
 
-  it('that nobody confirms is refused with no-leader, and those behind it ask anew', async () => {
+  it('fails with no-leader if unconfirmed, and later reads send a new request', async () => {
     const { reads, asked } = makeReads()
     const first = watched(reads.read(5000))
     const second = watched(reads.read(5000))
@@ -110,7 +110,7 @@ describe('a linearizable read', () => {
     expect(reads.stats.readsFailed).toBe(2)
   })
 
-  it('asks again when an answer does not come, and takes no late one', async () => {
+  it('retries when no response arrives, and ignores a late one', async () => {
     const clock = new HandClock()
     const { reads, asked } = makeReads(clock)
     const read = watched(reads.read(5000))
@@ -125,7 +125,7 @@ describe('a linearizable read', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('ends with no-quorum when its time is over, and nobody asks for it any more', async () => {
+  it('fails with no-quorum on timeout, and is not requested again', async () => {
     const clock = new HandClock()
     const { reads, asked } = makeReads(clock)
     const read = watched(reads.read(1500))
@@ -138,7 +138,7 @@ describe('a linearizable read', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('is refused early when too many wait, and all end when the node stops', async () => {
+  it('is refused when too many are pending, and all fail when the node stops', async () => {
     const clock = new HandClock()
     const { reads } = makeReads(clock)
     const waiting = Array.from({ length: 16_384 }, () => watched(reads.read(5000)))

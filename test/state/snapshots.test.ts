@@ -46,7 +46,7 @@ function makeSnapshots(
 }
 
 describe('a snapshot of a running state', () => {
-  it('is of the state at the wish, whatever is applied while it is taken, and lets the event loop turn', async () => {
+  it('captures the state at the request, ignores later entries, and yields to the event loop', async () => {
     const state = stateOf(100_000, 200)
     const { snapshots, saved } = makeSnapshots(state)
     snapshots.request()
@@ -67,7 +67,7 @@ describe('a snapshot of a running state', () => {
     expect(snapshots.figures).toMatchObject({ taken: 1, lastBytes: bytes.length })
   })
 
-  it('is one at a time: a second wish meanwhile is the same wish', async () => {
+  it('ignores a second request while one is in progress', async () => {
     const { snapshots, saved } = makeSnapshots(stateOf(1000, 100))
     snapshots.request()
     snapshots.request()
@@ -76,7 +76,7 @@ describe('a snapshot of a running state', () => {
     expect(saved).toHaveLength(1)
   })
 
-  it('of a state that is still being restored is taken when it is', async () => {
+  it('waits for a restore in progress', async () => {
     const restored = deferred<void>()
     const state = stateOf(10, 1)
     const { snapshots, saved } = makeSnapshots(state, restored.promise)
@@ -89,7 +89,7 @@ describe('a snapshot of a running state', () => {
     expect(saved[0]?.index).toBe(20)
   })
 
-  it('is not given out when a record in memory is not what was applied, and whoever holds the state hears of it', async () => {
+  it('is withheld and reported when a record is corrupt in memory', async () => {
     const state = stateOf(100, 1)
     state.digest()
     Object.assign(state.kvGet('key/7') ?? {}, { revision: 8 })
@@ -101,7 +101,7 @@ describe('a snapshot of a running state', () => {
     expect(damages[0]).toMatchObject({ code: 'state-diverged', message: expect.stringContaining('at 100') })
   })
 
-  it('is dropped when the node stops, and none is begun afterwards', async () => {
+  it('is abandoned when the node stops, and no new one starts', async () => {
     const { snapshots, saved } = makeSnapshots(stateOf(50_000, 200))
     snapshots.request()
     await snapshots.stop()
@@ -111,8 +111,8 @@ describe('a snapshot of a running state', () => {
   })
 })
 
-describe('a snapshot for people', () => {
-  it('is one whole record of the state at the wish, whatever is applied while it is handed out', async () => {
+describe('a snapshot export', () => {
+  it('is a complete file of the state at the request, whatever is applied while it streams', async () => {
     const state = stateOf(20_000, 100)
     const { snapshots } = makeSnapshots(state)
     const exported = await snapshots.export(new AbortController().signal)
@@ -134,7 +134,7 @@ describe('a snapshot for people', () => {
     expect('malformed' in image ? image.malformed : image.kv.length).toBe(20_000)
   })
 
-  it('is one at a time, and the next one can be taken when it is closed', async () => {
+  it('runs one at a time, and the next can start after close', async () => {
     const { snapshots } = makeSnapshots(stateOf(1000, 100))
     const { signal } = new AbortController()
     const first = await snapshots.export(signal)
@@ -143,7 +143,7 @@ describe('a snapshot for people', () => {
     ;(await snapshots.export(signal)).close()
   })
 
-  it('ends when nobody wants it any more, when the node stops, and is none while there is no state', async () => {
+  it('ends on cancellation or stop, and fails while there is no state', async () => {
     const { snapshots } = makeSnapshots(stateOf(1000, 1000))
     await expect(snapshots.export(AbortSignal.abort())).rejects.toMatchObject({ code: 'cancelled' })
     const { parts } = await snapshots.export(new AbortController().signal)

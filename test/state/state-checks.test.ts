@@ -18,7 +18,7 @@ const cluster = 'c1' as ClusterId
 const three = makeConfiguration(cluster, [n1, n2, n3])
 const [a, b, c] = ['aaaaaaaaaaaaaaaa', 'bbbbbbbbbbbbbbbb', 'cccccccccccccccc']
 
-/** One word for each report, `n1:a`. */
+/** Parses reports written as `n1:a`. */
 function reports(text: string): ReadonlyMap<NodeId, string> {
   const words = text.split(' ').filter((word) => word !== '')
   return new Map(words.map((word) => [word.slice(0, 2) as NodeId, word.slice(3).repeat(16)]))
@@ -38,7 +38,7 @@ function makeChecks(world: World): {
   diverged: string[]
   condemned: string[]
   clock: ManualClock
-  /** When it was said that the state is another. */
+  /** The number of proposals made before the divergence was declared. */
   proposedBefore: () => number
   logged: string[]
   world: World
@@ -75,7 +75,7 @@ const learning: Configuration = { ...makeConfiguration(cluster, [n2, n3, n4]), l
 const joint: Configuration = { ...three, votersOutgoing: [n1, n4, n5] }
 const five = makeConfiguration(cluster, [n1, n2, n3, n4, n5])
 
-describe('a check of the state', () => {
+describe('a state check', () => {
   it.each<[string, Partial<World>, string, string | null, 'diverged' | 'sound' | 'disputed' | 'other']>([
     ['nobody has reported', {}, '', a, 'sound'],
     ['only this node has', {}, 'n1:a', a, 'sound'],
@@ -126,7 +126,7 @@ describe('a check of the state', () => {
     checks.stop()
   })
 
-  it('says who is another than whom, and where', () => {
+  it('names the diverged node, the majority and the index', () => {
     const { checks, diverged } = makeChecks({ checks: [{ index: 8192, own: a, reports: reports('n2:b n3:b') }] })
     checks.trigger()
     expect(diverged).toEqual([`the state of node n1 at entry 8192 (${a}) differs from that of n2, n3 (${b})`])
@@ -136,7 +136,7 @@ describe('a check of the state', () => {
   it.each<[string, string, number]>([
     ['at once when its report is there', 'n1:a n2:b n3:b', 0],
     ['a little later when its report is still on its way', 'n2:b n3:b', 200],
-  ])('has the diverged node condemned %s, once', (_, told, afterMs) => {
+  ])('condemns the diverged node %s, once', (_, told, afterMs) => {
     const { checks, diverged, condemned, proposedBefore, clock } = makeChecks({ checks: [check(4096, a, told)] })
     checks.trigger()
     expect([diverged.length, proposedBefore()]).toEqual([1, afterMs === 0 ? 0 : 1])
@@ -149,7 +149,7 @@ describe('a check of the state', () => {
     expect(condemned).toHaveLength(1)
   })
 
-  it('has the diverged node condemned before it stops', () => {
+  it('condemns the diverged node before it stops', () => {
     const { checks, diverged, condemned, clock } = makeChecks({ checks: [check(4096, a, 'n2:b n3:b')] })
     checks.trigger()
     checks.stop()
@@ -157,7 +157,7 @@ describe('a check of the state', () => {
     expect([condemned.length, clock.timers]).toEqual([1, 0])
   })
 
-  it('says that one stands against one when the next index has come and a third has not reported', () => {
+  it('logs a dispute between two voters if the third has not reported by the next index', () => {
     const { checks, logged, world } = makeChecks({ checks: [check(4096, a, 'n1:a n2:b')] })
     checks.trigger()
     expect(logged).toEqual([])
@@ -168,7 +168,7 @@ describe('a check of the state', () => {
     checks.stop()
   })
 
-  it('finds out too late rather than never: also at an index before the newest', () => {
+  it('also detects a divergence at an older index', () => {
     const { checks, diverged } = makeChecks({
       checks: [
         { index: 8192, own: c, reports: reports('') },
@@ -190,7 +190,7 @@ describe('a check of the state', () => {
     ['nothing before it is in the directory', { checks: [check(8192, a)], members: [n2, n3] }, null],
     ['what is not long ago', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval - 1 }, report(8192, a)],
     ['nothing of long ago', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval }, null],
-  ])('has a node report %s', (_, world, command) => {
+  ])('makes a node report %s', (_, world, command) => {
     const { checks, proposed } = makeChecks(world)
     checks.trigger()
     checks.trigger()

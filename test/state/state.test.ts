@@ -78,8 +78,8 @@ const places = (state: ClusterState): string[] =>
 const states = (state: ClusterState): string[] =>
   state.replicas().map((it) => `${it.server}@${it.node}.${it.generation} ${it.status}`)
 
-describe('the key-value pairs', () => {
-  // Each row: what was applied before, the command, its result. Indexes count from 1.
+describe('the key-value store', () => {
+  // Each row has the earlier commands, the command and its result. Indexes start at 1.
   it.each<[string, Command[], Command, CommandResult]>([
     ['a set of a new key', [], set('a', '1'), { kind: 'done', revision: 1 }],
     ['a set of a known key', [set('a', '1')], set('a', '2'), { kind: 'done', revision: 2 }],
@@ -145,14 +145,14 @@ describe('the key-value pairs', () => {
     expect(state.kvGet('a') === held).toBe(result.kind !== 'done')
   })
 
-  it('give a value back as it was put, with the index of its write', () => {
+  it('returns a value unchanged, with the index of its write', () => {
     const state = makeState()
     state.feed(null)
     state.feed(set('a', ' {"z":1.0, "a":1e400 }\n'))
     expect(state.kvGet('a')).toEqual({ key: 'a', value: ' {"z":1.0, "a":1e400 }\n', revision: 2 })
   })
 
-  it('are listed in bytewise order of UTF-8, where UTF-16 differs', () => {
+  it('lists keys in UTF-8 byte order, even where UTF-16 order differs', () => {
     const state = makeState()
     for (const key of ['\uFF21', '\u{1F600}', 'z', 'é', 'a']) state.feed(set(key, '1'))
     expect(state.kvList({ prefix: '', after: null, limit: 10 }).entries.map((entry) => entry.key)).toEqual([
@@ -164,7 +164,7 @@ describe('the key-value pairs', () => {
     ])
   })
 
-  it('are paged: next is the last key while more follow, and null at the end', () => {
+  it('pages with next set to the last key, and null at the end', () => {
     const state = makeState()
     for (const key of ['a/1', 'a/2', 'a/3', 'a/4', 'b']) state.feed(set(key, '1'))
     const first = state.kvList({ prefix: 'a/', after: null, limit: 2 })
@@ -176,7 +176,7 @@ describe('the key-value pairs', () => {
     expect(state.kvList({ prefix: 'a/', after: 'A', limit: 1 })).toMatchObject({ entries: [{ key: 'a/1' }] })
   })
 
-  it('list what a sorted copy would, after any writes with reads between them', () => {
+  it('lists like a sorted copy after any writes and reads', () => {
     const keys = fc.constantFrom('a', 'b', 'ab', 'abc', '\u{1F600}', '\uFF21', 'é')
     const step = fc.record({ key: keys, deletes: fc.boolean(), reads: fc.boolean() })
     const question = fc.record({
@@ -209,7 +209,7 @@ describe('the key-value pairs', () => {
     )
   })
 
-  it('tell how much they are, however they came to be', () => {
+  it('reports the same size however its contents came about', () => {
     const state = makeState()
     for (const command of [set('a', '"é"'), set('b', '12'), set('a', '"x"'), remove('b')]) state.feed(command)
     const alone = makeState()
@@ -221,7 +221,7 @@ describe('the key-value pairs', () => {
     expect(state.kvBytes).toBe(0)
   })
 
-  it('compare keys as Buffer.compare does', () => {
+  it('compares keys as Buffer.compare does', () => {
     const text = fc.string({ unit: 'binary' })
     fc.assert(
       fc.property(text, text, (a, b) => {
@@ -233,7 +233,7 @@ describe('the key-value pairs', () => {
 })
 
 describe('the directory and the replicas', () => {
-  it('a newer generation of a node fails the replicas of the older one, and no other node its own', () => {
+  it("fail only a node's own older replicas when it has a new generation", () => {
     const state = makeState()
     state.feed(memberSet('n1', 1))
     state.feed(memberSet('n2', 1))
@@ -250,7 +250,7 @@ describe('the directory and the replicas', () => {
     expect(state.takeChange()).toEqual({ ...noChange, catalog: true, members: true })
   })
 
-  it('keep what a node offered that is down, as failed, whatever generation published it', () => {
+  it('keep the replicas of a down node as failed, whichever generation published them', () => {
     const state = makeState()
     const down = (generation: number): Command => ({ kind: 'member-down', node: 'n1' as NodeId, generation })
     state.feed(memberSet('n1', 1))
@@ -263,7 +263,7 @@ describe('the directory and the replicas', () => {
     expect(state.feed(down(1))).toEqual({ kind: 'done', revision: 6 })
     expect(states(state)).toEqual(['files@n1.1 failed', 'files@n2.1 ready'])
     expect(state.replicas()[0]).toMatchObject({ reason: 'its node is down', offer })
-    // A word about an earlier life finds nothing to say.
+    // A report about an earlier generation has no effect.
     state.feed(memberSet('n1', 2))
     state.feed(replicaSet('n1', 2, 'files'))
     expect(state.feed(down(1))).toEqual({ kind: 'not-found' })
@@ -280,7 +280,7 @@ describe('the directory and the replicas', () => {
     expect(state.members()).toEqual([member('n1', 2)])
   })
 
-  it('take a change within the same generation and keep its replicas', () => {
+  it('accept a change within the same generation and keep its replicas', () => {
     const state = makeState()
     state.feed(memberSet('n1', 1))
     state.feed(replicaSet('n1', 1, 'files'))
@@ -304,7 +304,7 @@ describe('the directory and the replicas', () => {
     expect(state.replicas()).toEqual([])
   })
 
-  it('withdraw a replica only of the generation that asks', () => {
+  it('withdraw a replica only for its own generation', () => {
     const state = makeState()
     state.feed(memberSet('n1', 2))
     state.feed(replicaSet('n1', 2, 'files'))
@@ -315,7 +315,7 @@ describe('the directory and the replicas', () => {
     expect(places(state)).toEqual([])
   })
 
-  it('take a member out with its replicas, unless it is there in a newer generation', () => {
+  it('remove a member and its replicas, unless it has a newer generation', () => {
     const state = makeState()
     const gone = (generation: number): Command => ({ kind: 'member-delete', node: 'n1' as NodeId, generation })
     state.feed(memberSet('n1', 2))
@@ -331,7 +331,7 @@ describe('the directory and the replicas', () => {
     expect(state.takeChange()).toMatchObject({ catalog: true, members: true })
   })
 
-  it('refuse one member more than the directory holds', () => {
+  it('refuse a member beyond the directory limit', () => {
     const state = makeState()
     for (let at = 0; at < membersMax; at += 1) state.feed(memberSet(`n${at}`, 1))
     expect(state.feed(memberSet('one-more', 1)).kind).toBe('refused')
@@ -346,7 +346,7 @@ describe('the directory and the replicas', () => {
     ['the transport', { transport: 'http' }],
     ['the offer', { offer: offer('[{}]') }],
     ['that there is no offer', { offer: null }],
-  ])('raise the version of the catalog when a replica changes: %s', (_, more) => {
+  ])('raise the catalog version when a replica changes: %s', (_, more) => {
     const state = makeState()
     state.feed(memberSet('n1', 1))
     state.feed(replicaSet('n1', 1, 'files'))
@@ -358,7 +358,7 @@ describe('the directory and the replicas', () => {
     expect(state.replicas()).toEqual([replica('n1', 1, 'files', more)])
   })
 
-  it('keep their version, and the lists that were read, when the same is published again', () => {
+  it('keep their version and cached lists when the same data is republished', () => {
     const state = makeState()
     state.feed(memberSet('n1', 1))
     state.feed(replicaSet('n1', 1, 'files'))
@@ -372,7 +372,7 @@ describe('the directory and the replicas', () => {
     expect(state.replicas()).toBe(replicas)
   })
 
-  it('leave a list that was read before as it was', () => {
+  it('do not mutate a list that was read earlier', () => {
     const state = makeState()
     state.feed(memberSet('n1', 1))
     const before = state.members()
@@ -383,7 +383,7 @@ describe('the directory and the replicas', () => {
 })
 
 describe('the state', () => {
-  it('is equal on two nodes that applied the same entries, one of them from bytes, read at different times', () => {
+  it('is equal on two nodes that applied the same entries, decoded or not, and read at different times', () => {
     fc.assert(
       fc.property(anyLog(), (log) => {
         const [direct, decoded] = [makeState(), makeState()]
@@ -406,7 +406,7 @@ describe('the state', () => {
     )
   })
 
-  it('gathers changes until they are taken, in the order of their application', () => {
+  it('accumulates changes in apply order until they are taken', () => {
     const state = makeState()
     state.feed(set('a', '1'))
     state.feed(set('b', '1'))
@@ -427,7 +427,7 @@ describe('the state', () => {
     expect(state.takeChange()).toEqual({ ...noChange, kv: [{ kind: 'delete', key: 'a', revision: 6 }], members: true })
   })
 
-  it('counts a malformed command as applied, changes nothing and refuses its proposer', () => {
+  it('counts a malformed command as applied, changes nothing and refuses the proposal', () => {
     const state = makeState()
     expect(state.apply({ index: 1, time: 1, command: { malformed: 'format 3 is not known, only 2' } })).toEqual({
       kind: 'refused',
@@ -437,7 +437,7 @@ describe('the state', () => {
     expect(state.takeChange()).toEqual(noChange)
   })
 
-  it.each([0, 1, 3])('stops on an entry that does not follow the last (index %i after 1)', (index) => {
+  it.each([0, 1, 3])('throws on a non-consecutive entry (index %i after 1)', (index) => {
     const state = makeState()
     state.feed(null)
     expect(() => state.apply({ index, time: 1, command: null })).toThrow(`state: entry ${index} does not follow 1`)

@@ -4,8 +4,8 @@ import { ChurningMap } from '../../src/std/churning-map.ts'
 import { collectGarbage } from '../collect-garbage.ts'
 import { waitFor } from '../wait.ts'
 
-describe('a churning map', () => {
-  it('answers as a Map does, whatever comes and goes', () => {
+describe('ChurningMap', () => {
+  it('behaves like a Map for any operations', () => {
     const change = fc.record({
       kind: fc.constantFrom('set', 'set', 'delete', 'clear'),
       key: fc.nat(8),
@@ -32,7 +32,7 @@ describe('a churning map', () => {
     )
   })
 
-  it('is told of all that is there while entries go and come', () => {
+  it('iterates correctly while entries are added and deleted', () => {
     const map = new ChurningMap<string, number>()
     for (const [at, key] of ['a', 'b', 'c'].entries()) map.set(key, at)
     const told: string[] = []
@@ -44,10 +44,10 @@ describe('a churning map', () => {
     expect(told).toEqual(['a', 'c', 'd'])
   })
 
-  it('holds nothing that has gone, also where an outgrown table of it is still there', async () => {
+  it('releases deleted values even while an old table is still referenced', async () => {
     const map = new ChurningMap<number, object>()
     map.set(0, {})
-    // Stays at the table of now until it is asked for more.
+    // A paused iterator keeps the current table alive.
     const reading = map.entries()
     reading.next()
     const gone = comeAndGo(map)
@@ -60,7 +60,7 @@ describe('a churning map', () => {
   })
 })
 
-/** So many that the map needs larger tables meanwhile. */
+/** Adds and deletes enough entries to make the map grow its table. */
 function comeAndGo(map: ChurningMap<number, object>): readonly WeakRef<object>[] {
   const ids = Array.from({ length: 100 }, (_, at) => at + 1)
   const refs = ids.map((id) => {

@@ -1,8 +1,7 @@
 import { PerformanceObserver } from 'node:perf_hooks'
 
 /**
- * How often memory was collected while this ran: a measure of how much it builds that does not depend on how busy the machine
- * is, as time does.
+ * Counts garbage collections during the work. Unlike time, this measure of allocation is independent of machine load.
  */
 export async function collectionsOf(work: () => unknown): Promise<number> {
   let count = 0
@@ -18,7 +17,7 @@ export async function collectionsOf(work: () => unknown): Promise<number> {
   return count
 }
 
-/** Node.js tells of a collection in the turns that follow it. */
+/** Node.js reports a collection a few event loop turns later. */
 async function told(): Promise<void> {
   for (let turns = 1; turns <= 4; turns += 1) await new Promise((resolve) => setImmediate(resolve))
 }

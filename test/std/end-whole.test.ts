@@ -6,12 +6,12 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { endWhole } from '../../src/std/end-whole.ts'
 import { waitFor } from '../wait.ts'
 
-describe('a response that is ended as a whole', () => {
+describe('endWhole', () => {
   const body = '{"text":"čaj"}'
   let server: Server
   let client: Socket
   let pieces: string[]
-  /** Of the system, for answers: `end(body)` makes one of several pieces. */
+  /** The socket's write calls. `end(body)` would make a vectored one. */
   let writes: string[]
 
   beforeEach(async () => {
@@ -44,7 +44,7 @@ describe('a response that is ended as a whole', () => {
   const ask = (...methods: string[]): unknown =>
     client.write(methods.map((method) => `${method} / HTTP/1.1\r\nhost: x\r\n\r\n`).join(''))
 
-  it('arrives with head and body in one piece, and leaves the connection as it was', async () => {
+  it('sends headers and body in one write, and keeps the connection usable', async () => {
     for (const count of [1, 2]) {
       ask('GET')
       await waitFor(`answer ${count}`, () => pieces.length === count)
@@ -53,7 +53,7 @@ describe('a response that is ended as a whole', () => {
     }
   })
 
-  it('comes in its turn where several are asked for at once, without a body where none was asked for', async () => {
+  it('keeps pipelined responses in order, and omits the body for HEAD', async () => {
     ask('GET', 'HEAD', 'GET')
     await waitFor('three answers', () => pieces.join('').split('HTTP/1.1 200').length === 4)
     const bodies = pieces.join('').split(/HTTP\/1\.1 200 OK[^]*?\r\n\r\n/)

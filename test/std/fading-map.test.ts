@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { FadingMap } from '../../src/std/fading-map.ts'
 
-it('a map that fades forgets what was set longest ago, when there is more or its time is over', () => {
+it('evicts the oldest entry at the size limit, and entries that have expired', () => {
   let now = 0
   const map = new FadingMap<string, number>({ clock: { monotonic: () => now }, max: 2, keptMs: 100 })
   map.set('a', 1)

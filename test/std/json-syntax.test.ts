@@ -18,8 +18,8 @@ const tokens = [
   ['true', 'false', 'null', 'nul', 'NaN', 'Infinity', '1.5e-3', '01', '-0', '.5', '5.', '\ufeff', '\u00a0', "'"],
 ].flat()
 
-describe('a text is JSON', () => {
-  it('where JSON.parse takes it, of texts made of what JSON is made of', () => {
+describe('isJson', () => {
+  it('agrees with JSON.parse on random token sequences', () => {
     const texts = fc.array(fc.constantFrom(...tokens), { maxLength: 12 }).map((parts) => parts.join(''))
     fc.assert(
       fc.property(texts, (text) => {
@@ -29,7 +29,7 @@ describe('a text is JSON', () => {
     )
   })
 
-  it('where JSON.parse takes it, of texts in which one thing is changed', () => {
+  it('agrees with JSON.parse on valid JSON with one mutation', () => {
     const changes = fc.record({
       text: fc.json({ maxDepth: 4 }),
       at: fc.nat(),
@@ -50,13 +50,13 @@ describe('a text is JSON', () => {
   it.each([
     ['nested as deep as it is long', '['.repeat(1_000_000) + ']'.repeat(1_000_000)],
     ['of empty objects', `[${'{},'.repeat(1_000_000)}{}]`],
-  ])('%s, which is told without building it', async (_, text) => {
+  ])('validates without building the value: %s', async (_, text) => {
     expect([isJson(text), isJson(text.slice(0, -1))]).toEqual([true, false])
     expect(2 * (await collectionsOf(() => isJson(text)))).toBeLessThan(await collectionsOf(() => JSON.parse(text)))
   })
 
-  // A judge that is not linear does not come to an end in the time of a test.
-  it('of ever other names', () => {
+  // A validator that is not linear would time out.
+  it('handles an object with very many distinct names', () => {
     const text = `{${Array.from({ length: 400_000 }, (_, at) => `"${at.toString(36)}x":1`).join(',')}}`
     expect([isJson(text), isJson(text.slice(0, -1))]).toEqual([true, false])
   })

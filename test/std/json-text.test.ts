@@ -18,7 +18,7 @@ import { collectionsOf } from './collections.ts'
 import { recordDuration } from '../durations.ts'
 
 describe('JSON text', () => {
-  it('finds every member of any object, whatever its values hold and however it is spaced', () => {
+  it('finds every member of any object, with any values and whitespace', () => {
     fc.assert(
       fc.property(fc.dictionary(fc.string(), fc.jsonValue()), fc.constantFrom(undefined, 1, '\t'), (object, space) => {
         const text = JSON.stringify(object, null, space)
@@ -33,7 +33,7 @@ describe('JSON text', () => {
     )
   })
 
-  it('keeps digits that a number can not hold, escapes and order', () => {
+  it('preserves big numbers, escapes and order', () => {
     const text = '{"b":12345678901234567890,"a":"\\u00e9\\"\\\\","c":{"x":1.0}}'
     const members = jsonMembers(text)
     expect([...members].map(([name, range]) => [name, sliceJson(text, range)])).toEqual([
@@ -43,7 +43,7 @@ describe('JSON text', () => {
     ])
   })
 
-  it('reads a value that holds no others, at the end of a path of names, and builds nothing else', () => {
+  it('reads a scalar at a path without building anything else', () => {
     const text = '{"a":{"b":{"c":"\\u00e9"},"b":{"c":1.50}},"d":[1],"e":null}'
     expect(jsonScalarAt(text, 'a', 'b', 'c')).toBe(1.5)
     expect(jsonScalarAt(text, 'e')).toBe(null)
@@ -55,7 +55,7 @@ describe('JSON text', () => {
     ])
   })
 
-  it('finds the members of some names only, and as many elements as are wanted', () => {
+  it('finds only the requested members, and at most the requested elements', () => {
     expect([...jsonMembers('{"a":1,"b":2,"c":3}', new Set(['c', 'a', 'd'])).keys()]).toEqual(['a', 'c'])
     expect(jsonElements('[1,[2],3]', 0, 2)).toEqual([
       { start: 1, end: 2 },
@@ -63,13 +63,13 @@ describe('JSON text', () => {
     ])
   })
 
-  it('takes the last of a name that stands twice, as JSON.parse does', () => {
+  it('uses the last of duplicate names, as JSON.parse does', () => {
     const text = '{"id":1,"id":2}'
     for (const range of [jsonMembers(text).get('id'), jsonMember(text, 'id')])
       expect(range && sliceJson(text, range)).toBe('2')
   })
 
-  it('finds one member among very many without keeping where the others are', async () => {
+  it('finds one member among very many without indexing the others', async () => {
     const text = `{${'"x":1,'.repeat(1_500_000)}"name":2}`
     const found = jsonMember(text, 'name')
     expect(found && sliceJson(text, found)).toBe('2')
@@ -77,7 +77,7 @@ describe('JSON text', () => {
     expect(2 * collections).toBeLessThan(await collectionsOf(() => jsonMembers(text)))
   })
 
-  it('leaves out a member and keeps the values of the others', () => {
+  it('removes a member and keeps the other values', () => {
     const without = (text: string): string => withoutJsonMember(asJsonText(text), 'b')
     expect(without('{ "a" : 1.0, "b": [2], "\\u0063":12345678901234567890 }')).toBe(
       '{"a":1.0,"c":12345678901234567890}',
@@ -85,14 +85,14 @@ describe('JSON text', () => {
     expect([without('{"b":1}'), without('{"a":1e400}')]).toEqual(['{}', '{"a":1e400}'])
   })
 
-  it('puts any text on one line, also one of millions of line breaks in a moment', () => {
+  it('puts any text on one line, quickly even with millions of line breaks', () => {
     expect(jsonLine('{\r\n  "ä": "\\n€"\r}\n')).toBe('{   "ä": "\\n€" } ')
     const began = performance.now()
     expect(jsonLine('\n '.repeat(2_000_000)).trim()).toBe('')
     recordDuration(performance.now() - began, 500)
   })
 
-  it('finds no members in what is no object', () => {
+  it('finds no members in a non-object', () => {
     for (const text of ['[]', '"{}"', '7', 'null', '{}']) expect(jsonMembers(text).size).toBe(0)
   })
 
@@ -117,7 +117,7 @@ describe('withJsonMember', () => {
     ['{"a":1.0}', '{"a":1.0,"b":7}'],
     ['{"a":{"b":1}, "b" : [2] ,"c":"}"}', '{"a":{"b":1}, "b" : 7 ,"c":"}"}'],
     ['{"\\u0062":1}', '{"\\u0062":7}'],
-  ])('puts a member into %s', (given, expected) => {
+  ])('sets a member in %s', (given, expected) => {
     expect(withJsonMember(asJsonText(given), 'b', asJsonText('7'))).toBe(expected)
   })
 })

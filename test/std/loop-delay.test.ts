@@ -2,11 +2,11 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { LoopDelay } from '../../src/std/loop-delay.ts'
 import { waitFor } from '../wait.ts'
 
-describe('the delay of the event loop', () => {
+describe('LoopDelay', () => {
   const delay = new LoopDelay()
   afterEach(() => delay.stop())
 
-  it('is nothing before there was a look, and shows what has blocked the loop, also right after it was read', async () => {
+  it('is zero before the first sample, and shows a stall even right after a read', async () => {
     expect(delay.take()).toEqual({ meanMs: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 })
     delay.start()
     await waitFor('a look', () => delay.take().maxMs > 0)

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { pause } from '../../src/std/pause.ts'
 import { ManualClock } from '../cluster/consensus/manual-clock.ts'
 
-it('a pause ends with its time, when its signal is aborted, and at once where that was so before', async () => {
+it('a pause ends on time, on abort, or immediately if already aborted', async () => {
   const clock = new ManualClock()
   const stop = new AbortController()
   const long = pause(1000, { signal: stop.signal, clock })

@@ -3,8 +3,8 @@ import { Pieces } from '../../src/std/pieces.ts'
 import { collectGarbage } from '../collect-garbage.ts'
 import { waitFor } from '../wait.ts'
 
-describe('bytes that come in pieces', () => {
-  it('are what they were, however many pieces there are, and begin anew when they were taken', () => {
+describe('buffered chunks', () => {
+  it('concatenate correctly for any count, and reset when taken', () => {
     const pieces = new Pieces()
     for (const count of [0, 1, 2, 255, 256, 257, 1000]) {
       const bytes = Buffer.from(Array.from({ length: count }, (_, at) => at % 251))
@@ -15,13 +15,13 @@ describe('bytes that come in pieces', () => {
     }
   })
 
-  it('do not keep the blocks alive from which they were cut', async () => {
+  it('do not keep their source blocks alive', async () => {
     const [count, blockBytes] = [4000, 64 * 1024]
     const pieces = new Pieces()
     collectGarbage()
     const before = process.memoryUsage().arrayBuffers
     for (let at = 0; at < count; at += 1) pieces.add(Buffer.alloc(blockBytes, at).subarray(0, 1))
-    // All together are 250 MiB. What was collected is given back beside.
+    // The blocks total 250 MiB, and are freed asynchronously after a collection.
     await waitFor('the blocks to be given back', () => {
       collectGarbage()
       return process.memoryUsage().arrayBuffers - before < (count * blockBytes) / 8

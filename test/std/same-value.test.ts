@@ -10,6 +10,6 @@ it.each([
   [['a', 'b'], ['b', 'a'], false],
   [undefined, {}, false],
   [null, {}, false],
-])('plain data %j and %j are the same: %s', (a, b, isSame) => {
+])('%j equals %j: %s', (a, b, isSame) => {
   expect([sameValue(a, b), sameValue(b, a)]).toEqual([isSame, isSame])
 })

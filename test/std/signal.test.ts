@@ -18,7 +18,7 @@ describe.each<[string, () => { signal: Signal; abort: (reason: unknown) => void 
     },
   ],
 ])('%s', (_, make) => {
-  it('tells each of its listeners once, in order, and keeps the first reason', () => {
+  it('calls each listener once, in order, and keeps the first reason', () => {
     const { signal, abort } = make()
     const told: string[] = []
     signal.addEventListener('abort', () => told.push(`one ${String(signal.aborted)} ${String(signal.reason)}`))
@@ -30,7 +30,7 @@ describe.each<[string, () => { signal: Signal; abort: (reason: unknown) => void 
     expect(signal.reason).toBe('first')
   })
 
-  it('tells nobody who has been taken away, be it by another listener, nor who comes later', () => {
+  it('skips listeners that were removed, even by another listener, or added later', () => {
     const { signal, abort } = make()
     const told: string[] = []
     const [first, third] = [(): unknown => told.push('first'), (): unknown => told.push('third')]

@@ -23,8 +23,8 @@ describe('seeded random numbers', () => {
   })
 })
 
-describe('back-off', () => {
-  it('keeps each wait within its limits, grows its ceiling, and starts anew after a reset', () => {
+describe('backoff', () => {
+  it('keeps each delay within its limits, raises its ceiling, and restarts after a reset', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffffffff }), fc.integer({ min: 0, max: 40 }), (seed, waits) => {
         const backoff = new Backoff({ minMs: 50, maxMs: 3000 }, new Random(seed))
@@ -45,26 +45,26 @@ describe('addresses', () => {
     ['127.0.0.1:6270', { host: '127.0.0.1', port: 6270 }],
     ['[::1]:6271', { host: '::1', port: 6271 }],
     ['node-a.example:1', { host: 'node-a.example', port: 1 }],
-  ])('%s is read and printed back', (text, address) => {
+  ])('%s round-trips', (text, address) => {
     expect(parseAddress(text)).toEqual(address)
     expect(formatAddress(address)).toBe(text)
   })
 
   it.each(['', 'host', ':80', 'host:', 'host:70000', 'host:8o', '::1:80', 'http://host:80', 'a b:80'])(
-    '%s is no address',
+    '%s is not an address',
     (text) => {
       expect(parseAddress(text)).toBeUndefined()
     },
   )
 
-  it('knows the hosts that never leave the machine', () => {
+  it('recognizes loopback hosts', () => {
     expect(['localhost', '127.0.0.1', '127.8.9.1', '::1'].every(isLoopbackHost)).toBe(true)
     expect(['0.0.0.0', '10.0.0.1', '127.0.0.1.example', 'example'].some(isLoopbackHost)).toBe(false)
   })
 })
 
 describe('names', () => {
-  it('of servers never hold the separator of public tool names, nor a reserved word', () => {
+  it('of servers exclude the tool name separator and reserved words', () => {
     expect(['files', 'my-sql', 'a_b'].every(isServerName)).toBe(true)
     expect(['', 'a__b', 'quorate', 'group', 'a b', 'x'.repeat(49), 'é'].some(isServerName)).toBe(false)
   })
@@ -83,7 +83,7 @@ describe('an operating error', () => {
     )
   })
 
-  it('of unknown outcome says so in its retry rule by itself', () => {
+  it('derives its retry rule from an unknown outcome', () => {
     expect(new OperatingError('outcome-unknown', 'x').retry).toBe('outcome-unknown')
     expect(new OperatingError('not-found', 'x').retry).toBe('never')
   })

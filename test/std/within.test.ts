@@ -4,7 +4,7 @@ import { LightSignal } from '../../src/std/signal.ts'
 import { within } from '../../src/std/within.ts'
 import { countingClock } from '../counting-clock.ts'
 
-it('waits for a promise until the time is over, or nobody wants it any more, and leaves no timer', async () => {
+it('waits for a promise until the timeout or cancellation, and leaves no timer', async () => {
   const timers = new Set<object>()
   const clock = countingClock(timers)
   const [cancelled, soon, never] = [new LightSignal(), deferred<string>(), deferred<string>()]
@@ -24,7 +24,7 @@ it('waits for a promise until the time is over, or nobody wants it any more, and
   ])
 })
 
-it('takes what rejects when nobody waits for it any more for no accident', async () => {
+it('does not leave a late rejection unhandled', async () => {
   const [cancelled, failing] = [new LightSignal(), deferred<string>()]
   cancelled.abort()
   expect(await within(failing.promise, { clock: countingClock(new Set()), ms: 60_000, cancelled })).toBe('late')

@@ -78,9 +78,9 @@ function checkDisk(core: Core): boolean {
 
 /** Whether `lead` may have work to do. */
 export function isLeadingDue(core: Core): boolean {
-  const { transfer, isTransferDue: isHandOverDue, log } = core
+  const { transfer, isTransferDue, log } = core
   const { configuration } = log
-  if (isHandOverDue || transfer?.isTimeoutNowSent === false) return true
+  if (isTransferDue || transfer?.isTimeoutNowSent === false) return true
   return isJoint(configuration) || !configuration.voters.includes(core.id) || isReplicationDue(core)
 }
 

@@ -252,9 +252,9 @@ export class Raft {
 
   /** A durable snapshot that covers entries which were not delivered to the state machine. */
   get #newSnapshot(): SnapshotMeta | null {
-    const { log, deliveredIndex: handedOutIndex } = this.#core
+    const { log, deliveredIndex } = this.#core
     const { snapshot, durableIndex } = log
-    return snapshot !== null && snapshot.index > handedOutIndex && snapshot.index <= durableIndex ? snapshot : null
+    return snapshot !== null && snapshot.index > deliveredIndex && snapshot.index <= durableIndex ? snapshot : null
   }
 
   #takeRestore(): SnapshotMeta | null {
@@ -268,11 +268,11 @@ export class Raft {
    * is delivered while an installed snapshot is not yet durable.
    */
   get #applicableIndex(): Index {
-    const { log, commitIndex, deliveredIndex: handedOutIndex, appliedIndex, options } = this.#core
+    const { log, commitIndex, deliveredIndex, appliedIndex, options } = this.#core
     const { snapshotIndex, durableIndex } = log
-    if (handedOutIndex < snapshotIndex) return handedOutIndex
+    if (deliveredIndex < snapshotIndex) return deliveredIndex
     const roomUpTo = Math.max(appliedIndex, snapshotIndex) + options.unappliedEntriesMax
-    return Math.min(commitIndex, durableIndex, Math.max(handedOutIndex, roomUpTo))
+    return Math.min(commitIndex, durableIndex, Math.max(deliveredIndex, roomUpTo))
   }
 
   #takeCommitted(): readonly Entry[] {

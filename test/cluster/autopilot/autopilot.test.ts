@@ -130,11 +130,11 @@ describe('autopilot', () => {
     ['1 2 3:leave', 3],
     ['1 2 3:down | 4 5', 5],
     ['1 2 3 4 5 6 7', 7],
-  ])('of %s wants %i voters', (cluster, target) => {
+  ])('with %s targets %i voters', (cluster, target) => {
     expect(played([`0 s: ${cluster}`]).voterTarget).toBe(target)
   })
 
-  it('wants an odd number of voters where maxVoters is even', () => {
+  it('targets an odd number of voters when maxVoters is even', () => {
     expect(played(['0 s: 1 2 3 | 4 5'], { votersMax: 4 }).voterTarget).toBe(3)
   })
 
@@ -145,11 +145,11 @@ describe('autopilot', () => {
     ['1 2 3 4:suspect 5:dead', 0],
     ['1 2 3:dead | 4', 0],
     ['1 2:dead 3:dead', 0],
-  ])('says of %s how many more may fail: %i', (cluster, tolerance) => {
+  ])('gives %s a failure tolerance of %i', (cluster, tolerance) => {
     expect(played([`0 s: ${cluster}`]).failureTolerance).toBe(tolerance)
   })
 
-  it('says what it does and why in sentences that stay the same', () => {
+  it('explains its decisions in stable sentences', () => {
     expect(played(['60 s: 1 2 3:dead | 4']).decision?.why).toBe('it replaces 3')
     const [earlier, later] = ['3 s: 1 2 3:dead', '9 s: 1 2 3:dead'].map((phase) => played([phase]).holds)
     expect(earlier).toEqual(later)

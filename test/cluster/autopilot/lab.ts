@@ -6,13 +6,16 @@ import type { Configuration } from '../../../src/cluster/raft/configuration.ts'
 import type { MemberProgress, RaftStatus } from '../../../src/cluster/raft/effects.ts'
 import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
 
-/** How a node is, as its leader sees it; nothing said: alive and well. The leader, node 1, can only be `drain` or `recovering`. */
+/**
+ * A node's condition as the leader sees it. The default is healthy. The leader, node 1, can only be `drain` or
+ * `recovering`.
+ */
 export const conditions = {
-  /** Dead to both. */
+  /** Dead to both gossip and Raft. */
   dead: { gossip: 'dead', isActive: false },
   left: { gossip: 'left', isActive: false },
   unknown: { gossip: undefined, isActive: false },
-  /** Dead to gossip, and heard by Raft; and the other way round. */
+  /** Dead to gossip but heard by Raft, and the reverse. */
   gone: { gossip: 'dead' },
   silent: { isActive: false },
   suspect: { gossip: 'suspect' },
@@ -77,7 +80,7 @@ export function observationOf(cluster: Cluster, nowMs: number): Observation {
   return { nowMs, raft, gossip, draining: new Map(draining) }
 }
 
-/** `1 2 3:dead | 4 5:suspect`: voters, then learners. After it `changing` or `term N` may stand. */
+/** Parses `1 2 3:dead | 4 5:suspect`: voters, then learners, optionally followed by `changing` or `term N`. */
 export function clusterOf(text: string): Cluster {
   const [members = '', ...more] = text.split(';').map((part) => part.trim())
   const [voters = [], learners = []] = members.split('|').map((part) => part.split(' ').filter((word) => word !== ''))
@@ -96,7 +99,7 @@ export function clusterOf(text: string): Cluster {
   }
 }
 
-/** Looks each second, or every five, through phases such as `2 s: 1 2 3 | 4`; the last verdict. */
+/** Observes every one or five seconds through phases such as `2 s: 1 2 3 | 4`, and returns the last verdict. */
 export function played(phases: readonly string[], given: Partial<AutopilotOptions> = {}): Verdict {
   const autopilot = new Autopilot({ ...options, ...given })
   let nowMs = 0
@@ -117,7 +120,7 @@ export function played(phases: readonly string[], given: Partial<AutopilotOption
   return verdict
 }
 
-/** What it does, and of whom it says what otherwise. */
+/** The decision, or else the holds, as text. */
 export function textOf({ decision, holds }: Verdict): string {
   if (decision !== null) return `${decision.kind} ${decision.node}`
   return holds.map(({ kind, node }) => (node === null ? kind : `${kind} ${node}`)).join(', ') || 'nothing'

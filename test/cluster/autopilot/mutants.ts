@@ -1,8 +1,8 @@
 import type { Mutant } from '../../simulation/mutants/mutant.ts'
 
 /**
- * Rules of autopilot that are left out or turned round: see test/simulation/mutants. `autopilot.test.ts` holds one sentence for
- * each rule, `properties.test.ts` what must hold whatever happens, `test/features/cluster/membership/autopilot.test.ts` how they are carried out.
+ * Autopilot rules that are omitted or inverted: see test/simulation/mutants. `autopilot.test.ts` has one case per rule,
+ * `properties.test.ts` has the invariants, and `test/features/cluster/membership/autopilot.test.ts` covers the driver.
  */
 const rules = 'test/cluster/autopilot/autopilot.test.ts'
 const properties = 'test/cluster/autopilot/properties.test.ts'

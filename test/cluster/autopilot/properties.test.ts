@@ -6,8 +6,8 @@ import type { Decision, Verdict } from '../../../src/cluster/autopilot/observati
 import { changed, conditions, observationOf, options } from './lab.ts'
 import type { Cluster, Condition } from './lab.ts'
 
-// A cluster that goes through any conditions for any times, in which every decision is carried out. What is known of each
-// node is kept here once more, by the test's own means.
+// Runs a cluster through arbitrary conditions and durations, and carries out every decision. The test tracks each
+// node's history independently of autopilot.
 const { deadVoterMs, stabilizationMs, votersMax } = options
 const deadConditions: readonly string[] = ['dead', 'left', 'unknown']
 /** A leader is alive and has the whole log. */
@@ -38,7 +38,7 @@ class World {
   cluster: Cluster
   nowMs = 0
   #next: number
-  /** Since when each node is as it is. */
+  /** When each node entered its current condition. */
   readonly #sinceMs = new Map<string, number>()
 
   constructor({ voters, learners }: { voters: number; learners: number }) {
@@ -48,7 +48,7 @@ class World {
   }
 
   become(node: string, condition: Condition | null): void {
-    // What is dead in another way is dead since then all the same.
+    // Changing between kinds of dead does not reset the time.
     const isSame = this.isDead(node) && deadConditions.includes(String(condition))
     const next = new Map(this.cluster.conditions)
     if (condition === null) next.delete(node)
@@ -89,7 +89,7 @@ class World {
     return condition === undefined && this.lasts(node) >= stabilizationMs
   }
 
-  /** Of the voters, those that are there to stay. */
+  /** The voters that are neither long dead nor leaving. */
   staying({ voters }: Cluster = this.cluster): readonly string[] {
     return voters.filter((voter) => !this.isLongDead(voter) && this.cluster.conditions.get(voter) !== 'leave')
   }
@@ -120,7 +120,7 @@ function claim(world: World, { kind, node }: Decision): Cluster {
   return after
 }
 
-/** Carries out what is decided; what follows at once follows at once. */
+/** Carries out decisions until there are no more. */
 function follow(world: World): void {
   for (let verdict = world.observe(); verdict.decision !== null; verdict = world.observe()) {
     const { decision } = verdict
@@ -132,8 +132,8 @@ function follow(world: World): void {
   }
 }
 
-describe('whatever happens to a cluster, autopilot', () => {
-  it('changes only what leaves a majority that is surely well, one at a time, and ends odd', () => {
+describe('for any cluster history, autopilot', () => {
+  it('changes one member at a time, keeps a stable majority, and ends with an odd voter count', () => {
     fc.assert(
       fc.property(start, fc.array(step, { maxLength: 40 }), (of, steps) => {
         const world = new World(of)
@@ -161,13 +161,13 @@ describe('whatever happens to a cluster, autopilot', () => {
     )
   })
 
-  it('reaches its target once who lives is well: no voter is dead for long while another could vote', () => {
+  it('reaches its target once the live nodes are healthy, and replaces dead voters when it can', () => {
     fc.assert(
       fc.property(start, fc.array(fc.nat(), { maxLength: 4 }), (of, dead) => {
         const world = new World(of)
         const chosen = new Set(dead.map((at) => world.members[1 + (at % Math.max(1, world.members.length - 1))] ?? '1'))
         chosen.delete('1')
-        // With more dead voters than that nobody leads.
+        // With more dead voters there would be no leader.
         const lost = world.cluster.voters.filter((voter) => chosen.has(voter))
         for (const voter of lost.slice(Math.ceil(of.voters / 2) - 1)) chosen.delete(voter)
         for (const node of chosen) world.become(node, 'dead')

@@ -40,8 +40,8 @@ function after(core: Bootstrap, ...events: BootstrapEvent[]): BootstrapEffects {
 const ofN1: BootstrapPromise = { clusterId: cluster('of-n1'), voters: [n1, n2, n3] }
 const proposal: BootstrapMessage = { kind: 'form-propose', ...ofN1 }
 
-describe('Forming', () => {
-  it('waits until all founders are here, and says who is', () => {
+describe('Bootstrap', () => {
+  it('waits for all initial voters, and lists those that are connected', () => {
     const core = forming({ self: n1 })
     expect(core.waitingFor()).toBe('1 of 3 nodes are connected: n1; waiting for 2 more')
     expect(after(core, opened(n3))).toMatchObject({ persistPromise: null, send: [] })
@@ -49,7 +49,7 @@ describe('Forming', () => {
     expect(after(core, { kind: 'peer-closed', peer: n3 }, opened(n2)).persistPromise).toBeNull()
   })
 
-  it('founds nothing beside a formed cluster that turned it away, and joins that once it is let in', () => {
+  it('bootstraps no cluster after an existing one refuses it, and joins that one once admitted', () => {
     const denied: BootstrapEvent = { kind: 'denied', peer: n4, clusterId: cluster('old') }
     const core = forming({ self: n1 })
     expect(after(core, denied, opened(n2), opened(n3)).persistPromise).toBeNull()
@@ -66,7 +66,7 @@ describe('Forming', () => {
     ])
   })
 
-  it('proposes nothing, and promises nothing new, where its log is lost: it may have formed a cluster', () => {
+  it('neither proposes nor promises after losing its log', () => {
     const lost = forming({ self: n1, isLogLost: true })
     const { persistPromise, send } = after(lost, opened(n2), opened(n3))
     expect([persistPromise, send]).toEqual([null, []])
@@ -83,14 +83,14 @@ describe('Forming', () => {
     expect(alone.waitingFor()).toMatch(/^the log of n1 is lost, and no other node is known to have it/)
   })
 
-  it('proposes what it has promised to nobody again where its log is lost: a wiped node would take it for the first time', () => {
+  it('does not re-propose after losing its log, because a wiped node would accept it as new', () => {
     const lost = forming({ self: n1, isLogLost: true, promise: ofN1 })
     expect(after(lost, opened(n2), { kind: 'tick' }).send).toEqual([])
     const whole = forming({ self: n1, promise: ofN1 })
     expect(after(whole, opened(n2)).send).toEqual([{ to: n2, message: proposal }])
   })
 
-  it('forms what it has promised when its log is lost and another has formed it', () => {
+  it('completes a promised bootstrap after losing its log, if a peer has completed it', () => {
     for (const event of [
       opened(n2, { clusterId: ofN1.clusterId }),
       said(n2, { kind: 'formed', clusterId: ofN1.clusterId }),
@@ -101,7 +101,7 @@ describe('Forming', () => {
     }
   })
 
-  it('proposes on the lowest id only, and only once its own promise is durable', () => {
+  it('proposes only on the lowest id, and only once its own promise is durable', () => {
     const core = forming({ self: n1 })
     expect(after(core, opened(n3), opened(n2))).toMatchObject({ persistPromise: ofN1, send: [], form: null })
     expect(core.promised).toBeNull()
@@ -124,7 +124,7 @@ describe('Forming', () => {
     ])
   })
 
-  it('writes entry 1 when all have answered, and says so when that is durable', () => {
+  it('writes entry 1 when all have promised, and announces it once durable', () => {
     const core = forming({ self: n1, promise: ofN1 })
     const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
     expect(after(core, opened(n2), opened(n3), said(n2, promised), said(n2, promised)).form).toBeNull()
@@ -144,7 +144,7 @@ describe('Forming', () => {
     expect(core.waitingFor()).toBeNull()
   })
 
-  it('waits for nobody when it founds the cluster alone', () => {
+  it('waits for no peer when it bootstraps alone', () => {
     const core = forming({ self: n1, bootstrapExpect: 1 })
     expect(core.take().persistPromise?.voters).toEqual([n1])
     expect(core.waitingFor()).toBe('cluster of-n1 of n1 is agreed; persisting it')
@@ -154,7 +154,7 @@ describe('Forming', () => {
     expect(core.waitingFor()).toBeNull()
   })
 
-  it('joins the first formed cluster that lets it in, once, whether or not it might found one itself', () => {
+  it('joins only the first cluster that admits it, with or without bootstrapExpect', () => {
     for (const bootstrapExpect of [null, 3]) {
       const core = forming({ self: n4, bootstrapExpect })
       const { persistJoined } = after(core, opened(n1, { clusterId: cluster('first') }))
@@ -172,7 +172,7 @@ describe('Forming', () => {
     }
   })
 
-  it('says after a restart what it has joined, and refuses to form another', () => {
+  it('remembers the joined cluster after a restart, and refuses to bootstrap another', () => {
     const core = forming({ self: n2, joined: cluster('first') })
     expect(core.waitingFor()).toContain('cluster first has admitted this node')
     const { send } = after(core, opened(n1), said(n1, { kind: 'form-propose', ...ofN1 }))
@@ -180,25 +180,25 @@ describe('Forming', () => {
     expect(core.promised).toBeNull()
   })
 
-  it('tells a node that never forms how it is taken in', () => {
+  it('tells a node without bootstrapExpect how to join', () => {
     const core = forming({ self: n4, bootstrapExpect: null })
     expect(core.waitingFor()).toContain('run "quorate raft add-learner n4"')
   })
 
-  it('does not count an answer for another cluster', () => {
+  it('ignores a promise for another cluster', () => {
     const core = forming({ self: n1, promise: ofN1 })
     const other: BootstrapMessage = { kind: 'form-promised', clusterId: cluster('other') }
     expect(after(core, opened(n2), opened(n3), said(n2, other), said(n3, other)).form).toBeNull()
   })
 
-  it('forms alone at once with a bootstrapExpect of 1', () => {
+  it('bootstraps immediately with a bootstrapExpect of 1', () => {
     const core = forming({ self: n1, bootstrapExpect: 1 })
     expect(core.take().persistPromise).toEqual({ clusterId: 'of-n1', voters: [n1] })
     const { form } = after(core, { kind: 'promise-durable' })
     expect(form && decodeConfiguration(form.entry.data)?.voters).toEqual([n1])
   })
 
-  it('never forms without bootstrapExpect, and refuses to', () => {
+  it('never bootstraps without bootstrapExpect, and refuses proposals', () => {
     const core = forming({ self: n1, bootstrapExpect: null })
     expect(after(core, opened(n2), opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toMatch(/bootstrapExpect is not set/)
@@ -241,7 +241,7 @@ describe('Forming', () => {
     expect(core.waitingFor()).toMatch(/promise of n2, n3 \(not connected: n3\); n2 is bound elsewhere$/)
   })
 
-  it('tells one more node than expected that it came too late', () => {
+  it('tells a surplus node that it came too late', () => {
     const core = forming({ self: n1 })
     after(core, opened(n2), opened(n3), opened(n4))
     const { send } = after(core, { kind: 'promise-durable' })
@@ -252,7 +252,7 @@ describe('Forming', () => {
     ])
   })
 
-  it('proposes the stored promise again after a restart, whoever else is here', () => {
+  it('re-proposes the stored promise after a restart, regardless of other peers', () => {
     const core = forming({ self: n1, promise: ofN1, newClusterId: cluster('fresh') })
     expect(after(core, opened(n4), opened(n2)).send).toMatchObject([
       { to: 'n4', message: { kind: 'form-refused' } },
@@ -260,25 +260,25 @@ describe('Forming', () => {
     ])
   })
 
-  it('forms when a handshake says that the promised cluster has formed', () => {
+  it('completes when a handshake shows that the promised cluster exists', () => {
     const core = forming({ self: n3, promise: ofN1 })
     expect(after(core, opened(n2, { clusterId: ofN1.clusterId })).form?.entry.index).toBe(1)
     const stranger = forming({ self: n3, promise: ofN1 })
     expect(after(stranger, opened(n2, { clusterId: cluster('other') })).form).toBeNull()
   })
 
-  it('does not form by word of mouth what it never promised', () => {
+  it('ignores the announcement of a cluster that it never promised', () => {
     const core = forming({ self: n3 })
     expect(after(core, opened(n1), said(n1, { kind: 'formed', clusterId: ofN1.clusterId })).form).toBeNull()
   })
 
-  it('does not form at the word of another cluster', () => {
+  it('ignores the announcement of a different cluster', () => {
     const core = forming({ self: n3, promise: ofN1 })
     const effects = after(core, opened(n1), said(n1, { kind: 'formed', clusterId: cluster('other') }))
     expect(effects.form).toBeNull()
   })
 
-  it('asks again whoever answered and went away, since its disk may have gone too', () => {
+  it('asks a reconnected peer again, because it may have lost its disk', () => {
     const core = forming({ self: n1, promise: ofN1 })
     const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
     after(core, opened(n2), said(n2, promised), { kind: 'peer-closed', peer: n2 })
@@ -286,7 +286,7 @@ describe('Forming', () => {
     expect(after(core, opened(n2)).send).toEqual([{ to: n2, message: proposal }])
   })
 
-  it('tells a late founder that the cluster has formed', () => {
+  it('tells a late initial voter that the cluster exists', () => {
     const core = forming({ self: n2, promise: ofN1, formed: ofN1.clusterId })
     const formed: BootstrapMessage = { kind: 'formed', clusterId: ofN1.clusterId }
     expect(after(core, opened(n3, { promised: ofN1.clusterId })).send).toEqual([{ to: n3, message: formed }])
@@ -295,14 +295,14 @@ describe('Forming', () => {
     expect(after(core, { kind: 'tick' }).send).toEqual([])
   })
 
-  it('leaves out of the count whoever is bound to another cluster', () => {
+  it('does not count peers that are bound to another cluster', () => {
     const core = forming({ self: n1 })
     const bound = opened(n2, { promised: cluster('other') })
     expect(after(core, bound, opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toBe('2 of 3 nodes are connected: n1, n3; waiting for 1 more')
   })
 
-  it('forms one cluster or none through any crashes, cuts and losses, and forms when they end', () => {
+  it('creates at most one cluster under crashes, partitions and losses, and succeeds once they stop', () => {
     for (let seed = 1; seed <= 400; seed += 1) {
       const world = new World(seed, [n1, n2, n3])
       for (let at = 0; at < 120; at += 1) world.disturb()
@@ -312,7 +312,7 @@ describe('Forming', () => {
     }
   })
 
-  it('forms at most one cluster per founder when there are more of them than expected', () => {
+  it('creates at most one cluster with more nodes than expected', () => {
     for (let seed = 1; seed <= 200; seed += 1) {
       const world = new World(seed, [n1, n2, n3, n4])
       for (let at = 0; at < 150; at += 1) world.disturb()
@@ -322,7 +322,7 @@ describe('Forming', () => {
   })
 })
 
-/** Nodes with durable disks and cores that die; links that break; messages that are delivered late or lost. */
+/** Nodes with durable disks and crashing cores, links that break, and messages that are delayed or lost. */
 class World {
   readonly #random: Random
   readonly #ids: readonly NodeId[]
@@ -423,7 +423,7 @@ class World {
     if (flying !== undefined) this.#step(flying.to, said(flying.from, flying.message))
   }
 
-  /** Ends the oldest write of the node; a crash before that loses it. */
+  /** Completes the node's oldest write. An earlier crash loses it. */
   #write(id: NodeId): boolean {
     const write = this.#cores.get(id)?.writes.shift()
     write?.()
@@ -459,7 +459,7 @@ class World {
     }
   }
 
-  /** Whoever formed has the same entry 1, and every voter in it has promised exactly that. */
+  /** All bootstrapped nodes have the same entry 1, and each voter in it promised exactly that. */
   #checkAgreement(form: InitialLog): void {
     const text = JSON.stringify(form)
     const configuration = decodeConfiguration(form.entry.data)

@@ -8,7 +8,7 @@ function entryOf(index: number, id: string): Entry {
   return { index, term: 1, kind: 'command', id: id as ProposalId, time: 1, data: new Uint8Array(0) }
 }
 
-describe('the outbox of what was committed', () => {
+describe('CommitOutbox', () => {
   let clock: ManualClock
   let posted: number[][]
   let outbox: CommitOutbox
@@ -20,7 +20,7 @@ describe('the outbox of what was committed', () => {
     outbox.start('n1' as NodeId)
   })
 
-  it('lets what this node proposed go at once, behind all that came before it', () => {
+  it('flushes a local proposal immediately, with all earlier entries', () => {
     outbox.add([entryOf(1, 'n2.1.1')])
     outbox.add([entryOf(2, 'n11.1.1')])
     expect(posted).toEqual([])
@@ -29,7 +29,7 @@ describe('the outbox of what was committed', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('holds what others proposed for 25 ms, and no more than 1,024 entries', () => {
+  it('holds other entries for at most 25 ms or 1,024 entries', () => {
     outbox.add([entryOf(1, 'n2.1.1')])
     clock.advance(24)
     outbox.add([entryOf(2, 'n2.1.2')])
@@ -42,7 +42,7 @@ describe('the outbox of what was committed', () => {
     expect(posted[1]).toHaveLength(1024)
   })
 
-  it('is empty after a flush, and says nothing after its end', () => {
+  it('is empty after a flush, and posts nothing after it ends', () => {
     outbox.flush()
     outbox.add([entryOf(1, 'n2.1.1')])
     outbox.flush()
@@ -53,7 +53,7 @@ describe('the outbox of what was committed', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('holds nothing before it is known who this node is', () => {
+  it('holds nothing before the node id is known', () => {
     const early = new CommitOutbox({ clock, post: (entries) => posted.push(entries.map(({ index }) => index)) })
     early.add([entryOf(1, 'n2.1.1')])
     expect(posted).toEqual([[1]])

@@ -71,7 +71,7 @@ async function repaired(node: LoopNode): Promise<QuarantineStatus> {
   return status
 }
 
-/** What all had acknowledged is what is left when another node dies, and the cluster goes on. */
+/** Asserts that all acknowledged writes survive the loss of another node, and that the cluster still works. */
 async function expectNothingLost(cluster: FileCluster, written: readonly string[], id: NodeId): Promise<void> {
   const dying = await leaderOf(cluster.nodes)
   await cluster.stop(dying.id === id ? cluster.node(id === n1 ? n2 : n1) : dying)
@@ -79,7 +79,7 @@ async function expectNothingLost(cluster: FileCluster, written: readonly string[
   for (const { told } of cluster.nodes) expect(told.commands().slice(0, written.length)).toEqual(written)
 }
 
-describe('a node whose files were damaged while it was away', () => {
+describe('a node whose files were corrupted while it was down', () => {
   it.each<[string, (dataDir: string) => unknown]>([
     [
       'the log of LevelDB has another byte',
@@ -93,7 +93,7 @@ describe('a node whose files were damaged while it was away', () => {
     ],
     ['the vote file is gone', (dataDir) => rm(path.join(dataDir, 'vote'))],
     ['LevelDB is gone', (dataDir) => rm(path.join(dataDir, 'raft'), { recursive: true })],
-  ])('is quarantined, repaired and counts again: %s', async (_, damage) => {
+  ])('is quarantined, repaired and counted again: %s', async (_, damage) => {
     const cluster = await FileCluster.start()
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 30, cluster.nodes)
@@ -110,7 +110,7 @@ describe('a node whose files were damaged while it was away', () => {
     expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
   })
 
-  it('is named by the leader, and ends its quarantine once: the next start knows nothing of it', async () => {
+  it('is reported by the leader, and its quarantine ends once and is gone at the next start', async () => {
     const cluster = await FileCluster.start()
     await write(await leaderOf(cluster.nodes), 'a', cluster.nodes)
     await cluster.stop(cluster.node(n1))
@@ -132,7 +132,7 @@ describe('a node whose files were damaged while it was away', () => {
     expect(quarantineOf(cluster.node(n1))).toBeNull()
   })
 
-  it('is let in with nothing but its vote file too, when it had joined the cluster and become a voter', async () => {
+  it('is admitted with only its vote file left, if it had joined and become a voter', async () => {
     const cluster = await FileCluster.start()
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 10, cluster.nodes)
@@ -151,7 +151,7 @@ describe('a node whose files were damaged while it was away', () => {
     expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
   })
 
-  it('is refused when its vote file is gone with the rest: nothing tells it from one that was wiped', async () => {
+  it('is refused as wiped if its vote file is gone too', async () => {
     const cluster = await FileCluster.start()
     const leader = await leaderOf(cluster.nodes)
     const node = cluster.node(leader.id === n1 ? n2 : n1)
@@ -161,20 +161,20 @@ describe('a node whose files were damaged while it was away', () => {
     expect(await waitFor('the refusal', () => back.told.failures[0])).toMatchObject({ code: 'wiped-node' })
   })
 
-  it('makes no leader, nor helps one to be, with what it has left', async () => {
+  it('neither campaigns nor votes with its remaining data', async () => {
     const cluster = await FileCluster.start()
     const nodes = [...cluster.nodes]
     await writeMany(await leaderOf(nodes), 10, nodes)
     const former = cluster.node(n1)
     for (const node of nodes) await cluster.stop(node)
-    // In its life before it may have campaigned.
+    // Its previous process may have campaigned.
     const campaigns = (node: typeof former): number[] =>
       (['pre-vote-request', 'vote-request'] as const).map((kind) => cluster.framesOf(node, kind))
     const before = campaigns(former)
     damageFile(filesOf(cluster.dataDir(n1), 'log')[0] ?? '', { how: 'cut', seed: 3 })
     const [damaged, other] = [await cluster.start(n1), await cluster.start(n2)]
     await waitFor('both to be linked', () => other.told.last?.connected.includes(n1))
-    // It asks for votes again and again, and gets none.
+    // The other node campaigns repeatedly, and gets no vote.
     const asked = cluster.framesOf(other, 'pre-vote-request')
     await waitFor('campaigns', () => cluster.framesOf(other, 'pre-vote-request') > asked + 5)
     for (const { told } of [damaged, other]) {
@@ -188,7 +188,7 @@ describe('a node whose files were damaged while it was away', () => {
     expect(damaged.told.commands()).toHaveLength(12)
   })
 
-  it('gets the leader’s snapshot in the place of its own, when that is damaged', async () => {
+  it("replaces its corrupt snapshot with the leader's", async () => {
     const cluster = await FileCluster.start({ snapshotEntries: 20 })
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 60, cluster.nodes)
@@ -205,11 +205,11 @@ describe('a node whose files were damaged while it was away', () => {
     await expectNothingLost(cluster, written, node.id)
   })
 
-  it('starts without a damaged snapshot where its log goes back to entry 1', async () => {
+  it('starts without its corrupt snapshot if its log reaches back to entry 1', async () => {
     const cluster = await FileCluster.start({ snapshotEntries: 2000 })
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 10, cluster.nodes)
-    // Its snapshot comes early, so that the log behind it stays.
+    // Snapshot early, so that the whole log is retained.
     const node = cluster.node(leader.id === n1 ? n2 : n1)
     node.told.saveSnapshot()
     await waitFor('its snapshot', () => (node.told.last?.raft?.snapshotIndex ?? 0) > 0)
@@ -224,8 +224,8 @@ describe('a node whose files were damaged while it was away', () => {
   })
 })
 
-describe('a node that is condemned', () => {
-  it('fails, and takes everything from the others at its next start, its own snapshot too', async () => {
+describe('a condemned node', () => {
+  it('fails, and fetches both log and snapshot from its peers at the next start', async () => {
     const cluster = await FileCluster.start({ snapshotEntries: 20 })
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 60, cluster.nodes)
@@ -253,8 +253,8 @@ describe('a node that is condemned', () => {
   })
 })
 
-describe('a disk that fails', () => {
-  it('is never asked again: the node stops at once', async () => {
+describe('a failing disk', () => {
+  it('is never retried, and the node stops immediately', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1 })
     const node = await cluster.start(n1)
     await leaderOf([node])
@@ -270,14 +270,14 @@ describe('a disk that fails', () => {
     const failure = await waitFor('the failure', () => node.told.failures[0])
     expect(failure.code).toBe('storage-failed')
     await node.started.consensus.stop()
-    // None where the commit index was on its way when the disk failed.
+    // There is no new batch if a commit hint was in flight when the disk failed.
     expect(store.batches.length - before).toBeLessThanOrEqual(1)
     expect(node.told.commands()).toEqual(['before'])
   })
 })
 
 describe('a scrub of a running node', () => {
-  /** Three nodes of which n1 has a log of LevelDB and a table, since it was started twice. */
+  /** Three nodes, of which n1 has both a write-ahead log and a table because it was restarted. */
   async function scrubbed(): Promise<{ cluster: FileCluster; node: LoopNode }> {
     const cluster = await FileCluster.start({}, (ms) => ms >= 1000)
     await writeMany(await leaderOf(cluster.nodes), 20, cluster.nodes)
@@ -287,7 +287,7 @@ describe('a scrub of a running node', () => {
     return { cluster, node }
   }
 
-  it.each(['log', 'table'] as const)('mends a damaged %s of LevelDB by what it has in memory', async (kind) => {
+  it.each(['log', 'table'] as const)('repairs a corrupt LevelDB %s from memory', async (kind) => {
     const { cluster, node } = await scrubbed()
     damageFile(filesOf(cluster.dataDir(n1), kind)[0] ?? '', { how: 'flip', seed: 5 })
     await waitFor('the mending', () => linesOf(node, 'damage-mended').length > 0)
@@ -306,7 +306,7 @@ describe('a scrub of a running node', () => {
     expect([quarantineOf(back), linesOf(back, 'quarantined')]).toEqual([null, []])
   })
 
-  it('ends the node where only a start can help, and that does', async () => {
+  it('stops the node when only a restart can repair it, and the restart does', async () => {
     const { cluster, node } = await scrubbed()
     damageFile(filesOf(cluster.dataDir(n1), 'current')[0] ?? '', { how: 'flip', seed: 5 })
     const failure = await waitFor('the failure', () => node.told.failures[0])
@@ -321,7 +321,7 @@ describe('a scrub of a running node', () => {
     expect(back.told.commands()).toHaveLength(43)
   })
 
-  it('finds a damaged snapshot and has another made, also when nothing was committed since', async () => {
+  it('replaces a corrupt snapshot, even if nothing was committed since', async () => {
     const cluster = await FileCluster.start({ snapshotEntries: 2000 }, (ms) => ms >= 1000)
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 5, cluster.nodes)

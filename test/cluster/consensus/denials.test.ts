@@ -22,7 +22,7 @@ function status(told: Told): RaftStatus {
   } as unknown as RaftStatus
 }
 
-/** What n4 makes of it; `removed`: how often it took itself for removed. */
+/** The view of n4. `removed` counts how often it concluded that it was removed. */
 function makeDenials(first: Told = {}): { denials: Denials; deny: (...by: string[]) => void; removed: () => number } {
   let count = 0
   const denials = new Denials(() => (count += 1))
@@ -36,8 +36,8 @@ function makeDenials(first: Told = {}): { denials: Denials; deny: (...by: string
   }
 }
 
-describe('a node is removed', () => {
-  it('when those of the voters that do not deny it can not decide', () => {
+describe('a node considers itself removed', () => {
+  it('when the voters that have not denied it are no majority', () => {
     const { deny, removed } = makeDenials()
     deny('n1', 'n1')
     expect(removed()).toBe(0)
@@ -49,15 +49,15 @@ describe('a node is removed', () => {
     ['a leader speaks to it', { leader: 'n1' }],
     ['it has no log yet', { voters: [] }],
     ['it has not got all of its log', { recovering: true }],
-  ])('but not while %s, whoever denies it', (_, told) => {
+  ])('but not while %s, regardless of denials', (_, told) => {
     const { deny, removed } = makeDenials(told)
     deny('n1', 'n2', 'n3')
     expect(removed()).toBe(0)
   })
 
-  it('but not by fewer than that of the last configuration that is committed', () => {
+  it('but not with too few denials from the last committed configuration', () => {
     const { denials, deny, removed } = makeDenials({ voters: ['n1', 'n2', 'n3'], learners: ['n4'] })
-    // n3 is being removed; n1 has slept since before n4 came.
+    // n3 is being removed, and n1 has been down since before n4 joined.
     denials.raftChanged(status({ voters: ['n1', 'n2'], learners: ['n4'], committed: false }))
     deny('n1')
     expect(removed()).toBe(0)
@@ -65,7 +65,7 @@ describe('a node is removed', () => {
     expect(removed()).toBe(1)
   })
 
-  it('but not while its own coming is not known to be committed', () => {
+  it('but not until its own addition is known to be committed', () => {
     const { denials, deny, removed } = makeDenials({ voters: ['n1', 'n2', 'n3'] })
     denials.raftChanged(status({ voters: ['n1', 'n2', 'n3'], learners: ['n4'], committed: false }))
     deny('n1', 'n2', 'n3')
@@ -79,7 +79,7 @@ describe('a node is removed', () => {
     expect(removed()).toBe(1)
   })
 
-  it('but not by who admits it since, or denied it before the last leader was heard', () => {
+  it('but ignores denials that were withdrawn or predate the last leader contact', () => {
     const { denials, deny, removed } = makeDenials()
     deny('n1')
     denials.admitted('n1' as NodeId)

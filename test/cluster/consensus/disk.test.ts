@@ -10,10 +10,10 @@ const settle = (): Promise<void> => new Promise((resume) => setImmediate(resume)
 function disk(reserveBytes = 100): {
   clock: ManualClock
   space: DiskSpace
-  /** What the disk says from now on, and how often it was asked. */
+  /** The free space to report, and how often it was measured. */
   free: { bytes: number | Error; asked: number }
   seen: unknown[]
-  /** The next second. */
+  /** Advances one second. */
   later: () => Promise<void>
 } {
   const clock = new ManualClock()
@@ -36,8 +36,8 @@ function disk(reserveBytes = 100): {
   return { clock, space, free, seen, later }
 }
 
-describe('the disk', () => {
-  it('is full below the reserve, and has room only when a quarter more is free', async () => {
+describe('DiskSpace', () => {
+  it('is full below the reserve, until a quarter more than the reserve is free', async () => {
     const { space, free, seen, later } = disk()
     space.start()
     await settle()
@@ -57,7 +57,7 @@ describe('the disk', () => {
     space.end()
   })
 
-  it('leaves a quarter of the reserve to entries, as long as half of it is free', async () => {
+  it('lets entries use a quarter of the reserve while half of it stays free', async () => {
     const { space, free, seen, later } = disk()
     space.start()
     await settle()
@@ -77,7 +77,7 @@ describe('the disk', () => {
     space.end()
   })
 
-  it('is asked once a second, and at once when a quarter of the reserve may have been written since', async () => {
+  it('measures once a second, and as soon as a quarter of the reserve was written', async () => {
     const { clock, space, free, later } = disk()
     space.start()
     await settle()
@@ -99,7 +99,7 @@ describe('the disk', () => {
     expect([free.asked, clock.timers]).toEqual([3, 0])
   })
 
-  it('is never full without a reserve, nor asked for what is written', async () => {
+  it('is never full without a reserve, and does not measure after writes', async () => {
     const { space, free, seen } = disk(0)
     free.bytes = 0
     space.start()
@@ -118,7 +118,7 @@ describe('the disk', () => {
     space.end()
   })
 
-  it('counts for what it last told while it does not tell, which is said once', async () => {
+  it('keeps the last value while measuring fails, and logs that once', async () => {
     const { space, free, seen, later } = disk()
     free.bytes = 10
     space.start()
@@ -134,7 +134,7 @@ describe('the disk', () => {
     space.end()
   })
 
-  it('tells nothing any more when its answer comes after the end', async () => {
+  it('ignores a measurement that finishes after the end', async () => {
     const { clock, space, free, seen } = disk()
     free.bytes = 0
     space.start()
@@ -144,8 +144,8 @@ describe('the disk', () => {
   })
 })
 
-describe('a disk that stands still', () => {
-  it('is counted once for each time, and whether this node ceased to lead meanwhile', () => {
+describe('a disk stall', () => {
+  it('is counted once, along with whether this node gave up leadership', () => {
     let oldestMs = 0
     const counters = newCounters()
     const lines: string[] = []

@@ -10,7 +10,7 @@ const ids = [n1, n2, n3]
 afterEach(stopClusters)
 
 describe('a full disk', () => {
-  it('is no place for writes: the leader hands over, and where all are full writes are refused until there is room', async () => {
+  it('makes the leader transfer leadership, and writes are refused while all disks are full', async () => {
     const cluster = new LoopCluster({ reserveBytes: 1000 }, { hurry: (ms) => ms === 1000 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -28,7 +28,7 @@ describe('a full disk', () => {
       if (on === undefined) return false
       const id = propose(on, 'too much')
       const why = await waitFor('its outcome', () => on.told.refusals.get(id))
-      // While it looks for another leader it says that.
+      // The refusal is `transferring` while it looks for a successor.
       expect(['disk-full', 'transferring']).toContain(why)
       return why === 'disk-full'
     })
@@ -42,8 +42,8 @@ describe('a full disk', () => {
   })
 })
 
-describe('full disks of a majority', () => {
-  it('end writes at once, though the leader has room; the next leader answers reads, and takes writes when there is room', async () => {
+describe('full disks on a majority', () => {
+  it('block writes even if the leader has space, while the next leader serves reads and resumes writes later', async () => {
     const cluster = new LoopCluster({ reserveBytes: 1000 }, { hurry: (ms) => ms === 1000 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -67,7 +67,7 @@ describe('full disks of a majority', () => {
 })
 
 describe('a disk that is full from the start', () => {
-  it('forms a cluster, which takes no write until there is room', async () => {
+  it('allows bootstrap, but no write until there is space', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, reserveBytes: 1000 }, { hurry: (ms) => ms === 1000 })
     cluster.free.set(n1, 10)
     const node = await cluster.start(n1)

@@ -10,7 +10,7 @@ import type {
   StoredNode,
 } from '../../../src/cluster/storage/log-store.ts'
 
-/** A store whose writes wait while the gate is shut, as on a disk that stalls. */
+/** A store whose writes block while the gate is shut, as on a stalled disk. */
 export class GatedStore implements LogStore {
   readonly batches: LogBatch[] = []
   readonly #store: LogStore

@@ -6,7 +6,7 @@ import { raftLanes } from '../../../src/net/wire/limits.ts'
 
 export type HubFrame = { from: NodeId; to: NodeId; lane: string; type: number; payload: Uint8Array }
 
-/** The network of one test: sees every frame that leaves a node, brings forged ones, cuts a node off. */
+/** A test network that records every frame, injects forged ones, and isolates nodes. */
 export class Hub {
   /** Oldest first. */
   readonly sent: HubFrame[] = []
@@ -48,7 +48,7 @@ export class Hub {
     for (const other of this.#events.keys()) if (other !== node) this.#network.heal(node, other)
   }
 
-  /** Brings a frame to the node as if `from` had sent it. */
+  /** Delivers a frame as if `from` had sent it. */
   inject({ from, to, lane, type, payload }: HubFrame): void {
     this.#events.get(to)?.frame(from, lane, type, payload)
   }

@@ -15,7 +15,7 @@ afterEach(stopClusters)
 
 let reads = 0
 
-/** Reads until it is answered with an index that is applied, as a client does that may repeat itself. */
+/** Retries a read until it gets an applied index, as a client would. */
 async function read(node: TestNode): Promise<number> {
   const ask = (): number => {
     node.started.consensus.read((reads += 1))
@@ -33,7 +33,7 @@ async function read(node: TestNode): Promise<number> {
 const others = (nodes: readonly LoopNode[], node: LoopNode): LoopNode[] => nodes.filter((each) => each !== node)
 
 describe('a read', () => {
-  it('on every node sees what was written before, without growing the log', async () => {
+  it('sees earlier writes on every node, without growing the log', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -44,11 +44,11 @@ describe('a read', () => {
         expect(node.told.commands()).toContain(`w${at}`)
       }
     }
-    // The founders' configuration, the leader's noop, the ten.
+    // The initial configuration, the leader's no-op and ten writes.
     expect(leader.told.applied).toBe(12)
   })
 
-  it('is refused where no leader is known, and by a leader that no majority answers', async () => {
+  it('is refused without a leader, and by a leader without a quorum', async () => {
     const cluster = new LoopCluster()
     const first = await cluster.start(n1)
     first.started.consensus.read(1)
@@ -65,7 +65,7 @@ describe('a read', () => {
 })
 
 describe('a lease', () => {
-  it('answers reads alone, until the process of the leader stood still', async () => {
+  it("serves reads without a quorum round until the leader's process pauses", async () => {
     const cluster = new LoopCluster({ leaseReads: true, electionTimeoutMs: 1000 })
     const leader = await leaderOf(await cluster.startAll(ids))
     const ask = (): number => {
@@ -90,7 +90,7 @@ describe('a lease', () => {
 })
 
 describe('leadership', () => {
-  it('goes to the wanted node within a fraction of the election timeout', async () => {
+  it('transfers to the requested node within a fraction of the election timeout', async () => {
     const cluster = new LoopCluster({ electionTimeoutMs: 2000 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -104,7 +104,7 @@ describe('leadership', () => {
     await write(leader, 'after', nodes)
   })
 
-  it('is handed over by a leader that stops', async () => {
+  it('is transferred by a leader that stops', async () => {
     const cluster = new LoopCluster({ electionTimeoutMs: 2000 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -120,7 +120,7 @@ describe('leadership', () => {
     expect(leader.clock.pending).toBe(0)
   })
 
-  it('is not waited for in vain by a leader that stops when nobody can take it', async () => {
+  it('is not awaited for long by a stopping leader without a successor', async () => {
     const cluster = new LoopCluster({ electionTimeoutMs: 600 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -131,7 +131,7 @@ describe('leadership', () => {
     expect(leader.clock.pending).toBe(0)
   })
 
-  it('is found anew within a fraction of the election timeout when the leader’s process is killed', async () => {
+  it('is re-elected within a fraction of the election timeout when the leader is killed', async () => {
     const cluster = new LoopCluster({ electionTimeoutMs: 2000 })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -144,7 +144,7 @@ describe('leadership', () => {
     for (const { told } of rest) expect(told.lines).toContainEqual(expect.objectContaining({ event: 'peer-gone' }))
   })
 
-  it('is found anew as soon over real sockets', async () => {
+  it('is re-elected as quickly over real sockets', async () => {
     const cluster = new LoopCluster({ electionTimeoutMs: 2000 }, { makeTransport: (_, link) => socketTransport(link) })
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -158,7 +158,7 @@ describe('leadership', () => {
     expect(rest.map(({ told }) => told.last?.raft?.leader)).toEqual([successor.id, successor.id])
   })
 
-  it('stays where it is when a follower’s process is killed, or a link breaks', async () => {
+  it('is unchanged when a follower is killed or a link breaks', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -182,7 +182,7 @@ describe('leadership', () => {
 })
 
 describe('the loop', () => {
-  it('refuses what is proposed while leadership changes hands, with the reason', async () => {
+  it('refuses proposals during a leadership transfer, with the reason', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll(ids)
     const leader = await leaderOf(nodes)
@@ -196,7 +196,7 @@ describe('the loop', () => {
     expect(['transferring', undefined]).toContain(leader.told.refusals.get(id))
   })
 
-  it('has a lane of its own for snapshots, which Raft does not miss', async () => {
+  it('has a separate lane for snapshots', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll(ids)
     await leaderOf(nodes)

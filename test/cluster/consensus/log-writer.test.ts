@@ -13,8 +13,8 @@ import { batch, entry, n1, snapshotOf } from '../../fixtures/log-batches.ts'
 type Written = Omit<Persist, 'then'>
 
 /**
- * Batches as Raft makes them: each from where the one before left the log; terms rise, the commit index stays behind. What
- * is compacted was durable before them all; an installed snapshot is ahead of what is committed.
+ * Batches as Raft produces them: each continues the previous one, terms rise, and the commit index lags. Compacted
+ * entries were durable before all of them, and an installed snapshot is ahead of the commit index.
  */
 const persistsOf = fc
   .array(
@@ -60,7 +60,7 @@ async function diskAfter(batches: readonly LogBatch[]): Promise<MemoryDisk> {
   return disk
 }
 
-/** Entries that must be synced, or without any a commit hint. */
+/** A synced batch of entries, or a commit hint if there are none. */
 function persistOf(seq: number, { entries, commit }: { entries: readonly Entry[]; commit: number }): Persist {
   const hardState = { term: 1, vote: null, commit, isRecovering: false }
   const mustSync = entries.length > 0
@@ -69,7 +69,7 @@ function persistOf(seq: number, { entries, commit }: { entries: readonly Entry[]
 }
 
 describe('mergePersists', () => {
-  it('makes one batch that leaves the log as all of them in turn', async () => {
+  it('has the same effect as the batches in sequence', async () => {
     await fc.assert(
       fc.asyncProperty(persistsOf, async (persists) => {
         const inTurn = await diskAfter(persists.map((persist) => ({ ...persist, sync: persist.mustSync })))
@@ -79,7 +79,7 @@ describe('mergePersists', () => {
     )
   })
 
-  it('is synced when one of them must be', () => {
+  it('is synced if any batch must be', () => {
     const persist: Written = {
       seq: 1,
       hardState: { term: 1, vote: null, commit: 0, isRecovering: false },
@@ -94,8 +94,8 @@ describe('mergePersists', () => {
   })
 })
 
-describe('the durations of writes', () => {
-  it('count those that were synced, as a sum and as the time that 99 of 100 took no longer than', async () => {
+describe('write durations', () => {
+  it('cover only synced writes, as a sum and a p99', async () => {
     const clock = new ManualClock()
     const store = new MemoryLogStore(new MemoryDisk())
     await store.open({ nodeId: n1 })
@@ -129,7 +129,7 @@ describe('the durations of writes', () => {
 })
 
 describe('a commit hint', () => {
-  it('goes with the next batch that must be written, or when it is asked for, and not before', async () => {
+  it('is written with the next synced batch or on request, and not before', async () => {
     const store = new MemoryLogStore(new MemoryDisk())
     await store.open({ nodeId: n1 })
     const done: number[][] = []

@@ -16,19 +16,19 @@ import type { LoopNode } from './test-cluster.ts'
 
 const running = new Set<LoopNode>()
 
-/** After each test. */
+/** Call after each test. */
 export async function stopClusters(): Promise<void> {
   for (const node of running) await node.started.consensus.stop()
   running.clear()
 }
 
-/** Nodes on one hub (or what `makeTransport` makes), each on a disk of its own that outlives it. */
+/** Nodes on one hub (or on `makeTransport`), each with a disk that outlives it. */
 export class LoopCluster {
   readonly hub = new Hub()
   readonly disks = new Map<NodeId, MemoryDisk>()
   readonly files = new Map<NodeId, MemorySnapshots>()
   readonly stores = new Map<NodeId, GatedStore>()
-  /** What is free on the disk of a node; where nothing is said, no end of it. */
+  /** Free disk space per node. Unlimited by default. */
   readonly free = new Map<NodeId, number>()
   nodes: LoopNode[] = []
   readonly #options: Partial<ConsensusOptions>
@@ -82,7 +82,7 @@ export class LoopCluster {
     this.#forget(node)
   }
 
-  /** As SIGKILL does: nothing of it runs any more, and its machine says so to who asks. */
+  /** Like SIGKILL: the node stops running, and its host refuses connections. */
   kill(node: LoopNode): void {
     this.#lives.get(node)?.kill()
   }
@@ -122,17 +122,17 @@ export class LoopCluster {
 export type LoopClusterPorts = {
   readonly store?: (id: NodeId, life: Life) => LogStore | undefined
   readonly snapshots?: (id: NodeId, life: Life) => SnapshotStore | undefined
-  /** Timers that fire at once, by their length. */
+  /** Selects, by duration, the timers that fire immediately. */
   readonly hurry?: (ms: number) => boolean
   readonly makeTransport?: (id: NodeId, link: Link) => Transport
-  /** What becomes of a message on the hub; `pass` sends it on, with the same bytes or others. False: it provably did not leave. */
+  /** Intercepts messages on the hub. `pass` forwards the same or other bytes. False means certainly not sent. */
   readonly sends?: (message: Sent, pass: (payload?: Uint8Array) => boolean) => boolean
 }
 
 type Link = Parameters<ConsensusPorts['makeTransport']>[0]
 type Sent = { readonly from: NodeId; readonly to: NodeId; readonly type: number; readonly payload: Uint8Array }
 
-/** One process: when it is killed, no timer of it fires, no write of it ends and nothing of it is sent. */
+/** One process. Once it is killed, its timers never fire, its writes never finish, and it sends nothing. */
 export class Life {
   isOver = false
   transport: Transport | undefined
@@ -145,7 +145,7 @@ export class Life {
     this.killed()
   }
 
-  /** What it asks for after its end is never answered. */
+  /** Wraps a port so that its calls never complete after the kill. */
   mortal<Port extends object>(port: Port): Port {
     return new Proxy(port, {
       get: (target, name) => {
@@ -168,7 +168,7 @@ export class Life {
 
 let changes = 0
 
-/** Proposes it at the node until the newest configuration there is committed and as wanted. */
+/** Retries the change until the node's newest configuration is committed and as expected. */
 export async function change(
   node: LoopNode,
   wanted: ConfigurationChange,

@@ -28,7 +28,7 @@ function configurationsOf(node: LoopNode): unknown {
 }
 
 describe('three nodes', () => {
-  it('form, elect and apply every write in the same order, from entry 1 on', async () => {
+  it('bootstrap, elect a leader and apply all writes in the same order', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -51,7 +51,7 @@ describe('three nodes', () => {
     expect(status?.raft?.configuration.voters).toEqual([n1, n2, n3])
   })
 
-  it('say who is missing until all founders are there', async () => {
+  it('report who is missing until all initial voters are connected', async () => {
     const cluster = new LoopCluster()
     const first = await cluster.start(n1)
     await waitFor(
@@ -69,7 +69,7 @@ describe('three nodes', () => {
     expect(first.told.lines.filter(({ event }) => event === 'cluster-formed')).toHaveLength(1)
   })
 
-  it('go on when the leader ends, and give it everything again when it comes back', async () => {
+  it('continue when the leader stops, and catch it up when it returns', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     await write(await leaderOf(nodes), 'before', nodes)
@@ -85,7 +85,7 @@ describe('three nodes', () => {
     expect(back.told.entries[0]).toMatchObject({ index: 1, kind: 'configuration' })
   })
 
-  it('keep every acknowledged write when all of them stop and start', async () => {
+  it('keep every acknowledged write through a full restart', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -97,7 +97,7 @@ describe('three nodes', () => {
     for (const { told } of cluster.nodes) expect(told.commands()).toEqual([...written, 'after'])
   })
 
-  it('refuse a voter that comes back without its data, and it stops', async () => {
+  it('refuse a voter that returns without its data, which then stops', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     await leaderOf(nodes)
@@ -119,7 +119,7 @@ describe('three nodes', () => {
     ).toBeUndefined()
   })
 
-  it('refuse a node that is not one of them, and it goes on waiting', async () => {
+  it('refuse a non-member, which keeps waiting', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     await leaderOf(nodes)
@@ -131,7 +131,7 @@ describe('three nodes', () => {
     expect(stranger.told.last?.waitingFor).toMatch(/^1 of 3 nodes are connected: n4/)
   })
 
-  it('drop and count what does not decode, and log it once a second', async () => {
+  it('drop and count undecodable frames, and log them once a second', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -145,7 +145,7 @@ describe('three nodes', () => {
     expect(leader.told.failures).toEqual([])
   })
 
-  it('depose no leader for a link that breaks and heals', async () => {
+  it('keep their leader when a link breaks and heals', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -163,7 +163,7 @@ describe('three nodes', () => {
 })
 
 describe('the disk', () => {
-  it('takes what gathers during a write in one batch: group commit', async () => {
+  it('group-commits the entries that arrive during a write', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
@@ -188,7 +188,7 @@ describe('the disk', () => {
     expect(written.map(({ sync }) => sync)).toEqual([true, true])
   })
 
-  it('does not delay heartbeats, nor what commits without it; and nothing is acknowledged before it is durable', async () => {
+  it('delays neither heartbeats nor other quorums when stalled, and nothing is acknowledged before it is durable', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -208,7 +208,7 @@ describe('the disk', () => {
     expect(cluster.framesOf(slow, 'append-accepted')).toBeGreaterThan(acknowledged)
   })
 
-  it('ends the node when a write fails: it says so once, sends nothing more, and the others go on', async () => {
+  it('stops the node on a failed write, which reports it once and goes silent while the others continue', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -230,7 +230,7 @@ describe('the disk', () => {
     expect(leader.clock.pending).toBe(0)
   })
 
-  it('ends the node when what it holds breaks an invariant', async () => {
+  it('stops the node on an invariant violation', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
@@ -241,7 +241,7 @@ describe('the disk', () => {
     expect((failure.cause as Error).message).toContain('is made once')
   })
 
-  it('stops the start with its own error', async () => {
+  it('fails startup with its own error', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await expect(cluster.start(n1)).rejects.toMatchObject({ code: 'locked' })
@@ -251,7 +251,7 @@ describe('the disk', () => {
 })
 
 describe('one node', () => {
-  it('forms alone with a bootstrapExpect of 1 and has its writes after a restart', async () => {
+  it('bootstraps alone with a bootstrapExpect of 1 and keeps its writes after a restart', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
@@ -271,14 +271,14 @@ describe('one node', () => {
     expect(counters.persistBatches).toBeGreaterThanOrEqual(2)
   })
 
-  it('never forms without bootstrapExpect', async () => {
+  it('never bootstraps without bootstrapExpect', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: null })
     await waitFor('a status', () => node.told.last?.waitingFor?.includes('bootstrapExpect is not set'))
     expect(cluster.disks.get(n1)?.promise).toBeNull()
   })
 
-  it('leaves no timer and tells nothing more after stop', async () => {
+  it('leaves no timer and emits nothing after stop', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
@@ -306,7 +306,7 @@ describe('one node', () => {
     expect(disk.held).toBe(false)
   })
 
-  it('dials a peer where it is now, and no longer where it was', async () => {
+  it("dials a peer's new address instead of its old one", async () => {
     const { consensus, dialled } = await startDialling()
     consensus.learnPeer(n2, 'a:1')
     consensus.learnPeer(n2, 'a:1')
@@ -317,7 +317,7 @@ describe('one node', () => {
     expect(dialled).toEqual(['dial a:1', 'dial a:2', 'undial a:1'])
   })
 
-  it('dials no more than the limit: who is away gives way to whom it learns of', async () => {
+  it('evicts a disconnected peer at the dial limit', async () => {
     const { consensus, dialled } = await startDialling()
     for (let at = 0; at <= learnedPeersMax; at += 1) consensus.learnPeer(`m${at}` as NodeId, `m:${at}`)
     expect(dialled.slice(-2)).toEqual(['undial m:0', `dial m:${learnedPeersMax}`])
@@ -345,7 +345,7 @@ async function startDialling(): Promise<{ consensus: LoopNode['started']['consen
 }
 
 describe('three nodes on LevelDB', () => {
-  it('form, write, and have everything after a restart', async () => {
+  it('bootstrap, write, and keep everything after a restart', async () => {
     const folder = await mkdtemp(path.join(tmpdir(), 'quorate-loop-'))
     undo.push(() => rm(folder, { recursive: true }))
     const ids = [n1, n2, n3].filter((id) => isNodeId(id))

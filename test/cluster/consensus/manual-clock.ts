@@ -1,6 +1,6 @@
 import type { Clock } from '../../../src/std/clock.ts'
 
-/** Time that passes only when a test says so. */
+/** A clock that only the test advances. */
 export class ManualClock implements Clock {
   #nowMs = 0
   #timers: { atMs: number; fire: () => void }[] = []
@@ -27,7 +27,7 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** Fires what falls due on the way, in order, each at its time. */
+  /** Fires the timers that fall due, in order and each at its own time. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms
     for (;;) {
@@ -40,7 +40,7 @@ export class ManualClock implements Clock {
     this.#nowMs = untilMs
   }
 
-  /** As when the process was stopped: time has passed and nothing has run. */
+  /** Simulates a process pause: time passes, and no timer fires. */
   pause(ms: number): void {
     this.#nowMs += ms
   }

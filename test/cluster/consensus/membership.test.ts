@@ -18,7 +18,7 @@ const joins = { bootstrapExpect: null }
 const votersOf = (node: LoopNode): readonly NodeId[] | undefined => node.told.last?.raft?.configuration.voters
 
 describe('a node without bootstrapExpect', () => {
-  it('is refused until the cluster lists it, says what to do, and then gets everything', async () => {
+  it('is refused with instructions until the cluster lists it, and then catches up', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -41,7 +41,7 @@ describe('a node without bootstrapExpect', () => {
     expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
   })
 
-  it('goes on joining after a restart in the middle, and as a member after one later', async () => {
+  it('resumes joining after a restart midway, and restarts as a member later', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -61,7 +61,7 @@ describe('a node without bootstrapExpect', () => {
     expect(third.told.commands()).toEqual(leader.told.commands())
   })
 
-  it('keeps to the cluster that it joined', async () => {
+  it('stays bound to the cluster that it joined', async () => {
     const [one, other] = [new LoopCluster({ bootstrapExpect: 1 }), new LoopCluster({ bootstrapExpect: 1 })]
     const first = await one.start(n1)
     await leaderOf([first])
@@ -80,7 +80,7 @@ describe('a node without bootstrapExpect', () => {
     expect(line.fields).toMatchObject({ code: 'wrong-cluster' })
   })
 
-  it('is not taken for a founder by those that form a cluster', async () => {
+  it('is not counted as an initial voter', async () => {
     const cluster = new LoopCluster()
     await cluster.start(n1, joins)
     const founders = [await cluster.start(n2), await cluster.start(n3), await cluster.start(n4)]
@@ -91,7 +91,7 @@ describe('a node without bootstrapExpect', () => {
 })
 
 describe('the members of a cluster', () => {
-  it('change one by one: a learner joins, is promoted, and a voter is removed and told so', async () => {
+  it('change one at a time: a learner joins and is promoted, and a voter is removed and told so', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -120,17 +120,17 @@ describe('the members of a cluster', () => {
     )
     await waitFor('its links to end', () => leader.told.last?.connected.length === 2)
     expect(leader.told.last?.raft).toMatchObject({ role: 'leader' })
-    // It is one of a majority now: the leader and the new one alone.
+    // The new voter now counts: it and the leader form a majority.
     const [third] = rest.filter((node) => node !== leader && node !== joiner)
     if (third === undefined) throw new Error('there are three')
     await cluster.stop(third)
     await write(leader, 'by two', [leader, joiner])
     expect(rest.flatMap(({ told }) => told.failures)).toEqual([])
-    // Once a second one has denied it, it knows.
+    // It stops once a second voter has denied it.
     expect(removed.told.failures.filter(({ code }) => code !== 'removed')).toEqual([])
   })
 
-  it('promote a learner by themselves when it has caught up', async () => {
+  it('promote a learner automatically once it has caught up', async () => {
     const cluster = new LoopCluster({ snapshotEntries: 20 })
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -142,12 +142,12 @@ describe('the members of a cluster', () => {
     await write(leader, 'after', cluster.nodes)
     expect(joiner.told.restores.length).toBeGreaterThan(0)
     expect(joiner.told.commands()).toEqual(leader.told.commands())
-    // It came with nothing, so it has lost nothing.
+    // It joined empty, so it has lost nothing.
     expect(joiner.told.lines.filter(({ level }) => level === 'error')).toEqual([])
     expect(joiner.told.last?.quarantine).toBe(null)
   })
 
-  it('promote a learner that is some ms away while writes go on', async () => {
+  it('promote a learner with some network latency during continuous writes', async () => {
     const cluster = new LoopCluster(
       {},
       {
@@ -172,7 +172,7 @@ describe('the members of a cluster', () => {
     expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
   })
 
-  it('hear a leader that one of them does not know yet, because it lagged', async () => {
+  it('accept a leader that a lagging member does not know yet', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -190,7 +190,7 @@ describe('the members of a cluster', () => {
       return present === joiner
     })
     for (const node of rest.filter((each) => each !== joiner)) await cluster.stop(node)
-    // Two of four: they need a third that knows them both.
+    // Two of four need a third voter that knows them both.
     const back = await cluster.start(lagging.id)
     const [third] = rest.filter((each) => each !== joiner)
     if (third === undefined) throw new Error('there are two')
@@ -200,7 +200,7 @@ describe('the members of a cluster', () => {
     await waitFor('all four', () => votersOf(back)?.join() === 'n1,n2,n3,n4')
   })
 
-  it('are answered by a leader that they do not know yet', async () => {
+  it('get responses from a leader that they do not know yet', async () => {
     let lagging: NodeId | null = null
     const cluster = new LoopCluster(
       {},
@@ -225,7 +225,7 @@ describe('the members of a cluster', () => {
     await waitFor('the answer', () => told.reads.has(1))
   })
 
-  it('do not let a voter in that comes back without its data, though it once joined', async () => {
+  it('refuse a joined voter that returns without its data', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
@@ -288,7 +288,7 @@ describe('admission', () => {
       { configuration: null, joined: 'c2' as ClusterId },
       'wrong-cluster',
     ],
-  ] as const)('meets %s', (_, hello, given, answer) => {
+  ] as const)('handles %s', (_, hello, given, answer) => {
     expect(admit(hello, given)).toBe(answer)
   })
 })

@@ -9,7 +9,7 @@ import { ManualClock } from './manual-clock.ts'
 const lanes = Object.keys(raftLanes)
 const peer = helloOf('b')
 
-it('a peer is reached by any of its lanes, so that one that is missing for a moment tells of no death', () => {
+it('a peer counts as reached on any lane, so that one briefly missing lane does not suggest death', () => {
   const links = openLinks()
   const seen = (): unknown[] => [links.reached(), links.connected()]
   expect(seen()).toEqual([[], []])

@@ -21,8 +21,8 @@ function report({ isRecovering = false, last = null as Quarantine | null } = {})
 
 const quarantine: Quarantine = { why: 'entry 5 is damaged', lostUpTo: 9, verified: null }
 
-describe('the report of a quarantine', () => {
-  it('is said at the start and at the end, once each, with what the store found by then', () => {
+describe('QuarantineReport', () => {
+  it('logs the start and the end once each, with the latest verification result', () => {
     const { made, lines, store, raft } = report({ isRecovering: true, last: quarantine })
     made.start()
     for (let again = 0; again < 2; again += 1) raft({ isRecovering: true })
@@ -33,7 +33,7 @@ describe('the report of a quarantine', () => {
     expect(lines).toEqual(['error quarantined', 'info quarantine-ended'])
   })
 
-  it('names the way out where the others are no majority, so that nothing ends it by itself', () => {
+  it('names the remedy when the other voters are no majority', () => {
     for (const voters of [[n1], [n1, n2]]) {
       const { made, lines, raft } = report({ isRecovering: true, last: quarantine })
       made.start()
@@ -46,7 +46,7 @@ describe('the report of a quarantine', () => {
     }
   })
 
-  it('says nothing of a node that joins, nor of a quarantine that was over before', () => {
+  it('logs nothing for a joining node or an earlier quarantine', () => {
     const joining = report({ isRecovering: true })
     joining.made.start()
     joining.raft({})
@@ -57,7 +57,7 @@ describe('the report of a quarantine', () => {
     expect(well.made.status).toMatchObject({ isOver: true })
   })
 
-  it('tells loudly of a loss that Raft found', () => {
+  it('logs an error for a loss that Raft detected', () => {
     const { made, lines, raft } = report()
     raft({})
     expect(made.status).toBeNull()
@@ -73,7 +73,7 @@ describe('the report of a quarantine', () => {
     expect(lines).toEqual(['error entries-lost', 'info quarantine-ended'])
   })
 
-  it('names a voter that says so of itself, where this node leads', () => {
+  it('names a recovering voter when this node leads', () => {
     const { lines, raft } = report()
     const progress = (isRecovering: boolean): MemberProgress[] => [
       { node: n1, match: 0, state: 'probe', isActive: true, isRecovering, isDiskFull: false },

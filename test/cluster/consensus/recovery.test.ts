@@ -10,7 +10,7 @@ import { entry, n1, n2, snapshotOf } from '../../fixtures/log-batches.ts'
 
 const c1 = 'c1' as ClusterId
 
-/** Of term 2, unless it says otherwise. */
+/** The term defaults to 2. */
 function entriesOf(first: number, last: number, term = 2): Entry[] {
   return Array.from({ length: last - first + 1 }, (_, at) => entry(first + at, term))
 }
@@ -19,7 +19,7 @@ function hard(term: number, commit: number, change: Partial<HardState> = {}): Ha
   return { term, vote: null, commit, isRecovering: false, ...change }
 }
 
-/** A log of entries 6 to 12 behind a snapshot of entry 8. */
+/** A log of entries 6 to 12, with a snapshot at entry 8. */
 function node(change: Partial<StoredNode> = {}): StoredNode {
   return {
     nodeId: n1,
@@ -35,7 +35,7 @@ function node(change: Partial<StoredNode> = {}): StoredNode {
   }
 }
 
-/** The same with damage: the sound beginning of what there was. */
+/** The same node with a corrupt log, of which an intact prefix remains. */
 function damaged(change: Partial<StoredNode> = {}): StoredNode {
   return node({ damage: { why: 'entry 10 is damaged', condemned: false }, ...change })
 }
@@ -48,7 +48,7 @@ const nothing: FoundSnapshots = { newest: null, damaged: [], hasNamed: false }
 const lost: FoundSnapshots = { newest: null, damaged: ['8.snapshot: its checksum does not match'], hasNamed: false }
 const blank = { snapshot: null, entries: [], hardState: hard(0, 0), promise: null }
 
-/** `start: snapshot, entries, commit`, and the term where that is not 2; `!` where it is recovering. */
+/** Formats as `start: snapshot, entries, commit`, plus the term if it is not 2 and `!` if recovering. */
 function told(recovery: Recovery): string {
   const { snapshot, entries, hardState } = recovery.kind === 'start' ? recovery.recovered : recovery.begin
   const [first, last] = [entries[0]?.index, entries.at(-1)?.index]
@@ -157,7 +157,7 @@ describe('a node starts from', () => {
   })
 })
 
-describe('a node goes into quarantine with', () => {
+describe('a node enters quarantine with', () => {
   it.each<[string, StoredNode, FoundSnapshots, string]>([
     [
       'nothing, when the snapshot is lost on which its log stands',
@@ -281,7 +281,7 @@ describe('a node goes into quarantine with', () => {
     expect(decideRecovery(damaged({ hardState }), found())).toMatchObject({ begin: { hardState: { vote } } })
   })
 
-  it('a sentence about the damage', () => {
+  it('a description of the corruption', () => {
     expect(decideRecovery(damaged(), found())).toMatchObject({ begin: { why: 'entry 10 is damaged' } })
     expect(decideRecovery(node(), lost)).toMatchObject({
       begin: {
@@ -294,8 +294,8 @@ describe('a node goes into quarantine with', () => {
   })
 })
 
-describe('a snapshot that the log names', () => {
-  it('is not lost because it can not be read now: that is an error', async () => {
+describe('the snapshot that the log refers to', () => {
+  it('causes an error, not a quarantine, when it is temporarily unreadable', async () => {
     const error = new Error('EMFILE: too many open files')
     const snapshots = new MemorySnapshotStore()
     snapshots.readChunk = () => Promise.reject(error)
@@ -303,7 +303,7 @@ describe('a snapshot that the log names', () => {
     await expect(inspectStores(node(), snapshots)).rejects.toBe(error)
   })
 
-  it('is lost when it is not there, and there when it is the newest or beside that', async () => {
+  it('is lost if absent, and found whether or not it is the newest', async () => {
     const snapshots = new MemorySnapshotStore()
     expect(told((await inspectStores(node(), snapshots)).recovery)).toMatch(/^quarantine/)
     for (const index of [8, 20]) {

@@ -14,18 +14,18 @@ const settle = async (): Promise<void> => {
   for (let turn = 0; turn < 20; turn += 1) await new Promise((resume) => setImmediate(resume))
 }
 
-/** A log of entries 3 to 9 in memory, on a disk that answers as the test says. */
+/** An in-memory log of entries 3 to 9, on a test-controlled disk. */
 class Rig {
   readonly clock = new ManualClock()
   readonly counters = newCounters()
   readonly lines: string[] = []
   readonly failures: unknown[] = []
-  /** What scrubs answer, oldest first; then all is clean, in slices of 10 bytes of which each is a round. */
+  /** The scrub reports to return, in order. After these, every call is a clean round of 10 bytes. */
   reports: Partial<ScrubReport>[] = []
   scrubs = 0
   readonly rewritten: number[][] = []
   current: SnapshotMeta | null = snapshotOf(4, 1)
-  /** What `verify` says. */
+  /** The result of `verify`. */
   verdict: (pause: () => Promise<void>) => Promise<string | null> = () => Promise.resolve(null)
   readonly replaced: number[] = []
   #unstall: () => void = () => undefined
@@ -78,7 +78,7 @@ class Rig {
     await settle()
   }
 
-  /** Writes that do not end until `unstall`. */
+  /** Queues writes that block until `unstall`. */
   stall(...persists: Persist[]): void {
     for (const persist of persists) this.writer.write(persist)
   }
@@ -101,7 +101,7 @@ const persist: Persist = { ...batch({ term: 1 }), seq: 1, mustSync: true, then: 
 const minute = 60_000
 
 describe('a scrub', () => {
-  it('begins after a minute and reads everything in about 100', async () => {
+  it('starts after a minute and finishes a round in about 100 minutes', async () => {
     const rig = new Rig()
     rig.reports = Array.from({ length: 4 }, (_, at) => ({ bytes: 25, isRoundDone: at === 3 }))
     await rig.after(minute - 1)
@@ -110,7 +110,7 @@ describe('a scrub', () => {
     expect(rig.scrubs).toBe(1)
     for (let at = 0; at < 10; at += 1) await rig.after(scrubRoundMs)
     expect(rig.counters).toMatchObject({ damageFound: 0, scrubbedBytes: 100 + (rig.scrubs - 4) * 10 })
-    // From the second round on its length is known: four slices of a quarter.
+    // From the second round on, the size is known: four slices of a quarter each.
     const second = new Rig()
     second.reports = Array.from({ length: 12 }, (_, at) => ({ bytes: 25, isRoundDone: at % 4 === 3 }))
     for (let at = 0; second.counters.scrubRounds < 1; at += 1) await second.after(minute)
@@ -119,14 +119,14 @@ describe('a scrub', () => {
     expect(second.clock.now() - startMs).toBe(scrubRoundMs)
   })
 
-  it('takes no longer for the first round, of which it does not know the length', async () => {
+  it('finishes the first round in time, although its size is unknown', async () => {
     const rig = new Rig()
     rig.reports = Array.from({ length: 200 }, (_, at) => ({ bytes: 2 ** 20, isRoundDone: at === 199 }))
     while (rig.counters.scrubRounds < 1) await rig.after(10_000)
     expect(rig.clock.now()).toBeLessThan(scrubRoundMs)
   })
 
-  it('lets writes that wait go first', async () => {
+  it('yields to queued writes', async () => {
     const rig = new Rig()
     rig.stall(persist)
     await rig.after(minute)
@@ -141,7 +141,7 @@ describe('a scrub', () => {
     expect(busy.scrubs).toBe(1)
   })
 
-  it('has damaged entries written again, and rests only when a whole round was clean after that', async () => {
+  it('rewrites corrupt entries, and slows down only after a clean round', async () => {
     const rig = new Rig()
     rig.reports = [
       { ...damage({ first: 5, last: 6 }), isRoundDone: false },
@@ -157,14 +157,14 @@ describe('a scrub', () => {
     expect(rig.scrubs).toBe(3)
   })
 
-  it('has the records that are no entries written again', async () => {
+  it('rewrites the non-entry records', async () => {
     const rig = new Rig()
     rig.reports = [damage({ first: 1, last: 0 })]
     await rig.after(minute)
     expect([rig.rewritten, rig.counters.damageMended]).toEqual([[[]], 1])
   })
 
-  it('counts what the store has mended by itself', async () => {
+  it('counts repairs that the store made itself', async () => {
     const rig = new Rig()
     rig.reports = [damage('done')]
     await rig.after(minute)
@@ -179,7 +179,7 @@ describe('a scrub', () => {
       'records that are damaged again and again',
       times(11, damage({ first: 1, last: 0 }), damage({ first: 4, last: 3 })),
     ],
-  ])('ends the node for %s', async (_, reports) => {
+  ])('stops the node for %s', async (_, reports) => {
     const rig = new Rig()
     rig.reports = [...reports]
     await rig.after(minute)
@@ -192,7 +192,7 @@ describe('a scrub', () => {
     expect(rig.scrubs).toBe(scrubs)
   })
 
-  it('mends again what is damaged again after a clean round', async () => {
+  it('repairs corruption that recurs after a clean round', async () => {
     const rig = new Rig()
     const again = damage({ first: 5, last: 5 })
     rig.reports = [again, {}, again]
@@ -202,7 +202,7 @@ describe('a scrub', () => {
     expect([rig.rewritten, rig.failures]).toEqual([[[5], [5]], []])
   })
 
-  it('looks again where the log has changed meanwhile', async () => {
+  it('rechecks a range that changed meanwhile', async () => {
     const rig = new Rig()
     rig.reports = [damage({ first: 5, last: 6 })]
     rig.stall(persist)
@@ -217,7 +217,7 @@ describe('a scrub', () => {
     expect([rig.rewritten, rig.failures]).toEqual([[[5]], []])
   })
 
-  it('writes a long range in pieces, so that others can be between', async () => {
+  it('rewrites a long range in pieces, so that other writes can interleave', async () => {
     const rig = new Rig(600)
     rig.reports = [damage({ first: 3, last: 600 })]
     await rig.after(minute)
@@ -228,14 +228,14 @@ describe('a scrub', () => {
     ])
   })
 
-  it('has a new snapshot made in the place of a damaged one', async () => {
+  it('replaces a corrupt snapshot', async () => {
     const rig = new Rig()
     rig.verdict = () => Promise.resolve('4.snapshot: its checksum does not match')
     await rig.after(minute)
     expect([rig.replaced, rig.counters.damageFound, rig.failures]).toEqual([[4], 1, []])
   })
 
-  it('reads a snapshot that could not be sent at once, and once', async () => {
+  it('verifies a snapshot that failed to send, immediately and only once', async () => {
     const rig = new Rig()
     await rig.after(minute)
     let reads = 0
@@ -253,7 +253,7 @@ describe('a scrub', () => {
     expect([reads, rig.replaced]).toEqual([2, [4]])
   })
 
-  it('takes no notice of a snapshot that was replaced while it was read', async () => {
+  it('ignores a snapshot that was replaced during the read', async () => {
     for (const verdict of [() => Promise.resolve('x'), () => Promise.reject(new Error('ENOENT'))]) {
       const rig = new Rig()
       rig.verdict = async () => {
@@ -265,7 +265,7 @@ describe('a scrub', () => {
     }
   })
 
-  it('reads a snapshot piece by piece, rests between two, and lets writes that wait go first', async () => {
+  it('reads a snapshot in pieces with pauses, and yields to queued writes', async () => {
     const rig = new Rig()
     let pieces = 1
     rig.verdict = async (pause) => {
@@ -289,7 +289,7 @@ describe('a scrub', () => {
     expect([pieces, rig.counters.scrubRounds]).toEqual([4, 1])
   })
 
-  it('reads no further piece of a snapshot when it ends', async () => {
+  it('stops reading a snapshot when it ends', async () => {
     const rig = new Rig()
     let outcome: unknown
     rig.verdict = (pause) =>
@@ -305,14 +305,14 @@ describe('a scrub', () => {
     expect([outcome, rig.clock.timers, rig.failures]).toEqual([expect.any(Error), 0, []])
   })
 
-  it('ends the node when the disk does not let it read', async () => {
+  it('stops the node on a read error', async () => {
     const rig = new Rig()
     rig.verdict = () => Promise.reject(new OperatingError('storage-failed', 'read the snapshot'))
     await rig.after(minute)
     expect(rig.failures).toEqual([expect.objectContaining({ code: 'storage-failed' })])
   })
 
-  it('leaves no timer when it ends, and waits for what it reads', async () => {
+  it('leaves no timer when it ends, and waits for its current read', async () => {
     const rig = new Rig()
     let read: (verdict: string | null) => void = () => undefined
     rig.verdict = () => new Promise((resolve) => (read = resolve))

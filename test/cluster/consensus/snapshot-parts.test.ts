@@ -17,7 +17,7 @@ const n3 = 'n3' as NodeId
 const electionTicks = 10
 type Of<Kind extends SnapshotMessage['kind']> = SnapshotMessage & { kind: Kind }
 
-/** A sender with a snapshot of so many bytes, whose peers are played by the test. */
+/** A sender with a snapshot of the given size. The test plays its peers. */
 async function sender(bytes: number) {
   const clock = new ManualClock()
   const store = new MemorySnapshotStore()
@@ -40,7 +40,7 @@ async function sender(bytes: number) {
   })
   const saidTo = <Kind extends SnapshotMessage['kind']>(to: NodeId, kind: Kind): Of<Kind>[] =>
     said.flatMap((each) => (each.to === to && each.message.kind === kind ? [each.message as Of<Kind>] : []))
-  /** The newest offer to the peer, once there are so many. */
+  /** Waits for this many offers to the peer, and returns the last. */
   const offer = (to: NodeId, count = 1): Promise<Of<'snapshot-offer'>> =>
     waitFor(`offer ${count}`, () => {
       const offers = saidTo(to, 'snapshot-offer')
@@ -71,8 +71,8 @@ async function sender(bytes: number) {
   }
 }
 
-describe('a snapshot on its way to a peer', () => {
-  it('is offered with its size, and sent by the chunk from where the peer asks', async () => {
+describe('an outgoing snapshot', () => {
+  it('is offered with its size, and sent in chunks from the requested offset', async () => {
     const { sending, snapshot, offer, resume, chunks, saidTo, store, lines, clock, counters } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     const { transfer, term, size, snapshot: offered } = await offer(n2)
@@ -92,7 +92,7 @@ describe('a snapshot on its way to a peer', () => {
     expect(saidTo(n3, 'snapshot-offer')).toEqual([])
   })
 
-  it('keeps to a rate, all peers together', async () => {
+  it('shares one rate limit across all peers', async () => {
     const { sending, snapshot, offer, resume, chunks, clock, saidTo } = await sender(4 * snapshotChunkBytes)
     sending.send(n2, 5, snapshot)
     sending.send(n3, 5, snapshot)
@@ -108,7 +108,7 @@ describe('a snapshot on its way to a peer', () => {
     await chunks(n3, 1)
   })
 
-  it('is offered again when nothing is heard, and when a lane opens; answers to earlier offers count no more', async () => {
+  it('is offered again after silence or when a lane opens, and responses to earlier offers are ignored', async () => {
     const { sending, snapshot, offer, resume, chunks, ticks, saidTo } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     const first = await offer(n2)
@@ -125,7 +125,7 @@ describe('a snapshot on its way to a peer', () => {
     expect((await chunks(n2, 1))[0]?.offset).toBe(snapshotChunkBytes)
   })
 
-  it('has failed when it does not move for ten election timeouts; Raft hears of it an election timeout later', async () => {
+  it('fails after stalling for ten election timeouts, and Raft is told one timeout later', async () => {
     const { sending, snapshot, offer, ticks, failed, lines } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     await offer(n2)
@@ -138,7 +138,7 @@ describe('a snapshot on its way to a peer', () => {
     expect(sending.snapshots).toEqual([])
   })
 
-  it('has failed when it was delivered and Raft never hears that it is installed', async () => {
+  it('fails if it was delivered but never acknowledged as installed', async () => {
     const { sending, snapshot, offer, ticks, failed } = await sender(100)
     sending.send(n2, 5, snapshot)
     const { transfer } = await offer(n2)
@@ -147,7 +147,7 @@ describe('a snapshot on its way to a peer', () => {
     expect(failed).toEqual([n2])
   })
 
-  it('has failed when the peer refuses it, or the disk does', async () => {
+  it('fails when the peer refuses it or it cannot be read', async () => {
     const { sending, snapshot, offer, ticks, failed, store } = await sender(100)
     sending.send(n2, 5, snapshot)
     const { transfer } = await offer(n2)
@@ -159,7 +159,7 @@ describe('a snapshot on its way to a peer', () => {
     expect(failed).toEqual([n2, n3])
   })
 
-  it('is over when Raft says so, and leaves no timer', async () => {
+  it('ends when Raft no longer needs it, and leaves no timer', async () => {
     const { sending, snapshot, offer, resume, ticks, failed, clock, raftSays } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     resume(n2, (await offer(n2)).transfer, 0)
@@ -174,7 +174,7 @@ describe('a snapshot on its way to a peer', () => {
   })
 })
 
-describe('a snapshot on its way to this node', () => {
+describe('an incoming snapshot', () => {
   async function receiver(options: { term?: number; commit?: number; roomBytes?: number } = {}) {
     const source = new MemorySnapshotStore()
     const snapshot = snapshotOf(10, 2)
@@ -214,7 +214,7 @@ describe('a snapshot on its way to this node', () => {
     return { receiving, offer, chunk, answers, said, received, size, store, snapshot, counters }
   }
 
-  it('is asked for by the chunk, and told when whole', async () => {
+  it('is requested in chunks, and reported once complete', async () => {
     const { receiving, offer, chunk, answers, received, size, store, snapshot, counters } = await receiver()
     receiving.offered(n2, offer(1))
     expect(await answers(1)).toEqual([{ kind: 'snapshot-resume', transfer: 1, offset: 0 }])
@@ -230,7 +230,7 @@ describe('a snapshot on its way to this node', () => {
     expect((await answers(4))[3]).toEqual({ kind: 'snapshot-end', transfer: 2 })
   })
 
-  it('goes on where it was after a new offer, and takes no chunk that it did not ask for', async () => {
+  it('resumes after a new offer, and ignores unrequested chunks', async () => {
     const { receiving, offer, chunk, answers, said } = await receiver()
     receiving.offered(n2, offer(1))
     await answers(1)
@@ -244,7 +244,7 @@ describe('a snapshot on its way to this node', () => {
     expect(said.filter(({ kind }) => kind !== 'snapshot-resume')).toEqual([])
   })
 
-  it('is answered when the disk is done, if it is offered while that writes', async () => {
+  it('is answered after the current write if it is offered during one', async () => {
     const { receiving, offer, chunk, answers } = await receiver()
     receiving.offered(n2, offer(1))
     await answers(1)
@@ -258,13 +258,13 @@ describe('a snapshot on its way to this node', () => {
     await receiving.end()
   })
 
-  it('of a term that is over is refused', async () => {
+  it('is refused if its term is over', async () => {
     const { receiving, offer, answers } = await receiver({ term: 6 })
     receiving.offered(n2, offer(1))
     expect(await answers(1)).toEqual([{ kind: 'snapshot-refuse', transfer: 1, why: 'term 5 is over' }])
   })
 
-  it('goes on when there is room for the rest of it', async () => {
+  it('resumes if there is room for the remainder', async () => {
     const room = { roomBytes: 6000 }
     const { receiving, offer, chunk, answers } = await receiver(room)
     receiving.offered(n2, offer(1))
@@ -283,7 +283,7 @@ describe('a snapshot on its way to this node', () => {
     expect(await answers(1)).toEqual([{ kind: 'snapshot-refuse', transfer: 1, why }])
   })
 
-  it('is not needed when all of it is committed here', async () => {
+  it('is skipped if everything that it covers is already committed', async () => {
     const { receiving, offer, answers, received } = await receiver({ commit: 10 })
     receiving.offered(n2, offer(1))
     expect(await answers(1)).toEqual([{ kind: 'snapshot-end', transfer: 1 }])
@@ -291,7 +291,7 @@ describe('a snapshot on its way to this node', () => {
   })
 })
 
-describe('what the state machine hears', () => {
+describe('StateFeed', () => {
   function feed() {
     const reads: { snapshot: SnapshotMeta; done: ReturnType<typeof deferred<Uint8Array>> }[] = []
     const store = new MemorySnapshotStore()
@@ -317,7 +317,7 @@ describe('what the state machine hears', () => {
     return { made, heard, read, reads }
   }
 
-  it('is a snapshot first, then the entries that came while it was read, then those after', async () => {
+  it('delivers a snapshot, then the entries that arrived while it was read, then later ones', async () => {
     const { made, heard, read } = feed()
     made.apply([entry(1, 1)])
     made.restore(snapshotOf(5, 1))
@@ -329,7 +329,7 @@ describe('what the state machine hears', () => {
     expect(heard).toEqual(['1', 'restore 5', '6,7,8', 'restored', '9'])
   })
 
-  it('is only the newest of two snapshots in a row, and what is behind that', async () => {
+  it('delivers only the newer of two snapshots, and the entries after it', async () => {
     const { made, heard, read } = feed()
     made.restore(snapshotOf(5, 1))
     made.apply([entry(6, 1)])
@@ -341,7 +341,7 @@ describe('what the state machine hears', () => {
     expect(heard).toEqual(['restore 9', '10', 'restored'])
   })
 
-  it('is no failure when a snapshot is gone that a newer one has superseded', async () => {
+  it('does not fail when a superseded snapshot has been deleted', async () => {
     const { made, heard, read, reads } = feed()
     made.restore(snapshotOf(5, 1))
     made.restore(snapshotOf(9, 1))
@@ -353,7 +353,7 @@ describe('what the state machine hears', () => {
     expect(made.isRestoring).toBe(false)
   })
 
-  it('is nothing any more after the end', async () => {
+  it('delivers nothing after it ends', async () => {
     const { made, heard, read } = feed()
     made.restore(snapshotOf(5, 1))
     const ended = made.end()
@@ -363,7 +363,7 @@ describe('what the state machine hears', () => {
     expect(heard).toEqual([])
   })
 
-  it('is a failure when the snapshot can not be read', async () => {
+  it('fails when the snapshot cannot be read', async () => {
     const { made, heard, reads } = feed()
     made.restore(snapshotOf(5, 1))
     reads[0]?.done.reject(new Error('EIO'))

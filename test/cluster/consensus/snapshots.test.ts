@@ -33,7 +33,7 @@ async function folder(): Promise<string> {
   return made
 }
 
-/** Writes so many commands, many at a time, and waits for all of them. */
+/** Writes commands concurrently, and waits for all of them. */
 async function writeMany(
   node: LoopNode,
   count: number,
@@ -58,8 +58,8 @@ const raftOf = (node: LoopNode): NonNullable<NonNullable<LoopNode['told']['last'
   return raft
 }
 
-describe('a snapshot of a node’s own', () => {
-  it('is asked for when enough was committed, and again only after it came', async () => {
+describe('a local snapshot', () => {
+  it('is requested after enough entries, and not again until it arrives', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
     node.told.takesSnapshots = false
@@ -79,7 +79,7 @@ describe('a snapshot of a node’s own', () => {
     expect(node.told.wanted).toBe(2)
   })
 
-  it('is asked for when enough bytes were committed', async () => {
+  it('is requested after enough bytes', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, logBytesMax: 1024 * 1024 })
     const node = await cluster.start(n1)
     await leaderOf([node])
@@ -89,7 +89,7 @@ describe('a snapshot of a node’s own', () => {
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex > 0)
   })
 
-  it('makes room for more bytes than the log may hold', async () => {
+  it('lets the node write more bytes than the log can hold', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, logBytesMax: 1024 * 1024 })
     const node = await cluster.start(n1)
     await leaderOf([node])
@@ -97,7 +97,7 @@ describe('a snapshot of a node’s own', () => {
     expect(raftOf(node).logBytes).toBeLessThan(1024 * 1024)
   })
 
-  it('that is larger than any may be is not kept, and asked for again when as much was committed once more', async () => {
+  it('is dropped if it is too large, and requested again after another interval', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
     node.told.takesSnapshots = false
@@ -112,7 +112,7 @@ describe('a snapshot of a node’s own', () => {
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex > 0)
   })
 
-  it('for which there was no room is asked for again when there is', async () => {
+  it('is requested again when the disk has room for it', async () => {
     const cluster = new LoopCluster(
       { bootstrapExpect: 1, logBytesMax: 1024 * 1024, reserveBytes: 1000 },
       { hurry: (ms) => ms === 1000 },
@@ -123,7 +123,7 @@ describe('a snapshot of a node’s own', () => {
       cluster.free.set(n1, freeBytes)
       await waitFor('it to know', () => node.told.last?.counters.diskFreeBytes === freeBytes)
     }
-    // Above the reserve, so that writes are taken; too little for a snapshot of half a MiB.
+    // Above the reserve, so writes are accepted, but too little for a snapshot of half a MiB.
     await hasRoom(100_000)
     const isRefused = (): boolean => node.told.lines.some(({ event }) => event === 'snapshot-without-room')
     for (let at = 0; !isRefused(); at += 1) await write(node, `${at} `.padEnd(50_000, 'x'), [node])
@@ -131,7 +131,7 @@ describe('a snapshot of a node’s own', () => {
     await waitFor('a snapshot', () => raftOf(node).snapshotIndex > 0)
   })
 
-  it('is where a restart begins, with the entries behind it after', async () => {
+  it('is restored at a restart, followed by the later entries', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
     await leaderOf([node])
@@ -153,7 +153,7 @@ describe('a snapshot of a node’s own', () => {
     expect(again.told.last?.clusterId).toMatch(/^[0-9a-f-]{36}$/)
   })
 
-  it('lets the log grow neither in memory nor on the disk, over 50,000 writes', async () => {
+  it('bounds the log in memory and on disk over 50,000 writes', async () => {
     const dataDir = await folder()
     const cluster = new LoopCluster(
       { bootstrapExpect: 1, snapshotEntries: 2000, logBytesMax: 4 * 1024 * 1024 },
@@ -173,7 +173,7 @@ describe('a snapshot of a node’s own', () => {
     let onDisk = 0
     for (const file of await readdir(path.join(dataDir, 'raft')))
       onDisk += (await stat(path.join(dataDir, 'raft', file))).size
-    // All that was ever written is 18 MB; what the log holds at the end, 1 MB.
+    // 18 MB were written in total, and the log holds 1 MB at the end.
     expect(onDisk).toBeLessThan(8 * 1024 * 1024)
     const store = new LevelLogStore(dataDir)
     const stored = await store.open({ nodeId: n1 })
@@ -181,7 +181,7 @@ describe('a snapshot of a node’s own', () => {
     await store.close()
   })
 
-  it('ends the node when the disk refuses it', async () => {
+  it('stops the node when it cannot be written', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
     await leaderOf([node])
@@ -194,8 +194,8 @@ describe('a snapshot of a node’s own', () => {
   })
 })
 
-describe('a follower that fell behind what the log holds', () => {
-  it('gets the leader’s snapshot, then the log, and is equal', async () => {
+describe('a follower that needs compacted entries', () => {
+  it("gets the leader's snapshot and then the log, and converges", async () => {
     const cluster = new LoopCluster({ snapshotEntries: 20 })
     const nodes = await cluster.startAll([n1, n2, n3])
     await write(await leaderOf(nodes), 'before', nodes)
@@ -213,7 +213,7 @@ describe('a follower that fell behind what the log holds', () => {
     expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
   })
 
-  it('throws away what came damaged, and gets it again', async () => {
+  it('discards a corrupt download and fetches it again', async () => {
     let damaged = 0
     const cluster = new LoopCluster(
       { snapshotEntries: 20, electionTimeoutMs: 200 },
@@ -240,7 +240,7 @@ describe('a follower that fell behind what the log holds', () => {
     expect(leader.told.lines).toContainEqual(expect.objectContaining({ event: 'snapshot-not-sent' }))
   })
 
-  it('gets another when the leader’s own is damaged', async () => {
+  it("gets a new snapshot when the leader's is corrupt", async () => {
     const cluster = new LoopCluster({ snapshotEntries: 20, electionTimeoutMs: 200 })
     const nodes = await cluster.startAll([n1, n2, n3])
     await leaderOf(nodes)
@@ -255,7 +255,7 @@ describe('a follower that fell behind what the log holds', () => {
     expect(leader.told.lines).toContainEqual(expect.objectContaining({ event: 'damage-found' }))
   })
 
-  it('gets the one that was offered, once, however many the leader takes meanwhile', async () => {
+  it('gets the offered snapshot once, however many the leader takes meanwhile', async () => {
     let held: (() => void)[] | null = []
     const cluster = new LoopCluster(
       { snapshotEntries: 20, electionTimeoutMs: 1000 },
@@ -284,7 +284,7 @@ describe('a follower that fell behind what the log holds', () => {
     }
     await waitFor('a newer one', () => files().length > 1)
     expect(files()).toEqual(expect.arrayContaining(offered))
-    // The one on its way, the one that the log stands on, and one that is being written.
+    // The one being sent, the log's base, and one being written.
     expect(filesMost).toBeLessThanOrEqual(3)
     const chunks = held
     held = null
@@ -295,7 +295,7 @@ describe('a follower that fell behind what the log holds', () => {
     await waitFor('one file each', () => [...cluster.files.values()].every(({ whole }) => whole.size === 1))
   })
 
-  it('goes on where it was when the connection breaks in the middle, over real sockets and files', async () => {
+  it('resumes after a broken connection, over real sockets and files', async () => {
     const dataDir = await folder()
     const offsets: number[] = []
     let cuts = 0
@@ -332,13 +332,13 @@ describe('a follower that fell behind what the log holds', () => {
     expect(joiner.told.commands()).toEqual(leader.told.commands())
     expect(cuts).toBe(2)
     expect(new Set(offsets).size).toBeGreaterThan(12)
-    // A chunk that was under way when the connection broke goes again, and no other.
+    // Only a chunk that was in flight when the connection broke is resent.
     expect(offsets.length - new Set(offsets).size).toBeLessThanOrEqual(2)
     expect(offsets).toEqual(offsets.toSorted((a, b) => a - b))
   })
 })
 
-/** The store, whose process is killed before or after the call that `when` picks. */
+/** Wraps a store so that its process is killed before or after the call that `when` selects. */
 function killedAt<Port extends object>(
   port: Port,
   life: Life,
@@ -382,7 +382,7 @@ const places = ['before', 'after'] as const
 const rows = (steps: Record<string, Step>) =>
   Object.entries(steps).flatMap(([name, step]) => places.map((place) => [place, name, step] as const))
 
-/** A cluster in which the first call of that step in the life of that node kills it, once it is armed. */
+/** A cluster in which, once armed, the victim is killed at its first call of the step. */
 function fragile(victim: NodeId, step: Step, place: 'before' | 'after') {
   const state = { armed: false, kills: 0 }
   const when = (name: string, parameters: unknown[]): 'before' | 'after' | null => {
@@ -398,7 +398,7 @@ function fragile(victim: NodeId, step: Step, place: 'before' | 'after') {
     {
       store: (id, life): LogStore | undefined => {
         if (id !== victim) return undefined
-        // The process that was killed holds nothing any more.
+        // The killed process no longer holds the lock.
         disk.held = false
         const store = new MemoryLogStore(disk)
         return step.port === 'log' ? killedAt(store, life, when) : store
@@ -415,7 +415,7 @@ function fragile(victim: NodeId, step: Step, place: 'before' | 'after') {
 
 describe('a crash', () => {
   it.each(rows(installSteps))(
-    '%s %s of an install leaves a node that starts again and catches up',
+    '%s %s of an install leaves a node that restarts and catches up',
     async (place, _, step) => {
       const { cluster, state, files } = fragile(n3, step, place)
       const nodes = await cluster.startAll([n1, n2, n3])
@@ -423,7 +423,7 @@ describe('a crash', () => {
       await cluster.stop(cluster.node(n3))
       const leader = await leaderOf(cluster.nodes)
       await writeMany(leader, 100)
-      // At its start nothing is read, as it has no snapshot of its own.
+      // It reads nothing at startup, because it has no snapshot.
       state.armed = true
       await cluster.start(n3)
       await waitFor('the crash', () => state.kills === 1 && !cluster.nodes.some(({ id }) => id === n3))
@@ -437,7 +437,7 @@ describe('a crash', () => {
     },
   )
 
-  it.each(rows(ownSteps))('%s %s of a snapshot of its own leaves a node that starts again', async (place, _, step) => {
+  it.each(rows(ownSteps))('%s %s of a local snapshot leaves a node that restarts', async (place, _, step) => {
     const { cluster, state, files } = fragile(n1, step, place)
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
@@ -461,7 +461,7 @@ describe('a crash', () => {
 })
 
 describe('a start', () => {
-  it('without the snapshot that stands for the first part of the log is a quarantine, of which a node alone finds no way out', async () => {
+  it("without the log's base snapshot is a quarantine that a single node cannot end", async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
     await leaderOf([node])

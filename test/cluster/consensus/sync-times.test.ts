@@ -5,7 +5,7 @@ import { ManualClock } from './manual-clock.ts'
 const times = (count: number, tookMs: number): number[] => Array.from({ length: count }, () => tookMs)
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => (at + 1) / 100)
 
-describe('how long synced writes took', () => {
+describe('SyncTimes', () => {
   it.each<[what: string, tookMs: readonly number[], idleMs: number, p99Ms: number]>([
     ['none', [], 0, 0],
     ['one', [7], 0, 7],
@@ -18,7 +18,7 @@ describe('how long synced writes took', () => {
     ['all long ago', [10], 5001, 0],
     ['the newest 1024, all of which are kept', [...times(11, 2), ...times(1013, 1)], 0, 2],
     ['the newest 1024, which begin the ring anew', [...times(100, 2), ...times(1024, 1)], 0, 1],
-  ])('tells 99 of 100: %s', (_, tookMs, idleMs, p99Ms) => {
+  ])('computes the p99: %s', (_, tookMs, idleMs, p99Ms) => {
     const clock = new ManualClock()
     const syncTimes = new SyncTimes(clock)
     for (const ms of tookMs) {

@@ -15,21 +15,21 @@ import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import type { OperatingError } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
 
-/** What one node told, from its start on. */
+/** Records a node's events since its start. */
 export class Told implements ConsensusEvents {
   /** Since the last `restore`. */
   entries: Entry[] = []
   readonly restores: { index: number; time: number }[] = []
   readonly reads = new Map<number, number>()
   readonly readsRefused: number[] = []
-  /** The commands, as the restored snapshot and then the entries brought them: the state machine of these tests. */
+  /** The state machine of these tests: the commands from the restored snapshot and later entries. */
   #commands: string[] = []
   #applied = 0
   #wanted = 0
-  /** Answers `snapshotWanted`; null: never. */
+  /** Used to answer `snapshotWanted`. Null never answers. */
   consensus: Consensus | null = null
   takesSnapshots = true
-  /** Its state is only how many commands there were. */
+  /** Keeps only the number of commands as its state. */
   forgets = false
   readonly refusals = new Map<ProposalId, string>()
   readonly statuses: ConsensusStatus[] = []
@@ -102,7 +102,7 @@ export class Told implements ConsensusEvents {
     return this.statuses.at(-1)
   }
 
-  /** The commands that were committed, as text. */
+  /** The committed commands, as text. */
   commands(): string[] {
     return this.#commands
   }
@@ -133,10 +133,10 @@ export function consensusOptions(nodeId: NodeId, change: Partial<ConsensusOption
   }
 }
 
-/** A clock that knows how many of its timers have neither fired nor been cancelled. */
+/** A clock that counts its pending timers. */
 export class CountingClock implements Clock {
   pending = 0
-  /** As if the process had stood still for so long. */
+  /** A simulated process pause. */
   pausedMs = 0
   now = (): number => realClock.now()
   monotonic = (): number => realClock.monotonic() + this.pausedMs
@@ -175,7 +175,7 @@ export type TestNode = {
 export type LoopNode = TestNode & { readonly clock: CountingClock }
 
 export type NodePorts = Pick<ConsensusPorts, 'store' | 'snapshots' | 'makeTransport'> & {
-  /** Nothing runs any more once it is over. */
+  /** Nothing runs once it is over. */
   readonly life?: { readonly isOver: boolean }
   readonly freeBytes?: ConsensusPorts['freeBytes']
   readonly clock?: CountingClock
@@ -208,7 +208,7 @@ export async function startNode(
     newClusterId: randomUUID() as ClusterId,
   })
   told.consensus = started.consensus
-  // What it heard before it could answer.
+  // Report what was applied before consensus was available.
   if (told.applied > 0) started.consensus.applied(told.applied)
   return { id: options.nodeId, told, started, clock }
 }
@@ -218,7 +218,7 @@ export function introduce(nodes: readonly TestNode[]): void {
     for (const other of nodes) node.started.consensus.learnPeer(other.id, other.started.raftAddress)
 }
 
-/** The node that all of them take for the leader. */
+/** The leader that all nodes agree on. */
 export function leaderOf<Node extends TestNode>(nodes: readonly Node[]): Promise<Node> {
   return waitFor(`one leader of ${nodes.map(({ id }) => id).join(', ')}`, () => {
     const leaders = new Set(nodes.map(({ told }) => told.last?.raft?.leader ?? null))
@@ -236,7 +236,7 @@ export function propose(node: TestNode, text: string): ProposalId {
   return id
 }
 
-/** Proposes until it is committed on all, as a client does that may repeat itself. */
+/** Retries a proposal until it is committed on all given nodes, as a client would. */
 export async function write(node: TestNode, text: string, on: readonly TestNode[]): Promise<void> {
   let id = propose(node, text)
   await waitFor(`"${text.slice(0, 40)}" on ${on.map((each) => each.id).join(', ')}`, () => {

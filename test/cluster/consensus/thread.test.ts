@@ -21,7 +21,7 @@ import { Told, consensusOptions, introduce, leaderOf, propose, write } from './t
 import type { TestNode } from './test-cluster.ts'
 import { recordDuration } from '../../durations.ts'
 
-// A worker can not load TypeScript: what was built is what runs here.
+// A worker cannot load TypeScript, so this runs the built file.
 const built = path.resolve(import.meta.dirname, '../../../dist/consensus/worker.js')
 
 function startBuilt(options: ConsensusOptions, told: Told): Promise<ConsensusStarted> {
@@ -51,10 +51,10 @@ describe('the consensus thread', () => {
     return { id, told, started }
   }
 
-  it('commits what is proposed, and has it again after a restart', async () => {
+  it('commits proposals, and keeps them after a restart', async () => {
     const first = await start(n1)
     expect(first.started.node).toBe(n1)
-    // Of a new data directory: the second in which it was made.
+    // A new data directory starts at the current time in seconds.
     expect(Math.abs(first.started.generation - Date.now() / 1000)).toBeLessThan(300)
     expect(first.started.raftAddress).toMatch(/^127\.0\.0\.1:\d+$/)
     await leaderOf([first])
@@ -72,7 +72,7 @@ describe('the consensus thread', () => {
     expect(second.told.last?.counters.loopDelayMs).toBeGreaterThanOrEqual(0)
   })
 
-  it('is condemned through the port, and comes back in quarantine', async () => {
+  it('can be condemned, and restarts in quarantine', async () => {
     const first = await start(n1)
     await leaderOf([first])
     await write(first, 'before', [first])
@@ -89,7 +89,7 @@ describe('the consensus thread', () => {
     expect(second.told.last?.counters.diskFreeBytes).not.toBe(0)
   })
 
-  it('forms a cluster of three over real sockets', async () => {
+  it('bootstraps a cluster of three over real sockets', async () => {
     const started: TestNode[] = []
     for (const id of [n1, n2, n3]) started.push(await start(id, { bootstrapExpect: 3 }))
     introduce(started)
@@ -108,7 +108,7 @@ describe('the consensus thread', () => {
     stranger.close()
   })
 
-  it('takes snapshots, begins from them, and answers reads', async () => {
+  it('takes snapshots, restores from them, and serves reads', async () => {
     const first = await start(n1, { snapshotEntries: 50 })
     await leaderOf([first])
     for (let at = 0; at < 300; at += 1) propose(first, `write ${at}`)
@@ -128,7 +128,7 @@ describe('the consensus thread', () => {
     expect(second.told.readsRefused).toEqual([2])
   })
 
-  it('lets a learner in over real sockets, with a snapshot', async () => {
+  it('adds a learner over real sockets, with a snapshot', async () => {
     // A stopping leader waits half an election timeout for its successor, which cannot win later without its vote.
     const electionTimeoutMs = 4000
     const leader = await start(n1, { snapshotEntries: 50, electionTimeoutMs })
@@ -153,7 +153,7 @@ describe('the consensus thread', () => {
     recordDuration(performance.now() - startMs, 3000)
   })
 
-  it('gives the snapshot’s bytes away without a copy', async () => {
+  it("transfers a snapshot's bytes without copying", async () => {
     const node = await start(n1)
     await leaderOf([node])
     const bytes = new Uint8Array(1000)
@@ -181,7 +181,7 @@ describe('the consensus thread', () => {
     await node.started.consensus.stop()
   })
 
-  it('refuses what would overfill the way to it, and says nothing of the secret', async () => {
+  it("refuses proposals beyond the port's limit, and does not reveal the secret", async () => {
     const node = await start(n1)
     await leaderOf([node])
     const ids = Array.from({ length: 9000 }, (_, at) => propose(node, `${at}`))
@@ -191,7 +191,7 @@ describe('the consensus thread', () => {
     expect(JSON.stringify(node.told.lines)).not.toContain(consensusOptions(n1).secret)
   })
 
-  it('fails its start with what was wrong', async () => {
+  it('fails startup with the underlying error', async () => {
     await start(n1)
     await expect(start(n1)).rejects.toMatchObject({ name: 'OperatingError', code: 'locked' })
     await expect(start(n2, { secret: 'short' })).rejects.toMatchObject({ code: 'bad-config' })
@@ -199,7 +199,7 @@ describe('the consensus thread', () => {
     await expect(start(n3, { listen: { host: '127.0.0.1', port } })).rejects.toMatchObject({ code: 'listen-failed' })
   })
 
-  it('is a failure of the node when an invariant breaks', async () => {
+  it('fails the node on an invariant violation', async () => {
     const node = await start(n1)
     await leaderOf([node])
     const id = propose(node, 'once')
@@ -208,7 +208,7 @@ describe('the consensus thread', () => {
     expect(failure).toMatchObject({ code: 'internal', cause: { message: expect.stringContaining('once') as string } })
   })
 
-  it('is a failure of the node when it dies, once', async () => {
+  it('fails the node once when it dies', async () => {
     const told = new Told()
     const script = `const { parentPort } = require('node:worker_threads')
       parentPort.postMessage({ kind: 'started', started: {} })
@@ -221,7 +221,7 @@ describe('the consensus thread', () => {
     expect(told.failures).toHaveLength(1)
   })
 
-  it('fails its start when it dies before it has started', async () => {
+  it('fails startup if it dies first', async () => {
     const worker = new Worker('process.exit(3)', { eval: true })
     await expect(attachThread(worker, new Told())).rejects.toMatchObject({
       code: 'internal',
@@ -231,7 +231,7 @@ describe('the consensus thread', () => {
 })
 
 describe('a block of entries', () => {
-  it('gives back what was packed, and holds at most 1 MiB unless one entry is larger', () => {
+  it('round-trips, and holds at most 1 MiB unless one entry is larger', () => {
     const large = { ...entry(2, 1), data: new Uint8Array(1_500_000).fill(7) }
     const entries = [entry(1, 1), large, { ...entry(3, 1), data: new Uint8Array(0) }, entry(4, 1, 'x'.repeat(900_000))]
     const more = [entry(5, 1, 'y'.repeat(900_000)), { ...entry(6, 2), kind: 'noop' as const }]
@@ -243,7 +243,7 @@ describe('a block of entries', () => {
 })
 
 describe('a block of commands', () => {
-  it('gives back what was packed, in blocks of at most 64 KiB unless one command is larger', () => {
+  it('round-trips, and holds at most 64 KiB unless one command is larger', () => {
     const commands = ['a', '', 'b'.repeat(65_000), 'c'.repeat(600), 'd'.repeat(100_000)].map((text, at) => ({
       id: `n1.1.${at}` as ProposalId,
       data: new Uint8Array(Buffer.from(text)),

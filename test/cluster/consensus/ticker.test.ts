@@ -35,7 +35,7 @@ describe('Ticker', () => {
     made.stop()
   })
 
-  it('ticks once after a pause, and only after what the sockets hold was read', () => {
+  it('ticks once after a pause, and only after pending input was read', () => {
     const { clock, ticker: made, seen, runAfterIo } = ticker()
     made.start()
     clock.pause(1000)
@@ -49,7 +49,7 @@ describe('Ticker', () => {
     made.stop()
   })
 
-  it('says how late a tick came at most, once', () => {
+  it('reports the longest tick delay once', () => {
     const { clock, ticker: made, runAfterIo } = ticker()
     made.start()
     clock.advance(50)
@@ -67,7 +67,7 @@ describe('Ticker', () => {
     made.stop()
   })
 
-  it('says once that ticks were missed, from when the first one is overdue by an interval', () => {
+  it('reports missed ticks once, as soon as one is overdue by an interval', () => {
     const { clock, ticker: made, runAfterIo } = ticker()
     made.start()
     clock.pause(99)
@@ -99,7 +99,7 @@ describe('Ticker', () => {
 })
 
 describe('StatusReport', () => {
-  it('pushes the news of who leads at once, even within the 50 ms', () => {
+  it('pushes a leader change immediately, even within the 50 ms', () => {
     const clock = new ManualClock()
     const pushes: number[] = []
     const report = new StatusReport({ clock, push: () => pushes.push(clock.now()) })

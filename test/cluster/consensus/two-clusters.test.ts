@@ -9,8 +9,8 @@ const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, No
 
 afterEach(stopClusters)
 
-describe('a node that two clusters take in at the same moment', () => {
-  it('joins one and hears nothing of the other', async () => {
+describe('a node that two clusters admit simultaneously', () => {
+  it('joins one and receives nothing from the other', async () => {
     const hub = new Hub()
     const ports = { makeTransport: (_: NodeId, link: Parameters<Hub['makeTransport']>[0]) => hub.makeTransport(link) }
     const one = new LoopCluster({ bootstrapExpect: 1 }, ports)
@@ -37,8 +37,8 @@ describe('a node that two clusters take in at the same moment', () => {
   })
 })
 
-describe('founders that come back with empty disks', () => {
-  it('found no second cluster beside the node that is left of theirs, and are taken in by it', async () => {
+describe('initial voters that return with empty disks', () => {
+  it('bootstrap no second cluster next to a surviving member, and join it instead', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 3 })
     const survivor = await cluster.start(n4, { bootstrapExpect: 1 })
     await leaderOf([survivor])

@@ -8,7 +8,7 @@ import { encodeGossipMessage } from '../../../src/cluster/gossip-driver/gossip-c
 import { ManualClock } from '../consensus/manual-clock.ts'
 import { helloOf, recordingLog } from '../../net/transport/rig.ts'
 
-/** Drivers on one clock, and lanes between them that come and go as the drivers dial and a test wants. */
+/** Drivers on one clock, with lanes that open as they dial and that the test can break. */
 class Lab {
   readonly clock = new ManualClock()
   readonly stations = new Map<NodeId, Station>()
@@ -21,7 +21,7 @@ class Lab {
     return station
   }
 
-  /** Delivered before the next tick of anyone. */
+  /** Delivered before any node's next tick. */
   later(deliver: () => void): void {
     this.#input.push(deliver)
   }
@@ -50,7 +50,7 @@ class Lab {
     this.stations.get(b)?.driver.closed(a)
   }
 
-  /** Its process is gone at once. */
+  /** Kills its process. */
   kill(station: Station): void {
     station.driver.stop()
     this.stations.delete(station.node)
@@ -123,7 +123,7 @@ class Station {
 const n = (number: number): NodeId => `n${number}` as NodeId
 const pair = (a: NodeId, b: NodeId): string => [a, b].sort().join(' ')
 
-/** So many that know each other; the first is who the others start from. */
+/** A converged cluster, in which the first node is the others' contact. */
 function formed(count: number): { lab: Lab; all: Station[] } {
   const lab = new Lab()
   const all = Array.from({ length: count }, (_, at) => lab.add(at + 1))
@@ -139,7 +139,7 @@ function ping(from: number, generation: number): GossipMessage {
 }
 
 describe('nodes that gossip', () => {
-  it('find each other from one contact, and tell what they say of themselves', () => {
+  it('discover each other from one contact, and share their values', () => {
     const { lab, all } = formed(5)
     all[4]?.driver.setState('role', 'learner')
     all[4]?.driver.setGauges(new Map([['cpu', 0.5]]))
@@ -150,7 +150,7 @@ describe('nodes that gossip', () => {
     }
   })
 
-  it('call one dead whose process is gone, and alive when its next start says so', () => {
+  it('declare a killed node dead, and alive after it restarts', () => {
     const { lab, all } = formed(3)
     const [one, , three] = all as [Station, Station, Station]
     lab.kill(three)
@@ -163,7 +163,7 @@ describe('nodes that gossip', () => {
     expect(one.view()).toEqual({ n2: 'alive 1', n3: 'alive 2' })
   })
 
-  it('hear that one leaves, before its connections end', async () => {
+  it('learn that a node is leaving before its connections close', async () => {
     const { lab, all } = formed(3)
     const leaving = all[2]?.driver.leave(1000)
     lab.run(900)
@@ -172,7 +172,7 @@ describe('nodes that gossip', () => {
     expect(all[1]?.view()).toEqual({ n1: 'alive 1', n3: 'left 1' })
   })
 
-  it('tell what changes in what others say of themselves', () => {
+  it("report changes of other nodes' values", () => {
     const { lab, all } = formed(3)
     const [one, two] = all as [Station, Station]
     const changes: unknown[] = []
@@ -183,7 +183,7 @@ describe('nodes that gossip', () => {
     expect(changes).toEqual([['n2', 'draining', 'draining']])
   })
 
-  it('hear that an operator has removed one, and that one hears it too', () => {
+  it('learn that an operator removed a node, including that node', () => {
     const { lab, all } = formed(3)
     const [one, two, three] = all as [Station, Station, Station]
     const ended: string[] = []
@@ -195,12 +195,12 @@ describe('nodes that gossip', () => {
       { n1: 'alive 1', n3: 'left 1' },
     ])
     expect(ended).toEqual(['removed'])
-    // Whoever listens only now hears it too.
+    // A late subscriber is notified too.
     three.driver.onEnded((phase) => ended.push(phase))
     expect(ended).toEqual(['removed', 'removed'])
   })
 
-  it('hear of a later start of theirs', () => {
+  it('learn that they were superseded', () => {
     const { lab, all } = formed(2)
     const [one, two] = all as [Station, Station]
     const ended: string[] = []
@@ -217,7 +217,7 @@ describe('nodes that gossip', () => {
     expect(ended).toEqual(['superseded'])
   })
 
-  it('do not wait for a goodbye that nobody can hear', async () => {
+  it('do not wait to announce a leave when they have no peers', async () => {
     const lab = new Lab()
     const alone = lab.add(1)
     const leaving = alone.driver.leave(60_000)
@@ -244,7 +244,7 @@ describe('a message', () => {
     expect(one.driver.members().length).toBe(1 - refused)
   })
 
-  it('that can not be read is refused and counted, and told of once a second', () => {
+  it('that is undecodable is dropped, counted and logged once a second', () => {
     const lab = new Lab()
     const one = lab.add(1)
     one.driver.opened(helloOf('n2'))
@@ -258,13 +258,13 @@ describe('a message', () => {
   })
 })
 
-describe('a node that did not run for a while', () => {
-  it('reads what has come meanwhile before its tick, and doubts itself before others', () => {
+describe('a paused node', () => {
+  it('reads pending input before its tick, and doubts its own health first', () => {
     const { lab, all } = formed(3)
     const [one, two] = all as [Station, Station, Station]
     one.isSlow = true
     lab.clock.pause(20_000)
-    // The others ran all the time, as far as it can see: what they said lies in its sockets.
+    // From its point of view the others kept running, and their messages wait in its sockets.
     lab.clock.advance(0)
     expect(one.afterIo.length).toBe(1)
     const before = one.driver.counters.messagesIn
@@ -286,7 +286,7 @@ describe('a node that did not run for a while', () => {
 })
 
 describe('a lane', () => {
-  it('that nobody uses is closed, but for those that are to stay', () => {
+  it('closes when idle, unless it is kept', () => {
     const lab = new Lab()
     const third = lab.add(3)
     third.driver.opened(helloOf('n9'))
@@ -302,7 +302,7 @@ describe('a lane', () => {
     expect(keeper.driver.counters.openNow).toBe(1)
   })
 
-  it('is dialled when there is something to say, and no more when nobody answers', () => {
+  it('is dialed on demand, and no longer when nobody answers', () => {
     const lab = new Lab()
     const one = lab.add(1)
     one.driver.setContacts([{ node: n(2), address: 'n2:1' }])
@@ -313,7 +313,7 @@ describe('a lane', () => {
     expect([...one.dialled]).toEqual([])
   })
 
-  it('that breaks has its peer suspected soon, among however many', () => {
+  it('that breaks makes its peer suspect quickly, in any cluster size', () => {
     const suspectedAfter = (kill: (lab: Lab, station: Station) => void): number => {
       const { lab, all } = formed(20)
       const [one, , three] = all as [Station, Station, Station]
@@ -327,7 +327,7 @@ describe('a lane', () => {
       }
       return Infinity
     }
-    // All probe it as soon as they see that its lane is gone; of itself, each probes one of nineteen a second.
+    // All nodes probe it once its lane closes. Otherwise each would probe only one of nineteen per second.
     expect(suspectedAfter((lab, station) => lab.kill(station))).toBeLessThan(2500)
   })
 
@@ -345,7 +345,7 @@ describe('a lane', () => {
     clock.advance(quietMs)
     expect(links.closed(n(2))).toBe(isBroken)
   })
-  it('keeps a few messages for one that is dialled, refuses more, and hands back what waited too long', () => {
+  it('queues a few messages while dialing, refuses more, and returns those that time out', () => {
     const clock = new ManualClock()
     const sent: unknown[] = []
     const transport = {

@@ -4,8 +4,8 @@ import { waitFor } from '../../wait.ts'
 import { RealGossip } from './real-gossip.ts'
 import type { RealNode } from './real-gossip.ts'
 
-// Ten drivers over real sockets: five voters, and five that open their lanes when they have something to say. Gossip's times
-// are a fifth of what they are in a cluster.
+// Ten drivers over real sockets: five voters, and five that open lanes on demand. Gossip runs five times faster than in
+// a real cluster.
 const voters = 5
 let gossip: RealGossip | null = null
 
@@ -44,7 +44,7 @@ function events(nodes: readonly RealNode[], event: string): number {
 }
 
 describe('ten nodes over real sockets', () => {
-  it('find each other from one address, and each has what the others say of themselves', async () => {
+  it("discover each other from one address, and receive each other's values", async () => {
     const { nodes } = await formed(10)
     const last = lastOf(nodes)
     last.driver.setState('label.zone', 'z')
@@ -58,21 +58,21 @@ describe('ten nodes over real sockets', () => {
     expect(events(nodes, 'member-dead')).toBe(0)
   })
 
-  it('keep the lanes of voters open, and open others when they have something to say', async () => {
+  it('keep the lanes of voters open, and open others on demand', async () => {
     const { nodes } = await formed(10)
     const open = (at: readonly RealNode[]): number[] => at.map(({ driver }) => driver.counters.openNow)
     await waitFor(
       () => `the lanes of voters, which are ${open(nodes.slice(0, voters)).join()}`,
       () => open(nodes.slice(0, voters)).every((count) => count === nodes.length - 1),
     )
-    // A probe goes round all of them in nine intervals, and a digest goes to some each interval.
+    // Probes reach all nodes in nine intervals, and a digest goes out in each.
     await waitFor(
       () => `the lanes of the others, which are ${open(nodes.slice(voters)).join()}`,
       () => open(nodes.slice(voters)).every((count) => count > voters),
     )
   })
 
-  it('find one dead whose sockets break, and none of the others', async () => {
+  it('declare only the node with broken sockets dead', async () => {
     const cluster = await formed(10)
     const victim = lastOf(cluster.nodes)
     await cluster.kill(victim)
@@ -81,7 +81,7 @@ describe('ten nodes over real sockets', () => {
     await agreed(cluster)
   })
 
-  it('take in five more at once, and see one leave that says so', async () => {
+  it('admit five more at once, and see a graceful leave', async () => {
     const cluster = await formed(10)
     await cluster.start(5)
     await agreed(cluster)

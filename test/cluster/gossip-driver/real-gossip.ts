@@ -9,9 +9,8 @@ import { peerLanes } from '../../../src/net/wire/limits.ts'
 import { helloOf, recordingLog, testSecret } from '../../net/transport/rig.ts'
 
 /**
- * Gossip drivers over real sockets, as many as one process takes, on clocks that run faster than the machine's: all times of
- * gossip are so much shorter, those of sockets are not. The first `voters` keep their lanes to all; the others open theirs
- * when they have something to say.
+ * Gossip drivers over real sockets in one process. Their clocks run faster than real time, which shortens gossip's
+ * timeouts but not those of sockets. The first `voters` keep lanes to all nodes, and the others open theirs on demand.
  */
 export class RealGossip {
   readonly nodes: RealNode[] = []
@@ -22,7 +21,7 @@ export class RealGossip {
     this.#options = options
   }
 
-  /** Starts so many nodes at once; each knows the first node's address, or that of all. */
+  /** Starts the nodes at once. Each knows the first node's address, or all addresses. */
   async start(count: number, { seeds = 'first' }: { seeds?: 'first' | 'all' } = {}): Promise<RealNode[]> {
     const started = await Promise.all(Array.from({ length: count }, () => this.#start()))
     const contacts = (seeds === 'all' ? this.nodes : this.nodes.slice(0, 1)).map(({ id, address }) => ({
@@ -34,7 +33,7 @@ export class RealGossip {
     return started
   }
 
-  /** SIGKILL, for sockets: all end at once, nobody is told. */
+  /** Like SIGKILL: all sockets close at once, without notice. */
   async kill(node: RealNode): Promise<void> {
     this.nodes.splice(this.nodes.indexOf(node), 1)
     node.driver.stop()
@@ -60,7 +59,7 @@ export class RealGossip {
     const id = `n${String(number).padStart(3, '0')}` as NodeId
     const logged: RealNode['logged'] = []
     const spoken = helloOf(id)
-    // The port is known once it listens, and nobody can say hello before.
+    // The port is known only once it listens, and no handshake can happen before that.
     let address = ''
     let driver: GossipDriver | null = null
     const transport = new WebSocketTransport({

@@ -3,13 +3,13 @@ import { Sim, nodeId } from './sim.ts'
 import { agreementBoundMs, play } from './sim-plan.ts'
 import { bySuite } from '../../suite.ts'
 
-describe('while nodes join, leave and are removed under faults from a seed', () => {
+describe('while nodes join, leave and are removed under seeded faults', () => {
   it.each([
     { nodes: 3, seeds: 30, faultsMs: 60_000 },
     { nodes: 5, seeds: 20, faultsMs: 60_000 },
     { nodes: 25, seeds: 1, faultsMs: 60_000 },
     ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 10_000 }]),
-  ])('nothing is broken, and all agree, from $nodes nodes on ($seeds seeds)', { timeout: 120_000 }, (life) => {
+  ])('invariants hold and views converge, starting with $nodes nodes ($seeds seeds)', { timeout: 120_000 }, (life) => {
     const { nodes, seeds, faultsMs } = life
     const happened = { joined: 0, gone: 0 }
     for (let seed = 1; seed <= seeds; seed += 1) {
@@ -30,13 +30,13 @@ describe('a node that joins', () => {
     return sim
   }
 
-  it.each([3, 25, 100])('by one address is known to all of %i within seconds', { timeout: 60_000 }, (nodes) => {
+  it.each([3, 25, 100])('through one address is known to all %i within seconds', { timeout: 60_000 }, (nodes) => {
     const sim = formed(nodes)
     sim.join(nodeId(nodes), nodeId(1))
     expect(sim.runUntil(() => sim.divergence() === null, 10_000)).not.toBeNull()
   })
 
-  it('is known to all although whom it joined by is gone at once', () => {
+  it('is known to all even if its contact dies immediately', () => {
     const sim = formed(5)
     sim.join(nodeId(5), nodeId(1))
     expect(sim.runUntil(() => sim.node(nodeId(5)).gossip.members().length > 0, 5000)).not.toBeNull()
@@ -44,7 +44,7 @@ describe('a node that joins', () => {
     expect(sim.runUntil(() => sim.divergence() === null, agreementBoundMs(sim))).not.toBeNull()
   })
 
-  it('and falls later is found dead by all', () => {
+  it('and crashes later is declared dead by all', () => {
     const sim = formed(5)
     sim.run(30_000)
     sim.join(nodeId(5), nodeId(1))
@@ -53,7 +53,7 @@ describe('a node that joins', () => {
     expect(sim.runUntil(() => sim.divergence() === null, agreementBoundMs(sim))).not.toBeNull()
   })
 
-  it('and is removed ends, wherever that was said, and is welcome as a new process', () => {
+  it('and is removed through any member stops, and can return as a new process', () => {
     const sim = formed(5)
     sim.join(nodeId(5), nodeId(1))
     sim.run(5000)

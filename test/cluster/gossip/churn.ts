@@ -4,8 +4,8 @@ import { nodeId } from './sim.ts'
 import type { Sim } from './sim.ts'
 
 /**
- * Nodes that join and leave while the faults of a plan happen. It draws from a stream of its own, so that a plan without it
- * goes as it went.
+ * Nodes that join and leave during a plan's faults. It uses its own random stream, so plans without churn are
+ * unaffected.
  */
 export class Churn {
   readonly #sim: Sim
@@ -25,9 +25,9 @@ export class Churn {
     this.#joinedMax = Math.max(4, Math.ceil(sim.nodes.size / 4))
   }
 
-  /** What happens now, if anything; more in a larger cluster. */
+  /** Performs this turn's events, if any. Larger clusters get more. */
   turn(): void {
-    // The directory follows behind, once whoever joined has met someone.
+    // The directory follows later, once the joiner has met a member.
     if (this.#random.chance(500)) this.#sim.tellContacts()
     for (let count = 0; count < this.#turns; count += 1) this.#once()
   }
@@ -39,14 +39,14 @@ export class Churn {
     if (random.chance(150)) this.#some((id) => this.#remove(id))
   }
 
-  /** Whoever was told that a node is removed may have gone with it: an operator who still sees it says so again. */
+  /** The node that was told of a removal may have died with it, so the operator repeats it. */
   settle(): void {
     const { up, removed } = this.#sim
     const at = up.find(({ id }) => !removed.has(id))
     for (const { id } of up) if (at !== undefined && removed.has(id)) this.#sim.remove(id, at.id)
   }
 
-  /** Now and then whom it joins by is gone at once, or it starts again before anybody has heard of it. */
+  /** Sometimes the contact dies immediately, or the joiner restarts before anyone has heard of it. */
   #join(): void {
     const sim = this.#sim
     const random = this.#random
@@ -65,7 +65,7 @@ export class Churn {
     this.#sim.leave(id)
   }
 
-  /** Mostly of one that is down already; but who was cut off runs on, and has to learn of it. */
+  /** Usually the node is already down. A partitioned one keeps running, and must learn of its removal. */
   #remove(id: NodeId): void {
     const sim = this.#sim
     this.removed += 1
@@ -77,7 +77,7 @@ export class Churn {
     if (at !== undefined) sim.remove(id, at)
   }
 
-  /** Never of the last ones. */
+  /** Never affects the last two nodes. */
   #some(happens: (id: NodeId) => void): void {
     const staying = this.#staying()
     if (staying.length > 2) happens(this.#random.pick(staying))

@@ -30,8 +30,8 @@ function delta(node: number, state: Partial<StateDelta>, generation = 1): Delta 
   return { owner: n(node), generation, state: whole, gauges: null }
 }
 
-describe('a copy of state', () => {
-  it('is brought up to date by what it lacks, deletions too', () => {
+describe('a state replica', () => {
+  it('is updated with what it lacks, including deletions', () => {
     const own = new OwnValues(1)
     own.set('a', '1')
     own.set('b', '2')
@@ -47,7 +47,7 @@ describe('a copy of state', () => {
     expect(text(copy)).toBe('a=- b=2 c=3')
   })
 
-  it('from before a tombstone that is forgotten gets the whole, and the deleted key does not live on', () => {
+  it('that predates a dropped tombstone gets the full state, without the deleted key', () => {
     const own = new OwnValues(1)
     own.set('a', '1')
     own.set('b', '2')
@@ -60,7 +60,7 @@ describe('a copy of state', () => {
     expect(copy.stateVersion).toBe(3)
   })
 
-  it('never goes back, neither by an older whole nor by an older part', () => {
+  it('never regresses to an older full state or delta', () => {
     const own = new OwnValues(1)
     own.set('a', '1')
     const oldWhole = own.values.stateAfter(0)
@@ -77,7 +77,7 @@ describe('a copy of state', () => {
     }
   })
 
-  it('takes nothing that begins behind a gap', () => {
+  it('ignores a delta that leaves a gap', () => {
     const own = new OwnValues(1)
     own.set('a', '1')
     const copy = copyOf(own.values)
@@ -87,7 +87,7 @@ describe('a copy of state', () => {
     expect(copy.stateVersion).toBe(1)
   })
 
-  it('belongs to one generation: a later one replaces it at once, an earlier one is not taken', () => {
+  it('is replaced by a later generation, and ignores an earlier one', () => {
     const lab = new Lab()
     lab.know(3)
     const entries = [{ key: 'role', value: 'voter', version: 1 }]
@@ -99,7 +99,7 @@ describe('a copy of state', () => {
     expect(lab.gossip.versions(n(3))).toEqual({ generation: 0, state: 0, gauges: 0 })
   })
 
-  it('never becomes more than an owner may say, however many deltas it comes in', () => {
+  it("never exceeds an owner's limits, over any number of deltas", () => {
     const copy = new OwnerValues(1)
     const entries = (from: number, count: number, value: string) =>
       Array.from({ length: count }, (_, at) => ({ key: `k${from + at}`, value, version: from + at + 1 }))
@@ -112,7 +112,7 @@ describe('a copy of state', () => {
     expect(copy.applyState(whole)).toHaveLength(200)
   })
 
-  it('of nobody who is not a member, and of this node itself, is taken from nobody', () => {
+  it('is never accepted for a non-member or for this node', () => {
     const lab = new Lab()
     lab.know(2)
     const entries = [{ key: 'role', value: 'x', version: 1 }]
@@ -123,7 +123,7 @@ describe('a copy of state', () => {
 })
 
 describe('own key-values', () => {
-  it('are refused beyond the limits, and nothing changes', () => {
+  it('are rejected beyond the limits, without any change', () => {
     const own = new OwnValues(1)
     expect(own.set('k'.repeat(129), 'x')?.why).toBe('key-too-long')
     expect(own.set('k', 'ü'.repeat(513))?.why).toBe('value-too-long')
@@ -134,7 +134,7 @@ describe('own key-values', () => {
     expect(own.values.stateVersion).toBe(stateKeysMax)
   })
 
-  it('fit one message always: tombstones give way to values', () => {
+  it('always fit in one message, because tombstones are dropped for values', () => {
     const own = new OwnValues(1)
     for (let at = 0; at < 500; at += 1) {
       own.set(`key-${at}`, 'x'.repeat(900))
@@ -145,7 +145,7 @@ describe('own key-values', () => {
     expect([...own.values.state.values()].filter(({ value }) => value !== null)).toHaveLength(3)
   })
 
-  it('may take the place of the oldest tombstone, also of their own', () => {
+  it('can evict the oldest tombstone, including their own', () => {
     const own = new OwnValues(1)
     for (let at = 0; at < stateKeysMax; at += 1) own.set(`k${at}`, 'x')
     own.delete('k0', 0)
@@ -155,7 +155,7 @@ describe('own key-values', () => {
     expect(own.set('one-more', 'x')?.why).toBe('too-much')
   })
 
-  it('have a later version for each change, and none for what is the same', () => {
+  it('get a new version only for a real change', () => {
     const own = new OwnValues(1)
     own.set('a', '1')
     own.set('a', '1')
@@ -167,7 +167,7 @@ describe('own key-values', () => {
 })
 
 describe('one message', () => {
-  /** n2 to n41 with as much as they may have each; n1 knows all of it and is asked by n50, who knows nothing. */
+  /** n2 to n41 each have the maximum of values. n1 knows them all, and n50, which knows none, asks it. */
   const answer = (): { deltas: readonly Delta[]; bytes: number } => {
     const lab = new Lab()
     lab.know(41)
@@ -185,7 +185,7 @@ describe('one message', () => {
     return { deltas: message.deltas, bytes: messageBytes(message) }
   }
 
-  it('holds state and gauges within budgets of their own, so that neither crowds out the other', () => {
+  it('has separate budgets for state and gauges', () => {
     const { deltas, bytes } = answer()
     const states = deltas.flatMap(({ state }) => (state === null ? [] : [stateDeltaBytes(state)]))
     const gauges = deltas.flatMap(({ gauges: numbers }) => (numbers === null ? [] : [gaugeDeltaBytes(numbers)]))
@@ -197,7 +197,7 @@ describe('one message', () => {
     expect(bytes).toBeLessThanOrEqual(messageBytesMax)
   })
 
-  it('answers whom the sender is behind by asking, and says nothing when both have the same', () => {
+  it('requests the owners for which the node is behind, and is not sent if both agree', () => {
     const lab = new Lab()
     lab.know(2)
     const entry = { owner: n(2), generation: 1, state: 3, gauges: 2 }

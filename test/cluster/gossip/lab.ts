@@ -4,7 +4,7 @@ import { Gossip } from '../../../src/cluster/gossip/gossip.ts'
 import type { Claim, GossipBody, GossipMessage, MemberStatus } from '../../../src/cluster/gossip/messages.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 
-/** One core, n1, that a test speaks to as its peers do. A tick is 100 ms; a probe interval ten, a probe time-out five of them. */
+/** One core, n1, with the test as its peers. A tick is 100 ms, the probe interval 10 ticks and the probe timeout 5. */
 export class Lab {
   readonly gossip: Gossip
   effects: GossipEffects = { send: [], members: [], changed: [], refused: [], status: null }
@@ -20,7 +20,7 @@ export class Lab {
     return this.effects
   }
 
-  /** All effects of so many ticks. */
+  /** The combined effects of several ticks. */
   tick(times = 1): GossipEffects {
     const all = Array.from({ length: times }, () => this.step({ kind: 'tick' }))
     this.effects = {
@@ -33,7 +33,7 @@ export class Lab {
     return this.effects
   }
 
-  /** Ticks until a message of the kind goes out. */
+  /** Ticks until a message of this kind is sent. */
   until<Kind extends GossipBody['kind']>(kind: Kind, to?: NodeId): GossipMessage & { kind: Kind } {
     for (let tick = 0; tick < 500; tick += 1) {
       const found = this.tick().send.find((message) => message.kind === kind && (to === undefined || message.to === to))
@@ -56,7 +56,7 @@ export class Lab {
     return this.receive(2, { kind: 'news' }, { claims })
   }
 
-  /** The others, up to this number, are alive. */
+  /** Makes the nodes up to this number alive members. */
   know(upTo: number): void {
     for (let other = 2; other <= upTo; other += 1) this.receive(other, { kind: 'news' })
   }
@@ -71,7 +71,7 @@ export function n(number: number): NodeId {
   return `n${number}` as NodeId
 }
 
-/** `claim(3, 'dead', { incarnation: 10 })`: n2 says so. */
+/** A claim by n2, as in `claim(3, 'dead', { incarnation: 10 })`. */
 export function claim(
   node: number,
   status: MemberStatus,

@@ -5,8 +5,8 @@ import { digestEntryBytes } from '../../../src/cluster/gossip/messages.ts'
 import type { Claim, MemberStatus } from '../../../src/cluster/gossip/messages.ts'
 import { Lab, claim, kinds, n } from './lab.ts'
 
-describe('what is believed of a member', () => {
-  it('is the same whatever the order in which claims are heard', () => {
+describe('the view of a member', () => {
+  it('does not depend on the order of claims', () => {
     const statuses: readonly MemberStatus[] = ['alive', 'suspect', 'dead', 'left']
     const claims = statuses.flatMap((status) =>
       [1, 2].flatMap((generation) => [0, 1].map((incarnation) => claim(3, status, { generation, incarnation }))),
@@ -25,7 +25,7 @@ describe('what is believed of a member', () => {
     expect(heard(sorted.toReversed())).toMatch(/^left 2\//)
   })
 
-  it('keeps the incarnation at which a member was found dead: nothing older revives it', () => {
+  it('keeps the incarnation of its death, so that no older claim revives it', () => {
     const lab = new Lab()
     lab.hear(claim(3, 'alive', { incarnation: 2 }))
     expect(kinds(lab.hear(claim(3, 'dead', { incarnation: 10 })))).toEqual(['dead n3'])
@@ -34,14 +34,14 @@ describe('what is believed of a member', () => {
     expect(kinds(lab.hear(claim(3, 'alive', { incarnation: 11 })))).toEqual(['alive n3'])
   })
 
-  it('keeps who is only heard of as dead, so that old news does not bring it in', () => {
+  it('records a member first heard of as dead, so that stale claims do not add it', () => {
     const lab = new Lab()
     lab.hear(claim(3, 'dead', { incarnation: 5 }))
     lab.hear(claim(3, 'alive', { incarnation: 5 }))
     expect(lab.standing(3)).toBe('dead 1/5')
   })
 
-  it('is final for a generation once it has left, and a later generation takes its place', () => {
+  it('is final for a generation that has left, and a later generation replaces it', () => {
     const lab = new Lab()
     lab.know(3)
     expect(kinds(lab.hear(claim(3, 'left')))).toEqual(['left n3'])
@@ -52,7 +52,7 @@ describe('what is believed of a member', () => {
     expect(lab.standing(3)).toBe('alive 2/0')
   })
 
-  it('is dead for a long time, then a grave that only a refutation opens', () => {
+  it('stays dead for a long time, then becomes a tombstone that only a refutation lifts', () => {
     const lab = new Lab({ reapTicks: 100 })
     lab.hear(claim(3, 'dead', { incarnation: 4 }))
     expect(kinds(lab.tick(101)).filter((kind) => kind.endsWith('n3'))).toEqual(['forgotten n3'])
@@ -62,7 +62,7 @@ describe('what is believed of a member', () => {
     expect(lab.standing(3)).toBe('alive 1/5')
   })
 
-  it('counts the age of a death from where it was found, so the dead do not live on in hearsay', () => {
+  it('ages from the original death, so that relayed claims do not prolong it', () => {
     const lab = new Lab({ reapTicks: 100 })
     lab.hear(claim(3, 'dead', { age: 60 }), claim(4, 'dead', { age: 100 }))
     expect(lab.standing(4)).toBe('unknown')
@@ -79,7 +79,7 @@ describe('what is believed of a member', () => {
 })
 
 describe('an accusation', () => {
-  it('is refuted by a higher incarnation, which is passed on', () => {
+  it('is refuted with a higher incarnation, which is broadcast', () => {
     const lab = new Lab()
     lab.know(2)
     const { status } = lab.hear(claim(1, 'suspect', { incarnation: 3 }))
@@ -89,14 +89,14 @@ describe('an accusation', () => {
     )
   })
 
-  it('of an earlier incarnation is nothing to refute', () => {
+  it('of an earlier incarnation needs no refutation', () => {
     const lab = new Lab()
     lab.hear(claim(1, 'dead', { incarnation: 3 }))
     lab.hear(claim(1, 'suspect', { incarnation: 3 }))
     expect(lab.gossip.status()).toMatchObject({ incarnation: 4, health: 1 })
   })
 
-  it.each(['suspect', 'dead'] as const)('of being %s is told to the accused with every message', (status) => {
+  it.each(['suspect', 'dead'] as const)('of being %s is sent to the accused with every message', (status) => {
     const lab = new Lab()
     lab.know(3)
     lab.hear(claim(3, status, { incarnation: 2 }))
@@ -107,7 +107,7 @@ describe('an accusation', () => {
     }
   })
 
-  it('of someone who was reaped is told to it too, so that it can come back', () => {
+  it('of a reaped member is sent to it too, so that it can return', () => {
     const lab = new Lab({ reapTicks: 10 })
     lab.hear(claim(3, 'dead', { incarnation: 2 }))
     lab.tick(11)
@@ -117,7 +117,7 @@ describe('an accusation', () => {
     expect(lab.standing(3)).toBe('alive 1/3')
   })
 
-  it('in an exchange is a suspicion only: who was cut off can refute before it is dead here', () => {
+  it('in an exchange is only a suspicion, so that a partitioned node can refute it', () => {
     const lab = new Lab()
     lab.know(3)
     lab.receive(2, { kind: 'exchange-response', members: [claim(3, 'dead')] })
@@ -126,7 +126,7 @@ describe('an accusation', () => {
     expect(lab.standing(3)).toBe('alive 1/1')
   })
 
-  it('of an earlier life makes this one known', () => {
+  it('of an earlier generation makes the node announce its current one', () => {
     const lab = new Lab({ generation: 5 })
     lab.know(2)
     lab.tick(50)
@@ -144,7 +144,7 @@ describe('a suspicion', () => {
     return Infinity
   }
 
-  it('by one member alone lasts six times as long as one that two others confirm', () => {
+  it('by one member lasts six times as long as one that two others confirm', () => {
     const alone = new Lab()
     alone.know(6)
     alone.hear(claim(3, 'suspect', { by: 4 }))
@@ -162,7 +162,7 @@ describe('a suspicion', () => {
     expect(deadAfter(lab)).toBe(240)
   })
 
-  it('is as short as can be where nobody else could confirm it', () => {
+  it('has the minimum duration when no other node could confirm it', () => {
     const lab = new Lab()
     lab.know(3)
     lab.hear(claim(3, 'suspect', { by: 2 }))
@@ -171,7 +171,7 @@ describe('a suspicion', () => {
 })
 
 describe('leaving', () => {
-  it('is told to the others, then this node is silent', () => {
+  it('is announced to the others, after which the node is silent', () => {
     const lab = new Lab()
     lab.know(3)
     lab.step({ kind: 'leave' })
@@ -183,7 +183,7 @@ describe('leaving', () => {
     expect(lab.tick(100).send).toEqual([])
   })
 
-  it('of a node that an operator removed is told to it, and it knows', () => {
+  it("by an operator's removal is reported to the removed node", () => {
     const lab = new Lab()
     lab.know(3)
     lab.step({ kind: 'remove', node: n(3) })
@@ -192,13 +192,13 @@ describe('leaving', () => {
     expect(lab.hear(claim(1, 'left')).status?.phase).toBe('removed')
   })
 
-  it('that a node did not say itself is of a double, on a copy of its data directory, and no removal', () => {
+  it("announced under a node's own id means a duplicate process, not a removal", () => {
     const lab = new Lab()
     lab.know(3)
     expect(lab.hear(claim(1, 'left', { by: 1 })).status?.phase).toBe('superseded')
   })
 
-  it('makes room for a later start of the same node, which is told to an earlier one', () => {
+  it('yields to a later generation of the node, and an earlier one is told so', () => {
     const lab = new Lab()
     expect(lab.hear(claim(1, 'alive', { generation: 2 })).status?.phase).toBe('superseded')
     const other = new Lab()
@@ -209,8 +209,8 @@ describe('leaving', () => {
   })
 })
 
-describe('what is not well formed', () => {
-  it('is dropped whole and counted', () => {
+describe('a malformed message', () => {
+  it('is dropped as a whole and counted', () => {
     const lab = new Lab()
     const bad = [
       claim(3, 'dead', { incarnation: -1 }),
@@ -223,7 +223,7 @@ describe('what is not well formed', () => {
     expect(lab.gossip.members()).toEqual([])
     expect(lab.gossip.counters().messagesRefused).toBe(bad.length)
   })
-  it('is a digest whose answer would not fit one message, be it of one owner again and again', () => {
+  it('includes a digest whose response would be too large, even by repeating one owner', () => {
     const lab = new Lab()
     lab.know(2)
     for (const key of ['a', 'b', 'c', 'd']) lab.step({ kind: 'set-state', key, value: 'x'.repeat(1000) })

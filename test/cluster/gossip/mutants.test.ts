@@ -3,11 +3,11 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { gossipMutants } from './mutants.ts'
 
-// They are hunted by scripts/mutants.ts.
+// scripts/mutants.ts runs the mutants.
 const root = path.resolve(import.meta.dirname, '../../..')
 
-describe('the mutants of gossip', () => {
-  it('each replace a text that is there exactly once', () => {
+describe('the gossip mutants', () => {
+  it('each match their source exactly once', () => {
     const stale = gossipMutants.filter(
       ({ file, search }) => readFileSync(path.join(root, file), 'utf8').split(search).length !== 2,
     )

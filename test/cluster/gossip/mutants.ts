@@ -1,8 +1,8 @@
 import type { Mutant } from '../../simulation/mutants/mutant.ts'
 
 /**
- * Bugs that other gossip implementations had, or that this one might get: see test/simulation/mutants. Each names the test file
- * that has to fail. `sim.test.ts` plays seeds; the others hold one sentence for each rule.
+ * Bugs that other gossip implementations had, or that this one could get: see test/simulation/mutants. Each names the
+ * test file that must fail. `sim.test.ts` runs seeds, and the others have one case per rule.
  */
 const sim = 'test/cluster/gossip/sim.test.ts'
 const membership = 'test/cluster/gossip/membership.test.ts'

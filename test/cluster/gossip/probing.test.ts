@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { Lab, claim, kinds, n } from './lab.ts'
 
-/** Pings of these ticks, `tick: target`. */
+/** The pings of these ticks, as `tick: target`. */
 function pings(lab: Lab, ticks: number): string[] {
   return Array.from({ length: ticks }, (_, tick) =>
     lab.tick().send.flatMap(({ kind, to }) => (kind === 'ping' ? [`${tick}: ${to}`] : [])),
@@ -9,7 +9,7 @@ function pings(lab: Lab, ticks: number): string[] {
 }
 
 describe('a probe', () => {
-  it('reaches every member once in each round, in an order of its own', () => {
+  it('reaches every member once per round, in a new order each time', () => {
     const lab = new Lab()
     lab.know(8)
     const targets: string[] = []
@@ -23,7 +23,7 @@ describe('a probe', () => {
     expect(new Set(rounds.map(String)).size).toBeGreaterThan(1)
   })
 
-  it('that is not answered in time asks three others, then the target is suspect and told so', () => {
+  it('without a timely ack asks three others, then suspects the target and tells it', () => {
     const lab = new Lab()
     lab.know(8)
     const ping = lab.until('ping')
@@ -38,7 +38,7 @@ describe('a probe', () => {
     expect(told?.claims[0]).toMatchObject({ node: ping.to, status: 'suspect', by: n(1) })
   })
 
-  it('is answered by an ack through one of the others, and by nobody else', () => {
+  it('accepts an indirect ack only from a node that it asked', () => {
     const lab = new Lab()
     lab.know(8)
     const ping = lab.until('ping')
@@ -58,7 +58,7 @@ describe('a probe', () => {
     expect(kinds(again.tick(5))).toEqual([])
   })
 
-  it('for another is relayed: the ack when it comes, before that a nack', () => {
+  it('for another node relays the ack, after sending a nack if it is late', () => {
     const lab = new Lab()
     lab.know(3)
     const [ping] = lab.receive(2, { kind: 'ping-request', seq: 77, target: n(3) }).send
@@ -69,7 +69,7 @@ describe('a probe', () => {
     expect(lab.receive(3, { kind: 'ack', seq }).send).toMatchObject([{ kind: 'ack', to: n(2), seq: 77 }])
   })
 
-  it('of a member whose link broke begins at once, and asks the others without waiting', () => {
+  it('of a member whose link broke starts immediately, and goes indirect without waiting', () => {
     const lab = new Lab()
     lab.know(8)
     const ping = lab.until('ping')
@@ -82,7 +82,7 @@ describe('a probe', () => {
     expect(lab.standing(Number(victim.slice(1)))).toBe('alive 1/0')
   })
 
-  it('of a member whose link is closed takes a node that doubts itself no longer, also right after another such probe', () => {
+  it('over a closed link is not stretched by poor local health, even right after another one', () => {
     const lab = new Lab()
     lab.know(4)
     for (let times = 0; times < 3; times += 1) lab.step({ kind: 'ticks-missed', ticks: 50 })
@@ -99,7 +99,7 @@ describe('a probe', () => {
     expect(kinds(lab.tick())).toEqual(['suspect n3'])
   })
 
-  it('of a link that flaps leaves every other one to the rest', () => {
+  it('of a flapping link alternates with the other targets', () => {
     const lab = new Lab()
     lab.know(8)
     const targets: string[] = []
@@ -116,7 +116,7 @@ describe('a probe', () => {
 })
 
 describe('local health', () => {
-  it('is worse for each helper that does not even say that the target is silent', () => {
+  it('worsens for each helper that sends no nack', () => {
     const lab = new Lab()
     lab.know(8)
     const ping = lab.until('ping')
@@ -126,7 +126,7 @@ describe('local health', () => {
     expect(lab.gossip.status().health).toBe(2)
   })
 
-  it('is not worse when all helpers answer: then the target is to blame', () => {
+  it('does not worsen when all helpers send a nack', () => {
     const lab = new Lab()
     lab.know(8)
     const ping = lab.until('ping')
@@ -137,7 +137,7 @@ describe('local health', () => {
     expect(lab.gossip.status().health).toBe(0)
   })
 
-  it('stretches interval and time-out of probes, up to eight times, and recovers with each ack', () => {
+  it('stretches the probe interval and timeout up to eight times, and recovers with each ack', () => {
     const lab = new Lab()
     lab.know(3)
     for (let incarnation = 0; incarnation < 20; incarnation += 1) lab.hear(claim(1, 'suspect', { incarnation }))
@@ -154,7 +154,7 @@ describe('local health', () => {
     expect(lab.gossip.status().health).toBe(6)
   })
 
-  it('is worse after time that this node has missed, and what was open then accuses nobody', () => {
+  it('worsens after missed ticks, and the open probe accuses nobody', () => {
     const lab = new Lab()
     lab.know(8)
     lab.until('ping')
@@ -164,8 +164,8 @@ describe('local health', () => {
   })
 })
 
-describe('when nothing is wrong', () => {
-  it('one ping goes out in each interval', () => {
+describe('in a healthy cluster', () => {
+  it('at most one ping is sent per interval', () => {
     const lab = new Lab()
     lab.know(2)
     lab.tick(10)

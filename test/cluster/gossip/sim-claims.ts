@@ -4,10 +4,10 @@ import type { GossipMessage } from '../../../src/cluster/gossip/messages.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import type { SimNode } from './sim.ts'
 
-/** What must hold at every moment, whatever the network does. Breaking one throws. */
+/** Invariants that hold at every moment, whatever the network does. A violation throws. */
 export class Claims {
   readonly #processes = new Map<string, ProcessRecord>()
-  /** What each viewer saw last, by viewer's process and node. */
+  /** Each viewer's last view, by viewer process and node. */
   readonly #seen = new Map<string, Map<NodeId, MemberView>>()
   readonly #versions = new Map<string, Map<NodeId, Versions>>()
 
@@ -26,7 +26,7 @@ export class Claims {
     hold(bytes <= messageBytesMax, `${from.id} sends a ${kind} of ${bytes} bytes`)
   }
 
-  /** After every step: what the node did to itself, and to the members of which it told. */
+  /** Checks the node's own state and its member events after every step. */
   stepped(node: SimNode, event: GossipEvent, members: readonly MemberEvent[]): void {
     const record = this.#record(node)
     const { incarnation } = node.gossip.status()
@@ -107,7 +107,7 @@ type ProcessRecord = {
   hasEnded: boolean
   stateVersion: number
   gaugesVersion: number
-  /** What the values were at each version. */
+  /** The values at each version. */
   readonly state: Map<number, string>
   readonly gauges: Map<number, string>
 }
@@ -124,7 +124,7 @@ function checkTransition(before: MemberView, after: MemberView, what: string): v
   hold(!isCleared || after.incarnation > before.incarnation, `${what}: cleared without having refuted`)
 }
 
-/** Broken: the seed and the time are the caller's to tell. */
+/** A violated invariant. The caller adds the seed and the time. */
 export class BrokenClaim extends Error {
   override readonly name = 'BrokenClaim'
 }

@@ -5,8 +5,8 @@ import { Sim } from './sim.ts'
 import type { SimOptions } from './sim.ts'
 
 /**
- * One seed played: a cluster that comes together, a time of faults whose kinds the seed draws (swarm testing), then a sound network
- * in which all live nodes have to agree within a bound: who lives, who does not, and what each says of itself.
+ * Plays one seed: the cluster converges, then suffers faults of randomly chosen kinds (swarm testing). On a healthy
+ * network, all live nodes must then agree within a bound on who is alive and on everyone's values.
  */
 export type PlayOptions = {
   readonly seed: number
@@ -19,7 +19,7 @@ export type PlayOptions = {
 
 export type Played = { readonly agreedMs: number; readonly sim: Sim; readonly churn: Churn | null }
 
-/** Throws what was broken; the answer is how long agreement took after the faults. */
+/** Throws on a violated invariant. Returns how long convergence took after the faults. */
 export function play({ seed, nodes, faultsMs, timing, churns = false }: PlayOptions): Played {
   const swarm = new Swarm(new Stream(seed, 'swarm'))
   const short = { ...(swarm.has(500) && { tombstoneTicks: 50 }), ...(swarm.has(300) && { reapTicks: 400 }) }
@@ -40,7 +40,7 @@ export function play({ seed, nodes, faultsMs, timing, churns = false }: PlayOpti
     const agreedMs = sim.runUntil(() => sim.divergence() === null, boundMs)
     if (agreedMs === null) throw new Error(`no agreement within ${boundMs} ms: ${sim.divergence() ?? ''}`)
     churn?.settle()
-    // What was suspected last is settled. Then nobody is accused in a sound network, and nobody who is gone comes back.
+    // Let the last suspicions settle. After that, a healthy network must accuse nobody and revive nobody.
     sim.run(boundMs)
     const before = sim.events.length
     sim.run(20_000)
@@ -56,7 +56,10 @@ export function play({ seed, nodes, faultsMs, timing, churns = false }: PlayOpti
   }
 }
 
-/** The longest suspicion, an exchange with someone dead and one with someone live; a node that was starved probes seldom at first. */
+/**
+ * The longest suspicion, plus one exchange with a dead node and one with a live one. A starved node probes rarely at
+ * first.
+ */
 export function agreementBoundMs({ timing, tickMs, nodes }: Sim): number {
   const size = nodes.size
   const suspicionTicks =
@@ -116,13 +119,13 @@ const kinds: Readonly<Record<string, Fault>> = {
   heal: (sim) => sim.heal(),
 }
 
-/** Never the last one that is to stay. */
+/** Never affects the last running node. */
 function some(sim: Sim, random: Stream, fault: (id: NodeId) => void): void {
   const staying = sim.up.filter(({ gossip }) => gossip.status().phase === 'running')
   if (staying.length > 1) fault(random.pick(staying).id)
 }
 
-/** Keys come, change and go: deletions, and deletions that are forgotten, are where versions go wrong. */
+/** Keys are set, changed and deleted. Deletions and dropped tombstones are where versioning goes wrong. */
 function write(sim: Sim, random: Stream): void {
   const { id } = random.pick(sim.up)
   for (let count = random.between(1, 6); count > 0; count -= 1) {
@@ -133,7 +136,7 @@ function write(sim: Sim, random: Stream): void {
   if (random.chance(500)) sim.setGauges(id, new Map([['load', random.below(100)]]))
 }
 
-/** Which faults there are in this seed, and how hard. */
+/** The kinds and intensities of faults for one seed. */
 class Swarm {
   readonly #stream: Stream
 

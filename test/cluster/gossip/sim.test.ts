@@ -3,7 +3,7 @@ import { Sim, nodeId } from './sim.ts'
 import { agreementBoundMs, play } from './sim-plan.ts'
 import { bySuite } from '../../suite.ts'
 
-/** Milliseconds until all live nodes agree; throws when they do not. */
+/** Milliseconds until all live nodes agree. Throws if they do not. */
 function agree(sim: Sim): number {
   const boundMs = agreementBoundMs(sim)
   const tookMs = sim.runUntil(() => sim.divergence() === null, boundMs)
@@ -15,27 +15,27 @@ function told(sim: Sim, kind: string): number {
   return sim.events.filter((event) => event.kind === kind).length
 }
 
-describe('under faults from a seed nothing is broken, and a sound network brings agreement', () => {
+describe('invariants hold under seeded faults, and views converge on a healthy network', () => {
   it.each([
     { nodes: 3, seeds: 40, faultsMs: 60_000 },
     { nodes: 5, seeds: 30, faultsMs: 60_000 },
     { nodes: 25, seeds: 3, faultsMs: 60_000 },
     ...bySuite([], [{ nodes: 100, seeds: 1, faultsMs: 20_000 }]),
-  ])('of $nodes nodes ($seeds seeds)', { timeout: 120_000 }, ({ nodes, seeds, faultsMs }) => {
+  ])('with $nodes nodes ($seeds seeds)', { timeout: 120_000 }, ({ nodes, seeds, faultsMs }) => {
     for (let seed = 1; seed <= seeds; seed += 1) {
       const { agreedMs, sim } = play({ seed, nodes, faultsMs })
       expect(agreedMs).toBeLessThan(agreementBoundMs(sim))
     }
   })
 
-  it('is the same every time', () => {
+  it('deterministically', () => {
     const run = (): string => JSON.stringify(play({ seed: 7, nodes: 5, faultsMs: 30_000 }).sim.events)
     expect(run()).toBe(run())
   })
 })
 
 describe('a hundred nodes', () => {
-  it('come together, find one dead and lose no other', { timeout: 120_000 }, () => {
+  it('converge, and declare only the crashed one dead', { timeout: 120_000 }, () => {
     const sim = new Sim({ seed: 1, nodes: 100, lossPerMille: 20 })
     agree(sim)
     sim.crash(nodeId(17))
@@ -45,7 +45,7 @@ describe('a hundred nodes', () => {
 })
 
 describe('a partition', () => {
-  it.each([3, 5, 25])('that is long, of %i nodes, heals: nobody who lives stays dead', { timeout: 60_000 }, (nodes) => {
+  it.each([3, 5, 25])('of %i nodes heals after a long time, and no live node stays dead', { timeout: 60_000 }, (nodes) => {
     const sim = new Sim({ seed: 3, nodes })
     agree(sim)
     const ids = [...sim.nodes.keys()]
@@ -57,7 +57,7 @@ describe('a partition', () => {
     expect(agree(sim)).toBeLessThan(60_000)
   })
 
-  it('that outlasts both reaping and tombstones heals too, and no deleted key comes back', () => {
+  it('that outlasts reaping and tombstones also heals, and no deleted key returns', () => {
     const sim = new Sim({ seed: 4, nodes: 5, timing: { reapTicks: 300, tombstoneTicks: 100 } })
     sim.setState(nodeId(0), 'gone', 'soon')
     agree(sim)
@@ -71,7 +71,7 @@ describe('a partition', () => {
     expect([...sim.node(nodeId(4)).gossip.state(nodeId(0)).keys()]).toEqual(['role'])
   })
 
-  it('of a deaf node does not spoil the views of the others for long', () => {
+  it("of a node that receives nothing does not disturb the others' views for long", () => {
     const sim = new Sim({ seed: 5, nodes: 5 })
     agree(sim)
     for (const { id } of sim.up) if (id !== nodeId(2)) sim.cut(id, nodeId(2))
@@ -82,7 +82,7 @@ describe('a partition', () => {
     agree(sim)
   })
 
-  it('between two nodes alone, whom others reach, makes neither of them dead', () => {
+  it('between just two nodes that others can reach declares neither dead', () => {
     const sim = new Sim({ seed: 6, nodes: 5 })
     agree(sim)
     sim.cut(nodeId(0), nodeId(1))
@@ -105,7 +105,7 @@ describe('restarts', () => {
     expect(sim.divergence()).toBeNull()
   })
 
-  it('of all nodes one after another are each known by the new generation within seconds', () => {
+  it('of all nodes in turn spread each new generation within seconds', () => {
     const sim = new Sim({ seed: 9, nodes: 5, linkHints: true })
     agree(sim)
     for (const id of sim.nodes.keys()) {
@@ -116,11 +116,11 @@ describe('restarts', () => {
   })
 })
 
-describe('who is gone', () => {
-  it('stays gone, whoever remembers it as alive', () => {
+describe('a departed node', () => {
+  it('stays gone, even if another node remembers it as alive', () => {
     const sim = new Sim({ seed: 10, nodes: 5, timing: { reapTicks: 600 } })
     agree(sim)
-    // n005 is cut off before n001 dies, and comes back when the others have forgotten n001.
+    // n005 is partitioned before n001 dies, and returns after the others have reaped n001.
     sim.partition([[...sim.nodes.keys()].slice(0, 4), [nodeId(4)]])
     sim.pause(nodeId(4), 100_000)
     sim.crash(nodeId(0))
@@ -136,7 +136,7 @@ describe('who is gone', () => {
     expect(risen).toEqual([])
   })
 
-  it('by leaving is never suspected', () => {
+  it('that left gracefully is never suspected', () => {
     const sim = new Sim({ seed: 11, nodes: 5 })
     agree(sim)
     sim.leave(nodeId(2))
@@ -148,7 +148,7 @@ describe('who is gone', () => {
 })
 
 describe('a starved node', () => {
-  it('makes no healthy node dead, and hardly suspects any', () => {
+  it('declares no healthy node dead, and rarely suspects one', () => {
     const sim = new Sim({ seed: 12, nodes: 10 })
     agree(sim)
     const starved = nodeId(3)
@@ -162,7 +162,7 @@ describe('a starved node', () => {
     expect(false_.filter(({ kind, viewer }) => kind === 'suspect' && viewer === starved).length).toBeLessThan(10)
   })
 
-  it('that hears little of what it is told accuses little, for it doubts itself', () => {
+  it('that loses most of its input accuses few, because its local health worsens', () => {
     const sim = new Sim({ seed: 13, nodes: 10 })
     agree(sim)
     const deaf = nodeId(3)
@@ -172,11 +172,11 @@ describe('a starved node', () => {
     const suspected = sim.events
       .slice(before)
       .filter(({ node, kind, by }) => node !== deaf && kind === 'suspect' && by === deaf)
-    // Without local health these are more than 500.
+    // Without local health, this exceeds 500.
     expect(suspected.length).toBeLessThan(200)
   })
 
-  it('that hears nothing doubts itself as much as can be', () => {
+  it('that receives nothing reaches the worst local health', () => {
     const sim = new Sim({ seed: 14, nodes: 10 })
     agree(sim)
     sim.deafPerMille.set(nodeId(3), 1000)
@@ -185,8 +185,8 @@ describe('a starved node', () => {
   })
 })
 
-describe('when nothing happens', () => {
-  it('there is a probe, its answer and a digest from each node a second, and no more', () => {
+describe('in an idle cluster', () => {
+  it('each node sends only a probe, an ack and a digest per second', () => {
     const sim = new Sim({ seed: 15, nodes: 25 })
     agree(sim)
     sim.run(60_000)

@@ -8,8 +8,9 @@ import { Stream, itemAt } from '../../simulation/streams.ts'
 import { Claims } from './sim-claims.ts'
 
 /**
- * Gossip cores in virtual time, from a seed: a network that loses, delays, doubles and cuts one way, nodes that crash, pause,
- * starve, leave and start again, and what must never happen, checked after every event (sim-claims.ts).
+ * A seeded simulation of gossip cores in virtual time. The network loses, delays and duplicates messages, and has
+ * one-way partitions. Nodes crash, pause, starve, leave and restart. The invariants of sim-claims.ts are checked after
+ * every event.
  */
 export type SimOptions = {
   readonly seed: number
@@ -19,9 +20,9 @@ export type SimOptions = {
   readonly lossPerMille?: number
   readonly duplicatePerMille?: number
   readonly delayMs?: number
-  /** Whether who sends to a process that is gone is told that the link is down, and who had a link when it ended. */
+  /** Whether senders to a dead process, and nodes that had a link to it, get a `link-down` event. */
   readonly linkHints?: boolean
-  /** Milliseconds between new gauges of each node; 0: never. */
+  /** The interval at which each node updates its gauges. 0 means never. */
   readonly gaugesMs?: number
 }
 
@@ -31,9 +32,9 @@ export class Sim {
   readonly claims = new Claims()
   readonly events: SimEvent[] = []
   readonly nodes = new Map<NodeId, SimNode>()
-  /** Of what these nodes receive so much is lost, of a thousand, beside what the network loses. */
+  /** Additional loss of incoming messages for these nodes, per thousand. */
   readonly deafPerMille = new Map<NodeId, number>()
-  /** Whom an operator removed, whether they run or not. */
+  /** Nodes that an operator removed, running or not. */
   readonly removed = new Set<NodeId>()
   readonly timing: GossipTiming
   readonly tickMs: number
@@ -64,7 +65,7 @@ export class Sim {
     for (let at = 0; at < options.nodes; at += 1) this.start(nodeId(at))
   }
 
-  /** Live processes, in the order of their ids. */
+  /** Live processes, ordered by id. */
   get up(): readonly SimNode[] {
     return [...this.nodes.values()].filter(({ isUp }) => isUp).sort((a, b) => (a.id < b.id ? -1 : 1))
   }
@@ -75,7 +76,7 @@ export class Sim {
     return node
   }
 
-  /** A process of the node starts; of the next generation when there was one. Its contacts are all that are not removed. */
+  /** Starts the node's next generation. Its contacts are all nodes that are not removed. */
   start(id: NodeId): SimNode {
     const node = this.#begin(id)
     this.removed.delete(id)
@@ -84,7 +85,7 @@ export class Sim {
     return node
   }
 
-  /** A node that was not there before starts, and knows one other by its address. Nobody knows it but by what it says. */
+  /** Starts a new node that knows one other node's address. The others learn of it only through gossip. */
   join(id: NodeId, via: NodeId): SimNode {
     const node = this.#begin(id)
     this.step(node, { kind: 'contacts', contacts: [{ node: via, address: addressOf(via) }] })
@@ -92,14 +93,14 @@ export class Sim {
     return node
   }
 
-  /** An operator removes it, and says so to one member. It need not run. */
+  /** An operator removes the node through one member. The node need not be running. */
   remove(id: NodeId, at: NodeId): void {
     this.removed.add(id)
     this.step(this.node(at), { kind: 'remove', node: id })
     this.tellContacts()
   }
 
-  /** What Raft's directory tells all: everyone, but for who was removed. */
+  /** Gives all nodes the replicated directory as contacts: every node that is not removed. */
   tellContacts(): void {
     const listed = [...this.nodes.values()].filter((other) => !this.removed.has(other.id))
     const contacts = listed.map((other) => ({ node: other.id, address: addressOf(other.id) }))
@@ -127,7 +128,7 @@ export class Sim {
     this.step(this.node(id), { kind: 'leave' })
   }
 
-  /** SIGSTOP, or an event loop that is blocked: what comes in waits. */
+  /** Like SIGSTOP or a blocked event loop: input waits. */
   pause(id: NodeId, forMs: number): void {
     const node = this.node(id)
     node.pausedUntilMs = Math.max(node.pausedUntilMs, this.nowMs + forMs)
@@ -141,7 +142,7 @@ export class Sim {
     this.step(this.node(id), { kind: 'set-gauges', gauges })
   }
 
-  /** Nothing gets from one to the other any more. */
+  /** Blocks one direction. */
   cut(from: NodeId, to: NodeId): void {
     this.#cuts.add(`${from}>${to}`)
   }
@@ -168,7 +169,7 @@ export class Sim {
     this.claims.checkAll(this.up)
   }
 
-  /** Milliseconds until the probe is true, asked after every tick's length; null: not within the deadline. */
+  /** Milliseconds until the predicate holds, checked every tick. Null if the deadline passes first. */
   runUntil(probe: () => boolean, deadlineMs: number): number | null {
     const started = this.nowMs
     while (!probe()) {
@@ -178,7 +179,7 @@ export class Sim {
     return this.nowMs - started
   }
 
-  /** Null when all live processes see each other, as they are, with all that they say of themselves, and nobody else as live. */
+  /** Null if all live processes see exactly each other as live, with all their current values. */
   divergence(): string | null {
     for (const viewer of this.up) {
       for (const [id, owner] of this.nodes) {
@@ -331,7 +332,7 @@ function linkName(a: NodeId, b: NodeId): string {
 
 type Planned = { readonly atMs: number; readonly order: number; readonly run: () => void }
 
-/** By time, then in the order in which it was planned. */
+/** Ordered by time, then by insertion. */
 class Heap {
   readonly #items: Planned[] = []
   #order = 0
@@ -349,7 +350,7 @@ class Heap {
     }
   }
 
-  /** The first, unless it is later than `until`. */
+  /** Removes the first item, unless it is later than `until`. */
   pop(until: number): Planned | undefined {
     const items = this.#items
     const [first] = items

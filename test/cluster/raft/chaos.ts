@@ -1,10 +1,10 @@
 /**
- * One random life of a small cluster from a seed: messages are lost, repeated and reordered, links break, nodes fall at
- * the edges of every effect (before a write, after it and before its messages, after those) and start again, some of them
- * without all that their disks had; disks are full; logs are
- * compacted, snapshots get lost, nodes come and go, leaders hand over, clients write and read. After every change the
- * invariants are checked; at the end everything heals, and the cluster has to agree and go on. Only a `propose` is never
- * repeated: the transport delivers at most once.
+ * One seeded random run of a small cluster. Messages are lost, duplicated and reordered, and links break. Nodes crash
+ * before a write, between a write and its messages, or after them, and may restart without some of their data. Disks
+ * fill up, logs are compacted, snapshots are lost, members change, leaders transfer, and clients write and read.
+ *
+ * The invariants are checked after every change. At the end all faults stop, and the cluster must converge and make
+ * progress. Only `propose` is never duplicated, because the transport delivers at most once.
  */
 import type { ConfigurationChange } from '../../../src/cluster/raft/configuration.ts'
 import type { Message } from '../../../src/cluster/raft/messages.ts'
@@ -21,7 +21,7 @@ import type { Weather } from './weather.ts'
 type OfClients = 'committed' | 'proposed' | 'refused' | 'reads'
 type OfNodes = 'terms' | 'falls' | 'restored' | 'compacted' | 'changed' | 'recovered'
 
-/** How often that happened in a life. */
+/** Event counts of one run. */
 export type ChaosOutcome = Record<OfClients | OfNodes, number>
 
 export function runChaos(seed: number, actions: number): ChaosOutcome {
@@ -31,7 +31,7 @@ export function runChaos(seed: number, actions: number): ChaosOutcome {
   return life.outcome
 }
 
-/** Ids that may join; each once at a time, and again when it was removed. */
+/** Ids that may join. Each can rejoin after it was removed. */
 const spares = ['n6', 'n7', 'n8'] as NodeId[]
 
 class Life {
@@ -113,8 +113,8 @@ class Life {
   }
 
   /**
-   * No more faults: within some election timeouts one leader, a settled configuration, equal states, and new commands and reads
-   * served everywhere.
+   * Stops all faults. Within a few election timeouts there must be one leader, a settled configuration, equal states,
+   * and working writes and reads on every node.
    */
   heal(): void {
     const lab = this.#lab
@@ -148,8 +148,8 @@ class Life {
   }
 
   /**
-   * What is in the logs is agreed on, whoever leads; there are reads, but no commands. When the logs are alike, a new leader
-   * needs nothing that is spare.
+   * With all disks full, existing entries still commit and reads work, but commands are refused. If the logs are equal,
+   * a new leader needs no spare bytes.
    */
   #goOnWithFullDisks(): void {
     const lab = this.#lab
@@ -197,7 +197,7 @@ class Life {
 
   #tick(): void {
     const node = this.#running()
-    // Clocks differ, and go back at times.
+    // Clocks differ, and sometimes go back.
     this.#lab.now += this.#random.below(40) - 5
     if (node === undefined) return
     const ids = this.#weather.hasLeases
@@ -209,7 +209,7 @@ class Life {
 
   #takeMessage(): Message | undefined {
     const { network } = this.#lab
-    // Mostly near the front: late messages exist, but are not the rule.
+    // Usually from the front, so that late messages are the exception.
     const at = this.#random.below(4) === 0 ? this.#random.below(Math.max(1, network.length)) : 0
     return network.splice(at, 1)[0]
   }
@@ -250,7 +250,7 @@ class Life {
     if (node === undefined) return
     this.#falls += 1
     const edge = this.#random.below(3)
-    // Before the write; after the write and before what waits for it; after half of that.
+    // Crash before the write, after it but before its messages, or after some of them.
     if (edge > 0 && node.writes.length > 0) {
       const batch = this.#lab.write(node.id)
       if (edge === 2) this.#lab.send(node.id, batch.then.slice(0, 1))
@@ -260,8 +260,8 @@ class Life {
   }
 
   /**
-   * A node falls, and its disk comes back as it was some writes ago, or cut short, or empty; its term may be an old one, too. As
-   * many nodes stay sound as are needed to go on.
+   * A node crashes, and its disk comes back rolled back, truncated or empty, possibly with an old term. Enough nodes
+   * stay intact for the cluster to continue.
    */
   #damage(): void {
     const node = this.#pick([...this.#lab.nodes.values()])
@@ -288,7 +288,7 @@ class Life {
     })
   }
 
-  /** Who has not recovered yet, of all that are, or may be about to be, members. */
+  /** The current and prospective members that have not recovered yet. */
   #damaged(): readonly NodeId[] {
     const ids = this.#lab.ids.filter((id) => this.#members().includes(id) || this.#isLeaderAware(id))
     return ids.filter((id) => this.#lab.node(id).disk.hardState.isRecovering)
@@ -300,7 +300,7 @@ class Life {
     this.#setDisk(node.id, this.#random.below(2) === 0 ? this.#random.below(3) * this.#random.below(400) : null)
   }
 
-  /** Full, but for so many bytes; null: there is room. */
+  /** Full except for `spareBytes`. Null means not full. */
   #setDisk(id: NodeId, spareBytes: number | null): void {
     this.#lab.step(id, { kind: 'disk-full', isFull: spareBytes !== null, spareBytes: spareBytes ?? 0 })
   }
@@ -311,12 +311,12 @@ class Life {
   }
 
   #toggleCut(): void {
-    // Often a leader, which may then take itself for one while another is.
+    // Often isolate a leader, which may then coexist with a new one.
     const ids = this.#random.below(2) === 0 ? this.#lab.leaders : this.#lab.ids
     this.#cut = this.#cut === null ? (this.#pick(ids) ?? null) : null
   }
 
-  /** A link breaks: one message is known not to have left, or its sender only learns that the peer is gone. */
+  /** A link breaks: the sender learns either that one message was not sent, or only that the peer is unreachable. */
   #breakLink(): void {
     const message = this.#takeMessage()
     if (message === undefined || this.#lab.node(message.from).raft === undefined) return
@@ -348,7 +348,7 @@ class Life {
     if (leader === undefined) return
     const { voters, learners } = this.#lab.raft(leader).status().configuration
     const joined = spares.filter((id) => this.#lab.nodes.has(id))
-    // Who is damaged, and not known to be, must not become one of a few.
+    // A node with undetected data loss must not end up in a small voter set.
     if (this.#damaged().length > 0) return
     const changes: ConfigurationChange[] = [
       ...joined.map((node) => ({ kind: 'add-learner', node, promote: this.#random.below(2) === 0 }) as const),
@@ -364,10 +364,7 @@ class Life {
     if (refused.length === 0) this.#changed += 1
   }
 
-  /**
-   * A node with an empty disk waits to be let in: a new one, or, when its removal is committed, one that was removed and has
-   * lost everything.
-   */
+  /** Starts a node with an empty disk: a new one, or one whose removal is committed. */
   #join(): void {
     const id = this.#pick(spares)
     if (id === undefined) return
@@ -375,7 +372,7 @@ class Life {
     if (!isMember) this.#lab.join(id)
   }
 
-  /** Whether a leader may be about to make it a member. */
+  /** Whether a leader may be about to add the node. */
   #isLeaderAware(id: NodeId): boolean {
     return this.#lab.leaders.some((leader) => {
       const { voters, votersOutgoing, learners } = this.#lab.raft(leader).status().configuration
@@ -390,7 +387,7 @@ class Life {
     this.#lab.step(leader, { kind: 'transfer', to })
   }
 
-  /** Some node believes, rightly or not, that another one's process is gone. */
+  /** Tells a node, rightly or wrongly, that a peer's process is gone. */
   #tellGone(): void {
     const node = this.#running()
     const peer = this.#pick(this.#lab.ids)

@@ -5,7 +5,7 @@ import { claims } from './claims.ts'
 
 const folder = import.meta.dirname
 
-/** A scenario is a file; any other test is a title in its file. */
+/** A scenario is a file. Any other test is a title in its file. */
 function exists(file: string, test: string): boolean {
   if (file === 'scenarios') return existsSync(path.join(folder, file, `${test}.txt`))
   const text = readFileSync(path.join(folder, file), 'utf8')
@@ -24,7 +24,7 @@ describe('the claims of the paper and the thesis', () => {
     expect(missing.map(({ id, test }) => `${id}: ${test}`)).toEqual([])
   })
 
-  it('are each said once', () => {
+  it('are unique', () => {
     expect(new Set(claims.map(({ claim }) => claim)).size).toBe(claims.length)
   })
 })

@@ -1,7 +1,8 @@
 /**
- * What the Raft paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", extended version) and
- * Ongaro's thesis ("Consensus: Bridging Theory and Practice", chapters 3, 4, 6 and section 9.6) claim or demand, one sentence
- * each, then what this core claims about damaged, full and slow disks, and the test that holds it to that. A test of a scenario is named by the scenario's file.
+ * Maps claims to the tests that check them, one sentence each. They come from the Raft paper (Ongaro and Ousterhout,
+ * "In Search of an Understandable Consensus Algorithm", extended version), Ongaro's thesis ("Consensus: Bridging Theory
+ * and Practice", chapters 3, 4, 6 and section 9.6), and this core's own handling of corrupt, full and slow disks. A
+ * scenario is named by its file.
  */
 export type Claim = {
   readonly id: number
@@ -15,7 +16,7 @@ const paper = 'paper.test.ts'
 const thesis = 'thesis.test.ts'
 const random = 'random.test.ts'
 const story = 'scenarios'
-const always = 'keep every claim of Raft from each seed'
+const always = 'satisfy every Raft invariant for each seed'
 
 type Row = readonly [section: string, claim: string, file: string, test: string]
 
@@ -30,13 +31,13 @@ const rows: readonly Row[] = [
     'Raft 5.1',
     'A request with a lower term is rejected, and the answer bears the present one.',
     paper,
-    'a request of a lower term changes nothing, and its sender is told the present term',
+    'a request with a lower term changes nothing, and its sender is told the current term',
   ],
   [
     'Raft 5.1',
     'A leader whose term is out of date steps down when it learns so.',
     paper,
-    'a deposed leader that does not know it steps down at the first answer',
+    'a leader that was deposed unknowingly steps down at the first response',
   ],
   ['Raft 5.2', 'Election safety: at most one leader is elected in a term.', random, always],
   ['Raft 5.2', 'A follower that hears nobody for an election timeout begins an election.', story, 'election'],
@@ -44,19 +45,19 @@ const rows: readonly Row[] = [
     'Raft 5.2',
     'Election timeouts are drawn at random from an interval, anew for each election.',
     paper,
-    'a follower campaigns after one to two election timeouts without a leader, at a time drawn anew',
+    'a follower without a leader campaigns after a random one to two election timeouts',
   ],
   [
     'Raft 5.2',
     'Each server votes for at most one candidate in a term, first come first served.',
     paper,
-    'a node gives one vote a term, first come first served, and repeats it to the same candidate',
+    'a node casts one vote per term, first come first served, and repeats it to the same candidate',
   ],
   [
     'Raft 5.2',
     'A candidate wins with the votes of a majority of the full cluster.',
     paper,
-    'a candidate needs a majority, and a vote that arrives twice is one vote',
+    'a candidate needs a majority, and a duplicate vote counts once',
   ],
   [
     'Raft 5.2',
@@ -86,13 +87,13 @@ const rows: readonly Row[] = [
     'Raft 5.3',
     'A leader appends a command and sends it to all other servers in parallel.',
     paper,
-    'a leader sends each new entry to all followers with the place before it',
+    'a leader sends each new entry to all followers with the preceding index and term',
   ],
   [
     'Raft 5.3',
     'An entry is committed once the leader has replicated it on a majority.',
     paper,
-    'an entry is committed once a majority has it, applied in the order of the log, and followers hear of it',
+    'an entry is committed once a majority has it, applied in log order, and announced to followers',
   ],
   [
     'Raft 5.3',
@@ -162,32 +163,32 @@ const rows: readonly Row[] = [
     'Raft 5.5',
     'Requests are idempotent: a follower ignores entries that it has.',
     paper,
-    'a repeated append changes nothing and is answered alike',
+    'a duplicate append changes nothing and gets the same response',
   ],
   ['Raft 5.5', 'A late request or answer does no harm.', story, 'shorter-duplicate-append-does-not-truncate'],
   [
     'Raft 5.6',
     'Heartbeats come more often than elections time out.',
     paper,
-    'an election timeout that is not longer than a heartbeat is no configuration',
+    'an election timeout no longer than a heartbeat is rejected',
   ],
   [
     'Raft 7',
     'Each server takes snapshots by itself, of committed entries only.',
     thesis,
-    'a node takes a snapshot of what it has applied, and of nothing else',
+    'a node snapshots only what it has applied',
   ],
   [
     'Raft 7',
     'Entries up to the snapshot may be discarded.',
     thesis,
-    'each node compacts its log by itself, and keeps so many entries behind the snapshot as it is told',
+    'each node compacts its log independently, and keeps the configured trailing entries',
   ],
   [
     'Raft 7',
     'A snapshot holds its last index and term for the consistency check of what follows.',
     thesis,
-    'the place before the first entry stays known: what follows it is accepted, what contradicts it is not',
+    "the log's base stays known, so matching appends are accepted and conflicting ones are not",
   ],
   [
     'Raft 7',
@@ -235,13 +236,13 @@ const rows: readonly Row[] = [
     'Raft 8',
     'A server that is not the leader hands requests on to the leader.',
     paper,
-    'a follower hands a proposal on to the leader, which does not append it twice',
+    'a follower forwards a proposal to the leader, which does not append it twice',
   ],
   [
     'Raft 8',
     'A leader commits a noop at the start of its term.',
     paper,
-    'a new leader appends a noop at once and so learns what is committed',
+    'a new leader immediately appends a no-op to learn the commit index',
   ],
   ['Raft 8', 'Before it answers a read, a leader exchanges heartbeats with a majority.', story, 'read-index'],
   ['thesis 3.4', 'A split vote ends by randomized timeouts.', story, 'split-vote'],
@@ -249,20 +250,20 @@ const rows: readonly Row[] = [
     'thesis 3.8',
     'Term and vote are durable before anybody is answered.',
     paper,
-    'no vote, acceptance or request for a vote leaves before what it promises is durable',
+    'no vote, acknowledgement or vote request is sent before what it promises is durable',
   ],
   [
     'thesis 3.8',
     'A vote outlives a restart.',
     paper,
-    'a vote outlives a crash, and another candidate of the term does not get it',
+    'a vote survives a crash, and no other candidate of the term gets it',
   ],
   ['thesis 3.8', 'The commit index may be lost; it is found again.', story, 'restart-replays'],
   [
     'thesis 3.10',
     'A leader that transfers leadership takes no more requests.',
     thesis,
-    'a leader that hands over takes no proposals, its own or forwarded, until the transfer ends',
+    'a transferring leader refuses local and forwarded proposals until the transfer ends',
   ],
   ['thesis 3.10', 'It first brings the log of the target up to date.', story, 'transfer-to-a-lagging-node'],
   [
@@ -281,13 +282,13 @@ const rows: readonly Row[] = [
     'thesis 3.10',
     'A request to campaign is only heeded from the present leader, by who may lead.',
     thesis,
-    'a request to campaign counts only from the leader of the term, for a voter',
+    'only a voter accepts timeout-now, and only from the leader of its term',
   ],
   [
     'thesis 4.1',
     'A configuration takes effect when it is appended, committed or not.',
     thesis,
-    'a configuration rules from its append on: the leader counts by it before it is committed',
+    'the leader uses a configuration from its append, before it is committed',
   ],
   [
     'thesis 4.1',
@@ -312,25 +313,25 @@ const rows: readonly Row[] = [
     'thesis 4.1, erratum',
     'A leader makes no change before it has committed an entry of its term.',
     thesis,
-    'a leader makes one change at a time, and none before it has committed something of its own term',
+    'a leader makes one change at a time, and none before it has committed an entry of its term',
   ],
   [
     'thesis 4.2.1',
     'A new server first joins without a vote, and gets the log.',
     thesis,
-    'learners get the log, and count for nothing',
+    'learners receive the log but count toward no quorum',
   ],
   [
     'thesis 4.2.1',
     'It becomes a voter when rounds of replication show that it has caught up.',
     thesis,
-    '4.2.1: a learner is promoted by itself after three rounds in which it had everything, and no earlier',
+    '4.2.1: a learner is promoted automatically after three caught-up rounds, and no earlier',
   ],
   [
     'thesis 4.2.1',
     'One that is down or too slow does not become one.',
     thesis,
-    '4.2.1: a learner that does not answer, or lags, is not promoted, nor is one beyond the number of voters',
+    '4.2.1: a learner is not promoted if it is silent or lags, or beyond the voter limit',
   ],
   [
     'thesis 4.2.2',
@@ -348,13 +349,13 @@ const rows: readonly Row[] = [
     'thesis 4.2.2',
     'A server that is not in its own newest configuration may still begin an election.',
     thesis,
-    '4.2.2: a node that its newest configuration removes may campaign until that is committed',
+    '4.2.2: a node may campaign until its removal is committed',
   ],
   [
     'thesis 4.2.3',
     'A server that has heard a leader within an election timeout answers no request for a vote.',
     paper,
-    '4.2.3: a node that hears its leader ignores requests for votes, and its term stays',
+    '4.2.3: a node that hears its leader ignores vote requests and keeps its term',
   ],
   ['thesis 4.2.3', 'A removed server does not disrupt the cluster.', story, 'removed-node-does-not-disturb'],
   ['thesis 4.2.3', 'An election that the leader asked for passes that protection.', story, 'transfer'],
@@ -368,13 +369,13 @@ const rows: readonly Row[] = [
     'thesis 4.3',
     'In a joint configuration, commitment needs a majority of each.',
     thesis,
-    '4.3: while a change is under way, an entry needs a majority of both sets of voters',
+    '4.3: in a joint configuration, an entry needs a majority of both voter sets',
   ],
   [
     'thesis 4.3',
     'In a joint configuration, an election needs a majority of each.',
     thesis,
-    '4.3: while a change is under way, a candidate needs a majority of both sets of voters',
+    '4.3: in a joint configuration, a candidate needs a majority of both voter sets',
   ],
   [
     'thesis 4.3',
@@ -386,19 +387,19 @@ const rows: readonly Row[] = [
     'thesis 6.2',
     'A leader that gets no answers of a majority for an election timeout steps down.',
     paper,
-    '6.2: a leader that a majority does not answer within an election timeout steps down, in its own term',
+    '6.2: a leader without a quorum for an election timeout steps down in its own term',
   ],
   [
     'thesis 6.2',
     'A client whose leader was lost does not take its request for failed.',
     paper,
-    '6.2: a proposal of a lost leader is neither applied nor refused until its place in the log is decided',
+    "6.2: a deposed leader's proposal is neither applied nor refused until its log index is decided",
   ],
   [
     'thesis 6.3',
     'A request that is handed on twice is carried out once.',
     paper,
-    'a follower hands a proposal on to the leader, which does not append it twice',
+    'a follower forwards a proposal to the leader, which does not append it twice',
   ],
   [
     'thesis 6.3',
@@ -412,13 +413,13 @@ const rows: readonly Row[] = [
     'thesis 6.4',
     'A deposed leader that does not know it answers no read.',
     thesis,
-    'a deposed leader that does not know it answers no read',
+    'a leader that was deposed unknowingly serves no read',
   ],
   [
     'thesis 6.4',
     'One round of heartbeats serves all reads that came in before it.',
     thesis,
-    'reads that come in together share one round, and each is answered once',
+    'reads that arrive together share one round, and each is answered once',
   ],
   ['thesis 6.4', 'A follower serves reads by asking the leader for a read index.', story, 'read-on-a-follower'],
   [
@@ -431,14 +432,14 @@ const rows: readonly Row[] = [
     'thesis 6.4.1',
     'A lease needs that nobody votes within an election timeout of hearing the leader.',
     thesis,
-    '6.4.1: with leases, a node that vouched for a leader neither votes nor campaigns while that counts',
+    '6.4.1: a node neither votes nor campaigns while a lease that it granted holds',
   ],
   ['thesis 6.4.1', 'A leader that transfers leadership gives up its lease.', story, 'lease-ends-with-a-transfer'],
   [
     'thesis 9.6',
     'A pre-vote changes no term and no vote.',
     paper,
-    'a pre-vote changes neither term nor vote of any node, and may be given to several',
+    "a pre-vote changes no node's term or vote, and may be granted to several candidates",
   ],
   [
     'thesis 9.6',
@@ -450,7 +451,7 @@ const rows: readonly Row[] = [
     'thesis 9.6',
     'A server that was partitioned does not depose the leader when it comes back.',
     paper,
-    'a node that was cut off does not depose the leader when it is back',
+    'a partitioned node does not depose the leader when it returns',
   ],
   ['thesis 9.6', 'A pre-vote is granted only by who has heard no leader for an election timeout.', story, 'stickiness'],
   [
@@ -463,7 +464,7 @@ const rows: readonly Row[] = [
     'thesis 10.2.2',
     'Requests are batched, and pipelined without waiting for answers.',
     thesis,
-    'requests to a member that keeps up follow each other without waiting, up to the window',
+    'requests to an up-to-date member are pipelined up to the window',
   ],
   [
     'recovery',

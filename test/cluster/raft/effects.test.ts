@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest'
 import { Lab } from './lab.ts'
 
-// That there never is an effect without it, every step of the lab checks.
-describe('a node that hears what changes nothing for now', () => {
+// Every step of the lab checks the converse: there is never an effect while `hasEffects` is false.
+describe('hasEffects is false after', () => {
   const lab = new Lab({ size: 3 }).startAll()
   lab.elect('n1')
   lab.beat('n1')
 
-  it('has no effects: a tick', () => {
+  it('a tick', () => {
     const follower = lab.raft('n2')
     follower.step({ kind: 'tick', now: lab.now })
     expect(follower.hasEffects).toBe(false)
   })
 
-  it('has none either: the answer of the last one to an entry that is committed', () => {
+  it('the last acknowledgement of an already committed entry', () => {
     const leader = lab.raft('n1')
     lab.propose('n1', { id: 'a' })
     lab.persistAll('n1')
@@ -30,7 +30,7 @@ describe('a node that hears what changes nothing for now', () => {
     expect(heard).toEqual([true, false])
   })
 
-  it('has none: the end of a write of what nobody knows to be committed', () => {
+  it('a finished write of entries that are not known to be committed', () => {
     lab.propose('n1', { id: 'b' })
     for (const request of lab.takeMessages(({ to }) => to === 'n2')) lab.deliver(request)
     const follower = lab.raft('n2')

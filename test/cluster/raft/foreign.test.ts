@@ -34,7 +34,7 @@ const body: fc.Arbitrary<MessageBody> = fc.oneof(
   fc.record({ kind: kind('vote-request'), lastIndex: count, lastTerm: count, transfer: fc.boolean() }),
   fc.record({ kind: kind('pre-vote-response'), granted }),
   fc.record({ kind: kind('vote-response'), granted }),
-  // Index 1 is every founder's same entry: an append that replaces it would break an invariant, and is none of these.
+  // Entry 1 is identical on all nodes. An append that replaced it would violate an invariant, so none is generated.
   fc.record({
     kind: kind('append-request'),
     prevIndex: count.filter((index) => index !== 0),
@@ -64,8 +64,8 @@ const body: fc.Arbitrary<MessageBody> = fc.oneof(
 const ids = ['n1', 'n2', 'n3', 'n9'] as NodeId[]
 const head = fc.record({ from: fc.constantFrom(...ids), to: fc.constantFrom(...ids), term: count })
 
-describe('foreign input', () => {
-  it('never makes a node throw, in whatever role it is met, and its state stays sound', () => {
+describe('untrusted input', () => {
+  it('never makes a node throw or corrupts its state, in any role', () => {
     const messages = fc.array(fc.tuple(head, body), { minLength: 1, maxLength: 30 })
     fc.assert(
       fc.property(messages, fc.constantFrom('follower', 'candidate', 'leader'), (parts, role) => {

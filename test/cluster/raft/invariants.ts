@@ -1,7 +1,6 @@
 /**
- * What must be true of a cluster at any time, kept by an observer that sees all nodes: the claims of Raft's figure 3, those of
- * the ordering rules, and what a client may rely on (a refused proposal is never applied, a read sees what was committed
- * before it).
+ * Cluster invariants, checked by an observer that sees all nodes: the properties of the Raft paper's figure 3, the
+ * ordering rules, and the client guarantees (a refused proposal is never applied, and a read sees all earlier commits).
  */
 import { decodeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { Configuration } from '../../../src/cluster/raft/configuration.ts'
@@ -15,22 +14,22 @@ import { entryAt, lastIndexOf, termAt } from './lab-disk.ts'
 type Place = { readonly content: string; readonly time: number }
 
 export class Invariants {
-  /** By index - 1: what some node has applied; never changes. */
+  /** The entries that any node has applied, by index - 1. They never change. */
   readonly committed: Entry[] = []
   readonly refused = new Set<ProposalId>()
   readonly readsAnswered = new Set<number>()
   readonly #committedIds = new Set<ProposalId>()
   readonly #leaderOfTerm = new Map<number, NodeId>()
-  /** For each (index, term) ever appended: what it is and the term before it. */
+  /** The content and preceding term of every (index, term) ever appended. */
   readonly #places = new Map<string, Place>()
-  /** Each node's commit index, in its present life and term as leader. */
+  /** Each leader's commit index in its current process and term. */
   readonly #leading = new Map<NodeId, { key: string; commit: Index }>()
-  /** Who recovers, in its present life. */
+  /** The nodes whose current process is recovering. */
   readonly #recovering = new Set<NodeId>()
   #recovered = 0
   /** The highest index that any node knew to be committed. */
   #commitIndex = 0
-  /** For each read that was asked for: what was committed by then. */
+  /** The commit index at the time of each read request. */
   readonly #reads = new Map<number, Index>()
   readonly #readsEnded = new Set<number>()
 
@@ -38,12 +37,12 @@ export class Invariants {
     return this.#leaderOfTerm.size
   }
 
-  /** How often a node came to count again that was a member before. */
+  /** How often an existing member finished a recovery. */
   get recovered(): number {
     return this.#recovered
   }
 
-  /** The configuration that the committed entries make. */
+  /** The last committed configuration. */
   get configuration(): Configuration | undefined {
     const entry = this.committed.findLast(({ kind }) => kind === 'configuration')
     return entry && decodeConfiguration(entry.data)
@@ -71,11 +70,11 @@ export class Invariants {
     for (const id of readsRefused) this.#endRead(id)
   }
 
-  /** Log matching: same index and term, same content and same term before; the rest follows by induction. */
+  /** Log Matching: the same index and term imply the same content and preceding term. The rest follows by induction. */
   #checkMatching(node: LabNode, entry: Entry): void {
     const { index, term, kind, id, time } = entry
     const before = index === 1 ? 0 : termAt(node.memory, index - 1)
-    // What is before an entry that follows a snapshot is not always known.
+    // The term before the first entry after a snapshot is not always known.
     if (before === undefined) return
     const content = `${kind} ${id} at ${time} after term ${before}`
     const known = this.#places.get(`${index}/${term}`)
@@ -118,7 +117,7 @@ export class Invariants {
     assert(isOrdered, `${node.id}: first ${firstIndex}, snapshot ${snapshotIndex}, commit ${commitIndex}, ${lastIndex}`)
   }
 
-  /** Who counts again has all that was committed of what it had before: it may have been one of those who had it. */
+  /** A recovered node has every committed entry that it had before, because it may have been part of that quorum. */
   #checkRecovery(node: LabNode, { isRecovering, snapshotIndex }: RaftStatus): void {
     if (isRecovering) {
       this.#recovering.add(node.id)
@@ -164,7 +163,7 @@ export class Invariants {
     this.#checkConfigurations(node, status)
   }
 
-  /** One uncommitted change at a time, and none before something of the leader's own term is committed. */
+  /** At most one uncommitted change, and none before the leader has committed an entry of its term. */
   #checkConfigurations(node: LabNode, { commitIndex, term }: RaftStatus): void {
     const open = node.log.filter((entry) => entry.kind === 'configuration' && entry.index > commitIndex)
     assert(open.length <= 1, `${node.id} has ${open.length} configurations that are not committed`)
@@ -192,11 +191,11 @@ export class Invariants {
 function isHeld(node: LabNode | undefined, index: Index, term: number): boolean {
   if (node === undefined) return false
   const { disk } = node
-  // A snapshot was committed before; it can only be of the same entries.
+  // A later snapshot was committed, so it covers the same entries.
   return termAt(disk, index) === term || (disk.snapshot !== null && disk.snapshot.index > index)
 }
 
-/** It may have acknowledged that before it lost it, and gives no vote to who has it not. */
+/** The node may have acknowledged the entry before losing it, and votes for no candidate that lacks it. */
 function isLost(node: LabNode | undefined, index: Index): boolean {
   return node !== undefined && node.disk.hardState.isRecovering && node.lostUpTo >= index
 }
@@ -205,7 +204,7 @@ function isMajority(ids: readonly NodeId[], has: (id: NodeId) => boolean): boole
   return ids.filter(has).length * 2 > ids.length
 }
 
-/** Everything that the node's disk and snapshots hold fits together, as its next start will find it. */
+/** Asserts that the node's disk and snapshots are consistent, as its next start would find them. */
 export function checkDisk({ id, disk, snapshots }: LabNode): void {
   const { snapshot, entries, hardState } = disk
   if (snapshot !== null) {

@@ -1,4 +1,4 @@
-/** The disks of the lab: what lies on one, what a batch makes of it, what damage leaves, and what it allows to be said. */
+/** The lab's disks: their contents, the effects of batches and corruption, and which messages they justify. */
 import { decodeConfiguration, noConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { Configuration } from '../../../src/cluster/raft/configuration.ts'
 import type { Persist, SnapshotMeta } from '../../../src/cluster/raft/effects.ts'
@@ -6,12 +6,15 @@ import type { Entry, HardState, Index } from '../../../src/cluster/raft/entry.ts
 import type { Message } from '../../../src/cluster/raft/messages.ts'
 import { assert } from '../../../src/std/assert.ts'
 
-/** A log as it lies somewhere: what follows the snapshot, and maybe some entries before its end. */
+/** A stored log: the entries after the snapshot, and possibly some before its end. */
 export type LogImage = { snapshot: SnapshotMeta | null; entries: Entry[] }
 
 export type Disk = LogImage & { hardState: HardState }
 
-/** What damage leaves: of `left`, all up to `upTo`; that may be before its snapshot, which then is lost too. Told: the next start knows. */
+/**
+ * What corruption leaves: `left` up to `upTo`. If that precedes the snapshot, it is lost too. `isTold`: the next start
+ * detects it.
+ */
 export type Sound = {
   readonly left: LogImage
   readonly upTo: Index
@@ -19,14 +22,14 @@ export type Sound = {
   readonly isTold: boolean
 }
 
-/** The disk after damage; `commit` is what it knew to be committed. */
+/** The disk after corruption. `commit` is its earlier commit index. */
 export function diskOf({ left, upTo, term, isTold }: Sound, commit: Index): Disk {
   const snapshot = upTo < (left.snapshot?.index ?? 0) ? null : left.snapshot
   const entries = left.entries.filter((entry) => entry.index <= upTo)
-  // Without what comes before them, entries are worth nothing.
+  // Entries are useless without their predecessors.
   const isWhole = snapshot !== null || entries[0]?.index === 1
   const image = { snapshot, entries: isWhole ? entries : [] }
-  // The commit index is a hint of the log that was lost, and not of an older one.
+  // The commit hint belongs to the lost log, not to an older one.
   const known = Math.max(isTold ? 0 : commit, snapshot?.index ?? 0, 1)
   const hardState = { term, vote: null, commit: Math.min(known, lastIndexOf(image)), isRecovering: isTold }
   return { ...image, hardState }
@@ -38,7 +41,7 @@ export function entryAt({ entries }: LogImage, index: Index): Entry | undefined 
   return first === undefined ? undefined : entries[index - first]
 }
 
-/** The term at the index, as far as the image tells. */
+/** The term at the index, if the image has it. */
 export function termAt(image: LogImage, index: Index): number | undefined {
   return index === image.snapshot?.index ? image.snapshot.term : entryAt(image, index)?.term
 }
@@ -47,7 +50,7 @@ export function lastIndexOf({ snapshot, entries }: LogImage): Index {
   return entries.at(-1)?.index ?? snapshot?.index ?? 0
 }
 
-/** The newest of the image, committed or not. */
+/** The image's newest configuration, committed or not. */
 export function configurationOf({ snapshot, entries }: LogImage): Configuration {
   const entry = entries.findLast(({ kind }) => kind === 'configuration')
   return (entry && decodeConfiguration(entry.data)) ?? snapshot?.configuration ?? noConfiguration

@@ -1,7 +1,7 @@
 /**
- * A few Raft cores in memory with a disk and a network that the test moves by hand: nothing is written, sent or delivered
- * by itself. The disk keeps exactly what was made durable; a crash loses the rest. The state machine of a node is the list of
- * everything that it has applied, and so is the content of a snapshot.
+ * A few in-memory Raft cores, with disks and a network that the test drives step by step. Nothing is written, sent or
+ * delivered automatically. A disk keeps exactly what was made durable, and a crash loses the rest. A node's state
+ * machine, and so a snapshot, is the list of its applied entries.
  */
 import { encodeConfiguration, makeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { ConfigurationChange } from '../../../src/cluster/raft/configuration.ts'
@@ -34,32 +34,32 @@ export const labLimits: LabLimits = {
   leaseReads: false,
 }
 
-/** As much of its past as a node's disk may fall back to, in writes. */
+/** How many writes a disk may roll back. */
 const beforeMax = 20
 
-/** A leader's snapshot on its way. */
+/** A snapshot in transit. */
 export type SnapshotOnItsWay = { from: NodeId; to: NodeId; term: number; snapshot: SnapshotMeta }
 
 export class LabNode {
   readonly id: NodeId
   disk: Disk
-  /** What the disk was before its last writes, the oldest first: what a disk that loses writes may come back to. */
+  /** The disk before each recent write, oldest first: the states that it may roll back to. */
   before: Disk[] = []
-  /** While it recovers: the end of the longest log that it lost some of. */
+  /** During recovery, the end of the longest log that it lost entries from. */
   lostUpTo: Index = 0
-  /** Whole snapshots on the disk, by index; their content is what was applied up to there. */
+  /** Complete snapshots on disk, by index. */
   readonly snapshots = new Map<Index, { readonly meta: SnapshotMeta; readonly content: readonly Entry[] }>()
   /** Undefined while crashed or not started yet. */
   raft: Raft | undefined
-  /** Batches taken and not durable yet, oldest first. */
+  /** Batches that are not yet durable, oldest first. */
   writes: Persist[] = []
-  /** The log in the memory of this life: what is on the disk and all that was taken to be written. */
+  /** The current process's in-memory log: the disk plus the pending writes. */
   memory: LogImage = { snapshot: null, entries: [] }
-  /** What the state machine of this life has applied, from entry 1 on, by itself or by a snapshot. */
+  /** The entries that the current state machine has applied since entry 1, directly or from a snapshot. */
   applied: Entry[] = []
-  /** While set, the state machine does not say what it has applied. */
+  /** While set, the state machine does not report its progress. */
   isSilent = false
-  /** Reads that were answered, and that were not, in this life. */
+  /** The current process's completed and refused reads. */
   readable: { id: number; index: Index }[] = []
   readsRefused: number[] = []
   lives = 0
@@ -69,21 +69,21 @@ export class LabNode {
     this.disk = disk
   }
 
-  /** The entries that the memory holds. */
+  /** The in-memory entries. */
   get log(): readonly Entry[] {
     return this.memory.entries
   }
 }
 
-/** Asked after every change, with what the node wanted done. */
+/** Called after every change, with the node's effects. */
 export type LabObserver = (node: LabNode, effects: RaftEffects) => void
 
 export class Lab {
   readonly nodes = new Map<NodeId, LabNode>()
-  /** Sent and not delivered, in the order of sending. */
+  /** Undelivered messages, in send order. */
   network: Message[] = []
   snapshotsOnTheirWay: SnapshotOnItsWay[] = []
-  /** What the clocks of all nodes show. */
+  /** The wall clock of all nodes. */
   now = 1_000
   readonly #limits: LabLimits
   readonly #seed: number
@@ -117,7 +117,7 @@ export class Lab {
     return raft
   }
 
-  /** A node with an empty disk, as one that joins begins; in the place of whoever had the id. */
+  /** Adds a joining node with an empty disk, replacing any node with this id. */
   join(id: string): void {
     const hardState = { term: 0, vote: null, commit: 0, isRecovering: true }
     const lives = this.nodes.get(id as NodeId)?.lives ?? 0
@@ -153,7 +153,7 @@ export class Lab {
     return this
   }
 
-  /** Everything that is not on the disk is gone. What was sent stays under way. */
+  /** Loses everything that is not on disk. Sent messages stay in flight. */
   crash(id: string): void {
     const node = this.node(id)
     node.raft = undefined
@@ -161,15 +161,15 @@ export class Lab {
   }
 
   /**
-   * The crashed node's disk has no entry behind `index` any more, nor the vote; `term`: nor any later term. Told, the next
-   * start knows.
+   * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isTold`: the next start
+   * detects it.
    */
   lose(id: string, index: Index, { term, isTold }: { term: string | undefined; isTold: boolean }): void {
     const { disk } = this.node(id)
     this.damage(id, { left: disk, upTo: index, term: Number(term ?? disk.hardState.term), isTold })
   }
 
-  /** Of the crashed node's disk only this is left. */
+  /** Replaces a crashed node's disk with what corruption left. */
   damage(id: string, sound: Sound): void {
     const node = this.node(id)
     assert(node.raft === undefined, `${id} has crashed`)
@@ -218,7 +218,7 @@ export class Lab {
     return batch
   }
 
-  /** Makes the oldest write durable, sends what waited for it, and tells the core. */
+  /** Makes the oldest write durable, sends its messages and notifies the core. */
   persist(id: string): void {
     const batch = this.write(id)
     this.send(id, batch.then)
@@ -254,14 +254,14 @@ export class Lab {
     return this.#reads + 1
   }
 
-  /** Asks the node for a read; returns the read's id. */
+  /** Requests a read and returns its id. */
   read(id: string): number {
     this.#reads += 1
     this.step(id, { kind: 'read', id: this.#reads })
     return this.#reads
   }
 
-  /** The state machine's snapshot of what it has applied, or had at `index`, is made durable. */
+  /** Takes a durable snapshot at the applied index, or at `index`. */
   snapshot(id: string, index?: Index): SnapshotMeta | null {
     const node = this.node(id)
     const upTo = index ?? node.applied.length
@@ -272,7 +272,7 @@ export class Lab {
     return snapshot
   }
 
-  /** The snapshot's bytes arrive, and are durable at the receiver. */
+  /** Delivers a snapshot and makes it durable at the receiver. */
   deliverSnapshot({ from, to, term, snapshot }: SnapshotOnItsWay): void {
     const node = this.node(to)
     if (node.raft === undefined) {
@@ -287,7 +287,7 @@ export class Lab {
     if (this.node(from).raft !== undefined) this.step(from, { kind: 'snapshot-failed', peer: to })
   }
 
-  /** As drivers do after a while: what was delivered, and not installed, has failed. */
+  /** Fails the snapshots that were delivered but not installed, as a driver does after a timeout. */
   giveUpSnapshots(): void {
     for (const from of this.leaders) {
       for (const { node: to, state } of this.raft(from).status().progress) {
@@ -297,12 +297,12 @@ export class Lab {
     }
   }
 
-  /** Gives the message to its receiver, if that runs. */
+  /** Delivers the message if its receiver is running. */
   deliver(message: Message): void {
     if (this.nodes.get(message.to)?.raft !== undefined) this.step(message.to, { kind: 'message', message })
   }
 
-  /** Takes the messages that `isMeant` names out of the network; it is asked once for each. */
+  /** Removes and returns the matching messages. The predicate is called once for each. */
   takeMessages(isMeant: (message: Message) => boolean): Message[] {
     const taken: Message[] = []
     this.network = this.network.filter((message) => {
@@ -313,7 +313,7 @@ export class Lab {
     return taken
   }
 
-  /** Writes and delivers until nothing moves; `isCut` messages are lost, and snapshots fail where all messages are. */
+  /** Writes and delivers until quiescent. `isCut` messages are lost, and a snapshot fails on a fully cut link. */
   settle(isCut: (message: Message) => boolean = () => false): void {
     for (let round = 0; round < 1_000; round += 1) {
       for (const id of this.ids) if (this.node(id).raft !== undefined) this.persistAll(id)
@@ -328,7 +328,7 @@ export class Lab {
     throw new Error('the cluster does not come to rest')
   }
 
-  /** Lets time pass for the node until it begins a campaign. */
+  /** Ticks the node until it campaigns. */
   campaign(id: string): void {
     for (let i = 0; i < 2 * this.#limits.electionTicks; i += 1) {
       const { send, status } = this.step(id, { kind: 'tick', now: this.now })
@@ -337,14 +337,14 @@ export class Lab {
     throw new Error(`${id} does not campaign`)
   }
 
-  /** Makes the node the leader of all, none of which has a leader yet. */
+  /** Elects the node in a cluster that has no leader yet. */
   elect(id: string): void {
     this.campaign(id)
     this.settle()
     if (this.raft(id).status().role !== 'leader') throw new Error(`${id} was not elected`)
   }
 
-  /** A round of the leader's heartbeats, and what follows from it. */
+  /** Runs a round of the leader's heartbeats, and settles. */
   beat(id: string, isCut?: (message: Message) => boolean): void {
     for (let i = 0; i < this.#limits.heartbeatTicks; i += 1) {
       this.tick(id)
@@ -381,7 +381,7 @@ export function command(index: number, term: number, text = `${index}/${term}`):
   return { index, term, kind: 'command', id: text as ProposalId, time: 0, data: new TextEncoder().encode(text) }
 }
 
-/** A log as its terms, e.g. `1 1 2`: the first is the configuration's, the rest are commands. */
+/** Builds a log from its terms, such as `1 1 2`. The first entry is the configuration, and the rest are commands. */
 export function logOfTerms(voters: readonly NodeId[], terms: readonly number[]): Entry[] {
   return [firstEntry(voters), ...terms.slice(1).map((term, at) => command(at + 2, term))]
 }

@@ -6,14 +6,14 @@ import { command, logOfTerms } from './lab.ts'
 const log = (...terms: number[]): RaftLog =>
   new RaftLog({ snapshot: null, entries: logOfTerms(['n1' as NodeId], terms) })
 
-describe('the log in memory', () => {
-  it('accepts only what continues it', () => {
+describe('RaftLog', () => {
+  it('accepts only entries that continue it', () => {
     expect(() => log(1).append([command(3, 1)])).toThrow(/entry 3 follows 1/)
     expect(() => log(1, 2).append([command(3, 1)])).toThrow(/does not fall/)
     expect(() => new RaftLog({ snapshot: null, entries: [command(1, 1)] })).toThrow(/configuration/)
   })
 
-  it('finds the last entry of at most a term, for every term and place', () => {
+  it('finds the last entry with at most a given term, for every term and index', () => {
     const terms = [1, 1, 3, 3, 3, 4, 7, 7]
     const subject = log(...terms)
     for (let term = 0; term <= 8; term += 1) {
@@ -24,7 +24,7 @@ describe('the log in memory', () => {
     }
   })
 
-  it('cuts batches by bytes, but never below one entry', () => {
+  it('limits batches by size, but returns at least one entry', () => {
     const subject = log(1)
     subject.append([2, 3, 4].map((index) => command(index, 1, 'x'.repeat(36))))
     expect([0, 99, 100, 199, 200, 300, 9_999].map((bytes) => subject.batch(2, bytes).length)).toEqual([
@@ -35,7 +35,7 @@ describe('the log in memory', () => {
     expect(subject.bytesAfter(4)).toBe(0)
   })
 
-  it('counts a write only for entries that still stand when it ends', () => {
+  it('counts a write only for entries that were not replaced before it finished', () => {
     const subject = log(1)
     subject.append([command(2, 2), command(3, 2), command(4, 2)])
     expect(subject.takeUnwritten(1).entries).toHaveLength(3)
@@ -48,7 +48,7 @@ describe('the log in memory', () => {
     expect(subject.durableIndex).toBe(3)
   })
 
-  it('deletes on the disk only what a batch may have put there', () => {
+  it('truncates on disk only what a batch may have written', () => {
     const subject = log(1)
     subject.append([command(2, 2)])
     subject.truncateFrom(2)

@@ -6,13 +6,13 @@ import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { command, firstEntry, Lab, labLimits, logOfTerms, message, nodeIds } from './lab.ts'
 
 // One test per claim. "Raft" is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended
-// version); "thesis" is Ongaro, "Consensus: Bridging Theory and Practice".
+// version). "Thesis" is Ongaro, "Consensus: Bridging Theory and Practice".
 
 const n1 = 'n1' as NodeId
 const n2 = 'n2' as NodeId
 const n3 = 'n3' as NodeId
 
-/** A cluster that runs, with logs given as terms where they differ from a new cluster's. */
+/** A running cluster. `logs` overrides the initial log of some nodes, as lists of terms. */
 function cluster(size: number, logs: Readonly<Record<string, readonly number[]>> = {}): Lab {
   const lab = new Lab({ size })
   const highest = Math.max(1, ...Object.values(logs).map((terms) => terms.at(-1) ?? 1))
@@ -24,7 +24,7 @@ function cluster(size: number, logs: Readonly<Record<string, readonly number[]>>
   return lab.startAll()
 }
 
-/** n1 leads term 2 and everybody has applied its noop. */
+/** n1 leads term 2, and all nodes have applied its no-op. */
 function ledCluster(size: number): Lab {
   const lab = cluster(size)
   lab.elect('n1')
@@ -43,7 +43,7 @@ function terms(lab: Lab, id: string): number[] {
   return lab.node(id).log.map((entry) => entry.term)
 }
 
-/** Makes n1 a candidate of term 2, its vote on the disk, its requests in the network. */
+/** Makes n1 a candidate of term 2, with its vote durable and its requests sent. */
 function candidate(size: number): Lab {
   const lab = cluster(size)
   lab.campaign('n1')
@@ -66,7 +66,7 @@ describe('Raft 5.1: terms', () => {
     expect(campaigning.raft('n1').status()).toMatchObject({ role: 'follower', term: 7 })
   })
 
-  it('a request of a lower term changes nothing, and its sender is told the present term', () => {
+  it('a request with a lower term changes nothing, and its sender is told the current term', () => {
     const lab = ledCluster(3)
     const before = lab.raft('n1').status()
     hear(
@@ -85,7 +85,7 @@ describe('Raft 5.1: terms', () => {
     expect(lab.raft('n1').status()).toEqual(before)
   })
 
-  it('a deposed leader that does not know it steps down at the first answer', () => {
+  it('a leader that was deposed unknowingly steps down at the first response', () => {
     const lab = ledCluster(3)
     for (const id of ['n2', 'n3']) lab.tick(id, 10)
     lab.campaign('n2')
@@ -98,7 +98,7 @@ describe('Raft 5.1: terms', () => {
 })
 
 describe('Raft 5.2: election', () => {
-  it('a follower campaigns after one to two election timeouts without a leader, at a time drawn anew', () => {
+  it('a follower without a leader campaigns after a random one to two election timeouts', () => {
     const waits = new Set<number>()
     const raft = cluster(3)
     for (let round = 0; round < 60; round += 1) {
@@ -113,7 +113,7 @@ describe('Raft 5.2: election', () => {
     expect([...waits].sort((a, b) => a - b)).toEqual(Array.from({ length: 10 }, (_, at) => 10 + at))
   })
 
-  it('a node gives one vote a term, first come first served, and repeats it to the same candidate', () => {
+  it('a node casts one vote per term, first come first served, and repeats it to the same candidate', () => {
     const lab = cluster(3)
     const ask = (from: NodeId): Message =>
       message('vote-request', { from, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false })
@@ -127,7 +127,7 @@ describe('Raft 5.2: election', () => {
     ])
   })
 
-  it('a candidate needs a majority, and a vote that arrives twice is one vote', () => {
+  it('a candidate needs a majority, and a duplicate vote counts once', () => {
     const lab = candidate(5)
     const vote = (from: NodeId): Message => message('vote-response', { from, to: n1, term: 2, granted: true })
     for (const from of [n2, n2, n2]) hear(lab, vote(from))
@@ -158,7 +158,7 @@ describe('Raft 5.2: election', () => {
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 2, leader: n2 })
   })
 
-  it('a candidate without an answer campaigns again in a higher term', () => {
+  it('a candidate without responses campaigns again in a higher term', () => {
     const lab = candidate(3)
     lab.campaign('n1')
     hear(lab, message('pre-vote-response', { from: n2, to: n1, term: 3, granted: true }))
@@ -180,7 +180,7 @@ describe('Raft 5.2: election', () => {
 })
 
 describe('Raft 5.3: log replication', () => {
-  it('a leader sends each new entry to all followers with the place before it', () => {
+  it('a leader sends each new entry to all followers with the preceding index and term', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     expect(sent(lab, 'append-request')).toMatchObject(
@@ -188,7 +188,7 @@ describe('Raft 5.3: log replication', () => {
     )
   })
 
-  it('an entry is committed once a majority has it, applied in the order of the log, and followers hear of it', () => {
+  it('an entry is committed once a majority has it, applied in log order, and announced to followers', () => {
     const lab = ledCluster(5)
     for (const id of ['a', 'b', 'c']) lab.propose('n1', { id })
     const isCut = ({ to }: Message): boolean => to === 'n4' || to === 'n5'
@@ -261,7 +261,7 @@ describe('Raft 5.3: log replication', () => {
     expect(lab.network).toEqual([])
   })
 
-  it('an append that carries more than fits is sent in parts, each at least one entry', () => {
+  it('an oversized append is split into requests of at least one entry each', () => {
     const lab = new Lab({ size: 3, limits: { appendBytesMax: 150 } }).startAll()
     lab.elect('n1')
     for (const id of ['a', 'b', 'c', 'd', 'e']) lab.propose('n1', { id, text: id.repeat(80) })
@@ -277,12 +277,12 @@ describe('Raft 5.3: log replication', () => {
 describe('Raft 5.4: safety', () => {
   it('5.4.1: a voter rejects a candidate whose log is less up to date than its own', () => {
     const places: [lastIndex: number, lastTerm: number, granted: boolean][] = [
-      [2, 1, false], // an older term, shorter
-      [9, 1, false], // an older term, longer
-      [3, 2, false], // the same term, shorter
+      [2, 1, false], // older term, shorter
+      [9, 1, false], // older term, longer
+      [3, 2, false], // same term, shorter
       [4, 2, true], // equal
-      [5, 2, true], // the same term, longer
-      [2, 3, true], // a newer term, shorter
+      [5, 2, true], // same term, longer
+      [2, 3, true], // newer term, shorter
     ]
     for (const [lastIndex, lastTerm, granted] of places) {
       const lab = cluster(3, { n1: [1, 1, 2, 2] })
@@ -324,7 +324,7 @@ describe('Raft 5.4: safety', () => {
 })
 
 describe('Raft 5.5: crashes', () => {
-  it('a repeated append changes nothing and is answered alike', () => {
+  it('a duplicate append changes nothing and gets the same response', () => {
     const lab = cluster(3)
     const entries = [command(2, 2), command(3, 2)]
     const append = message('append-request', {
@@ -357,7 +357,7 @@ describe('Raft 5.5: crashes', () => {
     expect(lab.node('n3').applied.map((entry) => entry.id)).toEqual(['', '', 'a', 'b', 'c'])
   })
 
-  it('a rejection of what is acknowledged already is late and moves nothing back', () => {
+  it('a late rejection of acknowledged entries does not move progress back', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.network = []
@@ -368,20 +368,20 @@ describe('Raft 5.5: crashes', () => {
 })
 
 describe('Raft 5.6: timing', () => {
-  it('an election timeout that is not longer than a heartbeat is no configuration', () => {
+  it('an election timeout no longer than a heartbeat is rejected', () => {
     expect(() => new Lab({ size: 1, limits: { heartbeatTicks: 5, electionTicks: 5 } }).startAll()).toThrow(/heartbeat/)
   })
 })
 
 describe('Raft 8: clients', () => {
-  it('a new leader appends a noop at once and so learns what is committed', () => {
+  it('a new leader immediately appends a no-op to learn the commit index', () => {
     const lab = cluster(3, { n1: [1, 2], n2: [1, 2], n3: [1, 2] })
     lab.elect('n1')
     expect(lab.node('n1').log.at(-1)).toMatchObject({ kind: 'noop', term: 3, index: 3 })
     expect(lab.raft('n1').status().commitIndex).toBe(3)
   })
 
-  it('a follower hands a proposal on to the leader, which does not append it twice', () => {
+  it('a follower forwards a proposal to the leader, which does not append it twice', () => {
     const lab = ledCluster(3)
     lab.propose('n2', { id: 'x' })
     const [proposal] = lab.takeMessages(({ kind }) => kind === 'propose')
@@ -392,12 +392,12 @@ describe('Raft 8: clients', () => {
     expect(lab.raft('n1').status().lastIndex).toBe(3)
   })
 
-  it('a proposal is refused where no leader is known', () => {
+  it('a proposal is refused when no leader is known', () => {
     const lab = cluster(3)
     expect(lab.propose('n1', { id: 'x' }).refused).toEqual([{ id: 'x', why: 'no-leader' }])
   })
 
-  it('proposals beyond the limits are refused, and room that a lost one took becomes free again', () => {
+  it('proposals beyond the limits are refused, and a lost one frees its slot', () => {
     const lab = new Lab({ size: 3, limits: { pendingProposalsMax: 2, logBytesMax: 700 } }).startAll()
     lab.elect('n1')
     const refusals = ['a', 'b', 'c'].map((id) => lab.propose('n2', { id }).refused[0]?.why)
@@ -418,7 +418,7 @@ describe('Raft 8: clients', () => {
 })
 
 describe('thesis 3.8: persistent state', () => {
-  it('a vote outlives a crash, and another candidate of the term does not get it', () => {
+  it('a vote survives a crash, and no other candidate of the term gets it', () => {
     const lab = cluster(3)
     hear(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     lab.persistAll('n1')
@@ -429,7 +429,7 @@ describe('thesis 3.8: persistent state', () => {
     expect(lab.network).toMatchObject([{ kind: 'vote-response', granted: false }])
   })
 
-  it('no vote, acceptance or request for a vote leaves before what it promises is durable', () => {
+  it('no vote, acknowledgement or vote request is sent before what it promises is durable', () => {
     const lab = cluster(3)
     hear(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     const entries = [command(2, 2)]
@@ -459,7 +459,7 @@ describe('thesis 3.8: persistent state', () => {
     expect(lab.raft('n1').status().role).toBe('leader')
   })
 
-  it('the commit index is never synced for its own sake, and comes back at the start as a hint', () => {
+  it('the commit index never triggers an fsync, and is restored as a hint', () => {
     const lab = ledCluster(1)
     lab.propose('n1', { id: 'x' })
     lab.persist('n1')
@@ -472,7 +472,7 @@ describe('thesis 3.8: persistent state', () => {
     expect(lab.node('n1').applied.map((entry) => entry.id)).toEqual(['', '', 'x'])
   })
 
-  it('a stored commit index above the stored log is damage, and no node starts on it', () => {
+  it('a node refuses to start with a stored commit index beyond its log', () => {
     const lab = cluster(1)
     lab.node('n1').disk.hardState = { term: 1, vote: null, commit: 2, isRecovering: false }
     expect(() => lab.start('n1')).toThrow(/commit index/)
@@ -480,7 +480,7 @@ describe('thesis 3.8: persistent state', () => {
 })
 
 describe('thesis 4: configuration', () => {
-  it('4.2.2: a node that is no voter never campaigns, but votes when asked', () => {
+  it('4.2.2: a non-voter never campaigns, but votes when asked', () => {
     const lab = cluster(3)
     const data = encodeConfiguration({ ...makeConfiguration('lab' as ClusterId, [n2, n3]), learners: [n1] })
     lab.node('n1').disk.entries = [{ ...firstEntry([n2, n3]), data }]
@@ -492,7 +492,7 @@ describe('thesis 4: configuration', () => {
     expect(lab.network).toMatchObject([{ kind: 'vote-response', granted: true }])
   })
 
-  it('4.1: a configuration rules from its append on, and its predecessor again when it is truncated', () => {
+  it('4.1: a configuration takes effect on append, and truncation restores its predecessor', () => {
     const lab = cluster(3)
     const data = encodeConfiguration(makeConfiguration('lab' as ClusterId, nodeIds(5)))
     const entry = { index: 2, term: 2, kind: 'configuration' as const, id: '' as ProposalId, time: 0, data }
@@ -503,7 +503,7 @@ describe('thesis 4: configuration', () => {
     expect(lab.raft('n1').status().configuration.voters).toHaveLength(3)
   })
 
-  it('4.2.3: a node that hears its leader ignores requests for votes, and its term stays', () => {
+  it('4.2.3: a node that hears its leader ignores vote requests and keeps its term', () => {
     const lab = ledCluster(3)
     for (const to of [n1, n2]) {
       hear(lab, message('vote-request', { from: n3, to, term: 9, lastIndex: 9, lastTerm: 9, transfer: false }))
@@ -513,10 +513,10 @@ describe('thesis 4: configuration', () => {
     expect(lab.network).toEqual([])
   })
 
-  it('4.1: a node that is no member is heard only as far as it may be one of a newer configuration', () => {
+  it('4.1: a non-member is accepted only if it may belong to a newer configuration', () => {
     const lab = cluster(3, { n1: [1, 2, 2], n2: [1, 2, 2], n3: [1, 2, 2] })
     const place = { from: 'n9', to: n1, term: 9, lastTerm: 2, transfer: true }
-    // It does not know more than this node, so it can not be a member: its term is nobody's.
+    // Its log is not ahead of this node's, so it cannot be a member, and its term is ignored.
     hear(lab, message('vote-request', { ...place, lastIndex: 3 }))
     hear(lab, message('pre-vote-request', { ...place, lastIndex: 3 }))
     hear(lab, message('append-rejected', { from: 'n9', to: n1, term: 9, prevIndex: 1, hintIndex: 1, hintTerm: 1 }))
@@ -524,7 +524,7 @@ describe('thesis 4: configuration', () => {
     hear(lab, message('timeout-now', { from: 'n9', to: n1, term: 9 }))
     expect(lab.raft('n1').status().term).toBe(2)
     expect(lab.network).toEqual([])
-    // It may know what makes it a candidate, or the leader.
+    // Its log may hold the configuration that makes it a candidate or leader.
     hear(lab, message('vote-request', { ...place, lastIndex: 4 }))
     lab.persistAll('n1')
     expect(lab.network).toMatchObject([{ kind: 'vote-response', to: 'n9', granted: true }])
@@ -532,7 +532,7 @@ describe('thesis 4: configuration', () => {
     expect(lab.raft('n1').status()).toMatchObject({ term: 10, leader: 'n9' })
   })
 
-  it('a message for another node, or from the node itself, is not heard', () => {
+  it('a message for another node, or from the node itself, is ignored', () => {
     const lab = cluster(3)
     const foreign = { term: 9, lastIndex: 9, lastTerm: 8, transfer: false }
     lab.step('n1', { kind: 'message', message: message('vote-request', { from: n1, to: n1, ...foreign }) })
@@ -543,7 +543,7 @@ describe('thesis 4: configuration', () => {
 })
 
 describe('thesis 6: clients', () => {
-  it('6.2: a leader that a majority does not answer within an election timeout steps down, in its own term', () => {
+  it('6.2: a leader without a quorum for an election timeout steps down in its own term', () => {
     const lab = ledCluster(5)
     const answer = (from: string): void =>
       hear(lab, message('heartbeat-response', { from, to: n1, term: 2, read: 0, isDiskFull: false }))
@@ -556,7 +556,7 @@ describe('thesis 6: clients', () => {
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 2, leader: null })
   })
 
-  it('6.2: a proposal of a lost leader is neither applied nor refused until its place in the log is decided', () => {
+  it("6.2: a deposed leader's proposal is neither applied nor refused until its log index is decided", () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.persistAll('n1')
@@ -568,7 +568,7 @@ describe('thesis 6: clients', () => {
 })
 
 describe('thesis 9.6: pre-vote', () => {
-  it('a pre-vote changes neither term nor vote of any node, and may be given to several', () => {
+  it("a pre-vote changes no node's term or vote, and may be granted to several candidates", () => {
     const lab = cluster(3)
     const before = lab.raft('n1').status()
     for (const from of [n2, n3]) {
@@ -597,7 +597,7 @@ describe('thesis 9.6: pre-vote', () => {
     expect(lab.raft('n3').status()).toMatchObject({ term: 2 })
   })
 
-  it('a node that was cut off does not depose the leader when it is back', () => {
+  it('a partitioned node does not depose the leader when it returns', () => {
     const lab = ledCluster(3)
     lab.tick('n3', 500)
     lab.network = []
@@ -607,7 +607,7 @@ describe('thesis 9.6: pre-vote', () => {
     for (const id of lab.ids) expect(lab.raft(id).status()).toMatchObject({ term: 2, leader: n1 })
   })
 
-  it('a node whose term is ahead is led again: the leader hears of the term and is elected in a higher one', () => {
+  it('a node whose term ran ahead rejoins after a leader is elected in a higher term', () => {
     const lab = cluster(3)
     lab.node('n3').disk.hardState = { term: 8, vote: n3, commit: 1, isRecovering: false }
     lab.start('n3')
@@ -624,7 +624,7 @@ describe('thesis 9.6: pre-vote', () => {
 })
 
 describe('thesis 10.2: performance', () => {
-  it("10.2.1: a leader sends an entry before it is on its own disk, and commits it by its followers' disks", () => {
+  it("10.2.1: a leader sends an entry before its own write finishes, and can commit it on its followers' disks", () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     expect(lab.node('n1').writes).toHaveLength(1)
@@ -645,7 +645,7 @@ describe('thesis 10.2: performance', () => {
     expect(lab.raft('n1').status().commitIndex).toBe(3)
   })
 
-  it('10.2.2: what is proposed between two takes is one batch on the disk and one request to each follower', () => {
+  it('10.2.2: proposals between two takes share one disk batch and one request per follower', () => {
     const lab = ledCluster(3)
     for (const id of ['a', 'b', 'c']) {
       const content = { kind: 'command', data: new Uint8Array(4) } as const
@@ -656,7 +656,7 @@ describe('thesis 10.2: performance', () => {
     expect(send.map((message) => 'entries' in message && message.entries.length)).toEqual([3, 3])
   })
 
-  it('effects are handed out once', () => {
+  it('effects are returned only once', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     expect(lab.take('n1')).toEqual({
@@ -672,7 +672,7 @@ describe('thesis 10.2: performance', () => {
     })
   })
 
-  it('a node whose leader would overwrite what is committed stops, and names leader and entry', () => {
+  it('a node whose leader would overwrite a committed entry stops, and names the leader and entry', () => {
     const lab = ledCluster(3)
     const [from, to] = [n3, n2]
     const entries = [command(2, 3)]

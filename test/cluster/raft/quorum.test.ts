@@ -15,7 +15,7 @@ const configurations = fc.record({
   promotable: fc.constant([]),
 })
 
-/** By definition: more than half of the voters, and of the outgoing ones if there are any. */
+/** The definition: more than half of the voters, and of the outgoing voters if there are any. */
 function isQuorum(configuration: Configuration, has: (id: NodeId) => boolean): boolean {
   const isMajority = (voters: readonly NodeId[]): boolean => voters.filter(has).length * 2 > voters.length
   const { voters, votersOutgoing } = configuration
@@ -34,7 +34,7 @@ describe('quorums', () => {
     )
   })
 
-  it('a vote is won by a quorum, lost when none is possible any more, and open in between', () => {
+  it('a vote is won with a quorum, lost when none is possible, and open otherwise', () => {
     const answers = fc.array(fc.constantFrom(true, false, undefined), { minLength: 9, maxLength: 9 })
     fc.assert(
       fc.property(configurations, answers, (configuration, answers) => {
@@ -50,7 +50,7 @@ describe('quorums', () => {
     )
   })
 
-  it('the others are named once, in the order of ids, learners only as members', () => {
+  it('the other nodes are unique and sorted, and learners count only as members', () => {
     const [n1, n2, n3, n4] = ids as [NodeId, NodeId, NodeId, NodeId]
     const some = { clusterId: 'lab' as ClusterId, promotable: [] }
     const configuration = { ...some, voters: [n2, n3], votersOutgoing: [n1, n2], learners: [n4] }

@@ -3,14 +3,14 @@ import { runChaos } from './chaos.ts'
 import type { ChaosOutcome } from './chaos.ts'
 import { bySuite } from '../../suite.ts'
 
-// RAFT_SEED=17 npx vitest run test/cluster/raft/random replays one seed; RAFT_SEEDS=5000 runs more of them.
+// `RAFT_SEED=17 npx vitest run test/cluster/raft/random` replays one seed. `RAFT_SEEDS=5000` runs more of them.
 const seedCount = Number(process.env['RAFT_SEEDS'] ?? bySuite(200, 1000))
 const only = process.env['RAFT_SEED']
 const actions = 2_000
 
-describe('random lives of a cluster', () => {
+describe('random cluster runs', () => {
   it(
-    'keep every claim of Raft from each seed',
+    'satisfy every Raft invariant for each seed',
     () => {
       const total: ChaosOutcome = {
         committed: 0,
@@ -34,7 +34,7 @@ describe('random lives of a cluster', () => {
         }
         for (const key of Object.keys(total) as (keyof ChaosOutcome)[]) total[key] += outcome[key]
       }
-      // The lives are eventful: without this the claims could hold because nothing happens.
+      // The runs must be eventful, or the invariants would hold trivially.
       expect(total.committed / seeds.length).toBeGreaterThan(5)
       expect(total.terms / seeds.length).toBeGreaterThan(2)
       const rare = Object.entries(total).filter(([, times]) => times < seeds.length / 10)
@@ -44,7 +44,7 @@ describe('random lives of a cluster', () => {
     60_000 + 50 * seedCount,
   )
 
-  it('are the same when replayed', () => {
+  it('are identical when replayed', () => {
     expect(runChaos(5, actions)).toEqual(runChaos(5, actions))
   })
 })

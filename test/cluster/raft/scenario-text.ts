@@ -1,4 +1,4 @@
-/** Places, entries, members and messages as the scenarios print them. */
+/** Formats log positions, entries, members and messages for the scenarios. */
 import { decodeConfiguration } from '../../../src/cluster/raft/configuration.ts'
 import type { Configuration } from '../../../src/cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../src/cluster/raft/effects.ts'
@@ -25,7 +25,7 @@ export function entryText(entry: Entry): string {
   return `${placeText(entry)}:${configuration === undefined ? 'configuration' : membersText(configuration)}`
 }
 
-/** `{n1 n2 n3}`, in a joint configuration `{n1 n2}+{n1 n2 n3}`, learners behind `learns`, `*` at those to be promoted. */
+/** `{n1 n2 n3}`, or `{n1 n2}+{n1 n2 n3}` if joint. Learners follow `learns`, and `*` marks promotable ones. */
 export function membersText({ voters, votersOutgoing, learners, promotable }: Configuration): string {
   const sets = [voters, votersOutgoing].filter((set) => set.length > 0).map((set) => `{${set.join(' ')}}`)
   const marked = learners.map((id) => (promotable.includes(id) ? `${id}*` : id))
@@ -72,7 +72,7 @@ function bodyText(message: Message): string {
       return ` ${message.id} ${contentText(message.content)}`
     case 'propose-refused':
       return ` ${message.id} ${message.why}`
-    // The id of a request is random, and says nothing.
+    // Request ids are random, so they are not printed.
     case 'read-request':
     case 'read-refused':
     case 'timeout-now':
@@ -89,7 +89,7 @@ function bodyText(message: Message): string {
   }
 }
 
-/** What the receiver is counted for is mostly all that it is told to be committed. */
+/** `match` usually equals `commit`, and is printed only if it differs. */
 function heartbeatText({ commit, read, match }: Extract<Message, { kind: 'heartbeat-request' }>): string {
   return ` commit ${commit}${read === 0 ? '' : ` read ${read}`}${match === commit ? '' : ` match ${match}`}`
 }

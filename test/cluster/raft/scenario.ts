@@ -52,7 +52,7 @@ class Scenario {
   #lab: Lab | undefined
   #output: string[] = []
   #proposals = 0
-  /** The line of each node's status that was shown last. */
+  /** The last printed status line of each node. */
   readonly #shown = new Map<string, string>()
   readonly #isolated = new Set<string>()
 
@@ -329,7 +329,7 @@ function parseChange([kind, node]: readonly string[], given: ReadonlyMap<string,
   return { kind, node: node as NodeId, promote: given.get('promote') === 'yes' }
 }
 
-/** `inject n2->n1 append-request term=3 after=2/1 entries=3/3,4/3 commit=2`, and so on for each kind that is used. */
+/** Parses commands such as `inject n2->n1 append-request term=3 after=2/1 entries=3/3,4/3 commit=2`. */
 function parseMessage(options: { link: string; kind: string; given: ReadonlyMap<string, string> }): Message {
   const { link, kind, given } = options
   const [from, to] = link.split('->') as [NodeId, NodeId]

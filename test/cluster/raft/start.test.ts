@@ -27,7 +27,7 @@ const options = {
   leaseReads: false,
 }
 
-/** A node that ended when its snapshot at 8 was durable, and its log did not know of it yet. */
+/** A node that stopped after its snapshot became durable, but before its log recorded that. */
 function startedBehind(snapshotIndex: number): Raft {
   const entries = logOfTerms(
     voters,
@@ -42,8 +42,8 @@ function startedBehind(snapshotIndex: number): Raft {
   })
 }
 
-describe('a node that starts from a snapshot that its log does not know yet', () => {
-  it('lets the log begin behind it as soon as the state machine stands on it, and not before', () => {
+describe('a node that starts from a snapshot which its log has not recorded', () => {
+  it('compacts the log once the state machine has loaded the snapshot, and not before', () => {
     const raft = startedBehind(8)
     const first = raft.take()
     expect(first.restore?.index).toBe(8)
@@ -65,8 +65,8 @@ describe('a node that starts from a snapshot that its log does not know yet', ()
   })
 })
 
-describe('a node that begins with nothing', () => {
-  it('has to be told what it may have forgotten, whatever its store says, and makes that durable first', () => {
+describe('a node that starts empty', () => {
+  it('enters recovery whatever its store says, and makes that durable first', () => {
     const hardState = { term: 0, vote: null, commit: 0, isRecovering: false }
     const raft = new Raft({ ...options, hardState, snapshot: null, entries: [] })
     expect(raft.status().isRecovering).toBe(true)

@@ -6,18 +6,18 @@ import { command, Lab, message } from './lab.ts'
 import type { LabLimits } from './lab.ts'
 import { lastIndexOf } from './lab-disk.ts'
 
-// One test per claim, as in paper.test.ts, of what goes beyond the basic algorithm: snapshots (Raft 7), handing over (thesis
-// 3.10), who counts (thesis 4) and reads (thesis 6.4).
+// One test per claim, as in paper.test.ts, for the extensions: snapshots (Raft 7), leadership transfer (thesis 3.10),
+// membership changes (thesis 4) and reads (thesis 6.4).
 
 const n1 = 'n1' as NodeId
 const n2 = 'n2' as NodeId
 const n3 = 'n3' as NodeId
 const n4 = 'n4' as NodeId
 
-/** n1 leads term 2 and everybody has applied its noop. */
+/** n1 leads term 2, and all nodes have applied its no-op. */
 function ledCluster(size: number, limits: Partial<LabLimits> = {}): Lab {
   const lab = new Lab({ size, limits }).startAll()
-  // With leases, nobody votes in the first election timeout of its life.
+  // With leases, a node does not vote during its first election timeout.
   if (limits.leaseReads === true) for (const id of lab.ids.slice(1)) lab.tick(id, 10)
   lab.elect('n1')
   return lab
@@ -29,7 +29,7 @@ function sent(lab: Lab, kind: MessageKind): Message[] {
 
 let changes = 0
 
-/** Proposes the change at the leader; what becomes of it is up to the test. */
+/** Proposes the change at the leader, without settling. */
 function change(lab: Lab, asked: ConfigurationChange, at: NodeId = n1): string | undefined {
   changes += 1
   return lab.change(at, { id: `c${changes}`, change: asked }).refused[0]?.why
@@ -37,7 +37,7 @@ function change(lab: Lab, asked: ConfigurationChange, at: NodeId = n1): string |
 
 const addLearner = (node: NodeId): ConfigurationChange => ({ kind: 'add-learner', node, promote: false })
 
-/** n1 leads n1, n2, n3, and n4 is a learner that has everything. */
+/** n1 leads n1, n2 and n3, and n4 is a learner that has caught up. */
 function withLearner(limits: Partial<LabLimits> = {}): Lab {
   const lab = ledCluster(3, limits)
   lab.join('n4')
@@ -52,7 +52,7 @@ function cut(...ids: NodeId[]): (message: { from: NodeId; to: NodeId }) => boole
 }
 
 describe('Raft 7: snapshots', () => {
-  it('a node takes a snapshot of what it has applied, and of nothing else', () => {
+  it('a node snapshots only what it has applied', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     const raft = lab.raft('n1')
@@ -63,7 +63,7 @@ describe('Raft 7: snapshots', () => {
     expect(() => raft.step({ kind: 'snapshotted', snapshot: { ...snapshot, index: 3 } })).toThrow(/applied/)
   })
 
-  it('each node compacts its log by itself, and keeps so many entries behind the snapshot as it is told', () => {
+  it('each node compacts its log independently, and keeps the configured trailing entries', () => {
     const lab = ledCluster(3, { trailingEntries: 2 })
     for (const id of ['a', 'b', 'c']) lab.propose('n1', { id })
     lab.settle()
@@ -75,7 +75,7 @@ describe('Raft 7: snapshots', () => {
     expect(lab.raft('n1').status()).toMatchObject({ firstIndex: 1, snapshotIndex: 0 })
   })
 
-  it('the log in memory and the bytes that it counts become smaller, and proposals are taken again', () => {
+  it('compaction shrinks the in-memory log, and proposals are accepted again', () => {
     const lab = ledCluster(1, { logBytesMax: 700 })
     lab.tick('n1')
     const propose = (id: string): string | undefined => {
@@ -90,7 +90,7 @@ describe('Raft 7: snapshots', () => {
     expect(propose('e')).toBe(undefined)
   })
 
-  it('the place before the first entry stays known: what follows it is accepted, what contradicts it is not', () => {
+  it("the log's base stays known, so matching appends are accepted and conflicting ones are not", () => {
     const lab = ledCluster(3)
     lab.snapshot('n2')
     lab.persistAll('n2')
@@ -126,7 +126,7 @@ describe('Raft 7: snapshots', () => {
     expect(lab.raft('n3').status()).toMatchObject({ term: 3, lastIndex: 2, snapshotIndex: 0 })
   })
 
-  it('a snapshot that is installed brings hard state, configuration and log in one batch', () => {
+  it('installing a snapshot writes hard state, configuration and log in one batch', () => {
     const lab = withLearner()
     lab.snapshot('n1')
     lab.join('n4')
@@ -145,7 +145,7 @@ describe('Raft 7: snapshots', () => {
     expect(lab.node('n4').writes[0]?.then).toMatchObject([{ kind: 'recovery-request' }])
   })
 
-  it('a proposal of a node that installs a snapshot meanwhile is neither refused nor forgotten for another: nobody knows', () => {
+  it("a proposal's outcome stays unknown when its node installs a snapshot meanwhile", () => {
     const lab = ledCluster(3)
     lab.propose('n3', { id: 'x' })
     lab.settle(({ from, to, kind }) => cut(n3)({ from, to }) && kind !== 'propose')
@@ -162,7 +162,7 @@ describe('Raft 7: snapshots', () => {
 })
 
 describe('replication', () => {
-  it('requests to a member that keeps up follow each other without waiting, up to the window', () => {
+  it('requests to an up-to-date member are pipelined up to the window', () => {
     const lab = ledCluster(3, { inflightMax: 3 })
     for (const id of ['a', 'b', 'c', 'd', 'e']) lab.propose('n1', { id })
     const to = (node: NodeId): Message[] => sent(lab, 'append-request').filter((message) => message.to === node)
@@ -172,7 +172,7 @@ describe('replication', () => {
     expect(lab.node('n1').applied).toHaveLength(7)
   })
 
-  it('a member that answers heartbeats only gets everything, whichever messages were lost', () => {
+  it('a member that responds to heartbeats catches up, whichever messages were lost', () => {
     for (const lost of ['append-request', 'append-accepted', 'append-rejected'] as const) {
       const lab = ledCluster(3, { inflightMax: 2 })
       for (const id of ['a', 'b', 'c', 'd', 'e']) lab.propose('n1', { id })
@@ -192,7 +192,7 @@ describe('replication', () => {
     expect(lab.node('n3').applied).toHaveLength(3)
   })
 
-  it('a snapshot goes to a member once, and nothing else until it has it or that failed', () => {
+  it('a snapshot is sent once, and nothing else until it is installed or fails', () => {
     const lab = ledCluster(3)
     for (const id of ['a', 'b']) lab.propose('n1', { id })
     lab.settle(cut(n3))
@@ -211,7 +211,7 @@ describe('replication', () => {
     expect(lab.node('n3').applied.map(({ id }) => id)).toEqual(['', '', 'a', 'b', 'c'])
   })
 
-  it('a leader that lost the news of an installed snapshot finds out by asking', () => {
+  it("a leader that missed a snapshot's acknowledgement follows up", () => {
     const lab = ledCluster(3)
     for (const id of ['a', 'b']) lab.propose('n1', { id })
     lab.settle(cut(n3))
@@ -221,8 +221,8 @@ describe('replication', () => {
   })
 })
 
-describe('a learner that comes back without its log', () => {
-  it('is found out when its link is back, and gets everything anew', () => {
+describe('a learner that returns without its log', () => {
+  it('is detected when its link returns, and receives the log again', () => {
     const lab = withLearner()
     lab.propose('n1', { id: 'x' })
     lab.settle()
@@ -233,7 +233,7 @@ describe('a learner that comes back without its log', () => {
     expect(lab.node('n4').applied).toHaveLength(6)
   })
 
-  it('is not promoted for what it had before', () => {
+  it('is not promoted on its earlier progress', () => {
     const lab = ledCluster(3)
     lab.join('n4')
     change(lab, { kind: 'add-learner', node: n4, promote: true })
@@ -247,7 +247,7 @@ describe('a learner that comes back without its log', () => {
 })
 
 describe('thesis 3.10: leadership transfer', () => {
-  it('a leader that hands over takes no proposals, its own or forwarded, until the transfer ends', () => {
+  it('a transferring leader refuses local and forwarded proposals until the transfer ends', () => {
     const lab = ledCluster(3)
     lab.step('n1', { kind: 'transfer', to: n3 })
     lab.network = []
@@ -260,7 +260,7 @@ describe('thesis 3.10: leadership transfer', () => {
     expect(lab.propose('n1', { id: 'z' }).refused).toEqual([])
   })
 
-  it('the target is told only when its log is as long as the leader’s', () => {
+  it("the target is told to campaign only once it has the leader's whole log", () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.step('n1', { kind: 'transfer', to: n3 })
@@ -278,7 +278,7 @@ describe('thesis 3.10: leadership transfer', () => {
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 3, leader: n3 })
   })
 
-  it('a request to campaign counts only from the leader of the term, for a voter', () => {
+  it('only a voter accepts timeout-now, and only from the leader of its term', () => {
     const lab = withLearner()
     for (const [from, to, term] of [
       [n2, n3, 2],
@@ -291,15 +291,15 @@ describe('thesis 3.10: leadership transfer', () => {
   })
 })
 
-describe('thesis 4: changes of who counts', () => {
-  it('a configuration rules from its append on: the leader counts by it before it is committed', () => {
+describe('thesis 4: membership changes', () => {
+  it('the leader uses a configuration from its append, before it is committed', () => {
     const lab = ledCluster(2)
     change(lab, { kind: 'remove', node: n2 })
     expect(lab.raft('n1').status().configuration).toMatchObject({ voters: [n1], votersOutgoing: [n1, n2] })
     expect(lab.raft('n1').status().isConfigurationCommitted).toBe(false)
   })
 
-  it('a leader makes one change at a time, and none before it has committed something of its own term', () => {
+  it('a leader makes one change at a time, and none before it has committed an entry of its term', () => {
     const lab = new Lab({ size: 3 }).startAll()
     lab.campaign('n1')
     lab.settle(({ kind }) => kind === 'append-accepted')
@@ -311,7 +311,7 @@ describe('thesis 4: changes of who counts', () => {
     expect(change(lab, { kind: 'remove', node: n3 })).toBe(undefined)
   })
 
-  it('learners get the log, and count for nothing', () => {
+  it('learners receive the log but count toward no quorum', () => {
     const lab = withLearner()
     lab.propose('n1', { id: 'x' })
     lab.settle(cut(n2, n3))
@@ -321,7 +321,7 @@ describe('thesis 4: changes of who counts', () => {
     expect(lab.raft('n1').status().role).toBe('follower')
   })
 
-  it('4.2.1: a learner is promoted by itself after three rounds in which it had everything, and no earlier', () => {
+  it('4.2.1: a learner is promoted automatically after three caught-up rounds, and no earlier', () => {
     const lab = ledCluster(3)
     lab.join('n4')
     change(lab, { kind: 'add-learner', node: n4, promote: true })
@@ -335,7 +335,7 @@ describe('thesis 4: changes of who counts', () => {
     expect(lab.raft('n1').status().configuration).toMatchObject({ votersOutgoing: [], learners: [], promotable: [] })
   })
 
-  it('4.2.1: a learner that does not answer, or lags, is not promoted, nor is one beyond the number of voters', () => {
+  it('4.2.1: a learner is not promoted if it is silent or lags, or beyond the voter limit', () => {
     const silent = ledCluster(3)
     change(silent, { kind: 'add-learner', node: n4, promote: true })
     for (let round = 0; round < 10; round += 1) silent.beat('n1')
@@ -358,7 +358,7 @@ describe('thesis 4: changes of who counts', () => {
     expect(change(enough, { kind: 'promote', node: n4 })).toBe(undefined)
   })
 
-  it('4.2.1: a learner that has not got so far as to know that it is one can not be promoted', () => {
+  it('4.2.1: a learner that has not received its own addition cannot be promoted', () => {
     const lab = ledCluster(3)
     lab.join('n4')
     change(lab, addLearner(n4))
@@ -379,10 +379,10 @@ describe('thesis 4: changes of who counts', () => {
     expect(lab.raft('n1').status()).toMatchObject({ commitIndex: 4, role: 'follower' })
   })
 
-  it('4.2.2: a node that its newest configuration removes may campaign until that is committed', () => {
+  it('4.2.2: a node may campaign until its removal is committed', () => {
     const lab = ledCluster(2)
     change(lab, { kind: 'remove', node: n1 })
-    // The joint configuration is committed; what leaves it stays with n1.
+    // The joint configuration is committed, and only n1 has the entry that leaves it.
     lab.settle(({ kind, to }) => kind === 'append-request' && to === n2 && lab.raft('n1').status().commitIndex === 3)
     lab.tick('n1', 20)
     lab.network = []
@@ -395,7 +395,7 @@ describe('thesis 4: changes of who counts', () => {
     expect(sent(lab, 'pre-vote-request')).toHaveLength(1)
   })
 
-  it('4.2.3: a removed node hears that it is, and never campaigns again', () => {
+  it('4.2.3: a removed node learns of its removal, and never campaigns again', () => {
     const lab = ledCluster(3)
     change(lab, { kind: 'remove', node: n3 })
     lab.settle()
@@ -414,24 +414,24 @@ describe('thesis 4: changes of who counts', () => {
     ).toEqual([n2])
   })
 
-  it('4.3: while a change is under way, an entry needs a majority of both sets of voters', () => {
+  it('4.3: in a joint configuration, an entry needs a majority of both voter sets', () => {
     const growing = withLearner()
     change(growing, { kind: 'promote', node: n4 })
     growing.settle(cut(n3, n4))
-    // n1 and n2 are two of the three, and not three of the four.
+    // n1 and n2 are a majority of the three, but not of the four.
     expect(growing.raft('n1').status().commitIndex).toBe(4)
     for (let round = 0; round < 4; round += 1) growing.beat('n1', cut(n3))
     expect(growing.raft('n1').status()).toMatchObject({ commitIndex: 6, configuration: { votersOutgoing: [] } })
     const shrinking = ledCluster(4)
     change(shrinking, { kind: 'remove', node: n4 })
     shrinking.settle(cut(n3, n4))
-    // Again two of the three, and not three of the four.
+    // Again a majority of the three, but not of the four.
     expect(shrinking.raft('n1').status().commitIndex).toBe(2)
     for (let round = 0; round < 4; round += 1) shrinking.beat('n1', cut(n4))
     expect(shrinking.raft('n1').status()).toMatchObject({ commitIndex: 4, configuration: { votersOutgoing: [] } })
   })
 
-  it('4.3: while a change is under way, a candidate needs a majority of both sets of voters', () => {
+  it('4.3: in a joint configuration, a candidate needs a majority of both voter sets', () => {
     for (const [lab, asked] of [
       [withLearner(), { kind: 'promote', node: n4 }],
       [ledCluster(4), { kind: 'remove', node: n4 }],
@@ -442,7 +442,7 @@ describe('thesis 4: changes of who counts', () => {
       lab.campaign('n2')
       const grant = (from: NodeId): void =>
         lab.deliver(message('pre-vote-response', { from, to: n2, term: 3, granted: true }))
-      // n2 and n3 are two of the three, and not three of the four.
+      // n2 and n3 are a majority of the three, but not of the four.
       grant(n3)
       expect(lab.raft('n2').status().role).toBe('pre-candidate')
       grant(n4)
@@ -462,13 +462,13 @@ describe('thesis 4: changes of who counts', () => {
     lab.tick('n1', 10)
     lab.campaign('n3')
     lab.settle()
-    // It leads, commits what it found, leaves the joint configuration, and with it the cluster; another leads on.
+    // n3 is elected, commits the joint configuration, leaves it and steps down. Another node takes over.
     expect(lab.raft('n3').status()).toMatchObject({ role: 'follower', configuration: { voters: [n1, n2] } })
     expect(lab.leaders).toHaveLength(1)
     expect(lab.leaders).not.toContain(n3)
   })
 
-  it('a node that begins with nothing answers no candidate before it has what was committed when it was let in', () => {
+  it('a node that starts empty does not vote until it has what was committed when it was added', () => {
     const lab = ledCluster(3)
     lab.join('n4')
     const ask = (lastIndex: number): void =>
@@ -494,8 +494,8 @@ describe('thesis 4: changes of who counts', () => {
   })
 })
 
-describe('who is removed while it can not be reached', () => {
-  it('gets the log for one election timeout more, and then nothing', () => {
+describe('a member that is removed while unreachable', () => {
+  it('is sent the log for one more election timeout, and then nothing', () => {
     const lab = ledCluster(3)
     change(lab, { kind: 'remove', node: n3 })
     lab.settle(cut(n3))
@@ -509,7 +509,7 @@ describe('who is removed while it can not be reached', () => {
 })
 
 describe('thesis 6.4: reads', () => {
-  it('reads that come in together share one round, and each is answered once', () => {
+  it('reads that arrive together share one round, and each is answered once', () => {
     const lab = ledCluster(3)
     for (const id of [1, 2, 3]) lab.raft('n1').step({ kind: 'read', id })
     lab.take('n1')
@@ -518,7 +518,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.node('n1').readable).toEqual([1, 2, 3].map((id) => ({ id, index: 2 })))
   })
 
-  it('a read sees what was committed before it came in, also when the answer comes after later writes', () => {
+  it('a read sees the commits before its arrival, even if later writes precede its response', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.settle()
@@ -528,7 +528,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.node('n1').readable).toEqual([{ id: 1, index: 3 }])
   })
 
-  it('a follower, and a learner, asks the leader for all the reads of one take at once', () => {
+  it('a follower or learner forwards all reads of one take in a single request', () => {
     for (const reader of [n2, n4]) {
       const lab = withLearner()
       for (const id of [1, 2]) lab.raft(reader).step({ kind: 'read', id })
@@ -539,7 +539,7 @@ describe('thesis 6.4: reads', () => {
     }
   })
 
-  it('a deposed leader that does not know it answers no read', () => {
+  it('a leader that was deposed unknowingly serves no read', () => {
     const lab = ledCluster(3)
     for (const id of ['n2', 'n3']) lab.tick(id, 10)
     lab.campaign('n2')
@@ -552,7 +552,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.node('n1').readsRefused).toEqual([1])
   })
 
-  it('a new leader answers no read before it has committed something of its own term', () => {
+  it('a new leader serves no read before it has committed an entry of its term', () => {
     const lab = ledCluster(3)
     lab.crash('n1')
     lab.tick('n3', 10)
@@ -566,7 +566,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.node('n2').readable).toEqual([{ id: 1, index: 3 }])
   })
 
-  it('no more reads wait than may, here or at the leader', () => {
+  it('pending reads are bounded on both follower and leader', () => {
     const lab = ledCluster(3, { pendingReadsMax: 2 })
     for (const id of [1, 2, 3]) lab.step('n1', { kind: 'read', id })
     expect(lab.node('n1').readsRefused).toEqual([3])
@@ -578,7 +578,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.node('n2').readsRefused).toEqual([4])
   })
 
-  it('6.4.1: with leases, a node that vouched for a leader neither votes nor campaigns while that counts', () => {
+  it('6.4.1: a node neither votes nor campaigns while a lease that it granted holds', () => {
     const lab = ledCluster(3, { leaseReads: true })
     lab.beat('n1')
     lab.step('n2', { kind: 'unreachable', peer: n1 })
@@ -589,7 +589,7 @@ describe('thesis 6.4: reads', () => {
     expect(lab.raft('n2').status().term).toBe(2)
   })
 
-  it('6.4.1: without leases every read asks a majority', () => {
+  it('6.4.1: without leases, every read needs a quorum round', () => {
     const lab = ledCluster(3)
     lab.beat('n1')
     lab.step('n1', { kind: 'read', id: 1 })
@@ -599,7 +599,7 @@ describe('thesis 6.4: reads', () => {
 })
 
 describe('a leader whose process is gone', () => {
-  it('is replaced within a few ticks, by pre-vote and vote as ever', () => {
+  it('is replaced within a few ticks, through the usual pre-vote and vote', () => {
     for (const size of [3, 5]) {
       const lab = ledCluster(size)
       lab.crash('n1')
@@ -616,7 +616,7 @@ describe('a leader whose process is gone', () => {
     }
   })
 
-  it('is replaced soon, too, when the others hear of it one after the other, or the first in turn lags', () => {
+  it('is also replaced quickly if the others learn of it one by one, or the first candidate lags', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.settle(cut(n2))

@@ -1,8 +1,8 @@
-/** What a random life of a cluster is like, drawn per seed, so that seeds differ in kind and not only in order. */
+/** The fault mix of a random run. It is drawn per seed, so that seeds differ in kind and not only in order. */
 import type { Random } from '../../../src/std/random.ts'
 import type { LabLimits } from './lab.ts'
 
-/** How often what happens. */
+/** The relative frequency of each action. */
 export type Weather = {
   readonly tick: number
   readonly deliver: number
@@ -19,9 +19,9 @@ export type Weather = {
   readonly gone: number
   readonly damage: number
   readonly full: number
-  /** With leases, all clocks go at one pace: that is what a lease rests on. */
+  /** With leases, all clocks advance at the same rate, which a lease depends on. */
   readonly hasLeases: boolean
-  /** At the end nothing is wrong any more, but that all disks are full; and then that neither. */
+  /** After the faults stop, all disks are full for a while. */
   readonly isFullAtTheEnd: boolean
 }
 

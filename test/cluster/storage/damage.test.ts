@@ -35,8 +35,8 @@ const logFile = /^\d+\.log$/
 type Truth = { readonly hardState: HardState; readonly entries: readonly Entry[] }
 
 /**
- * A log of several hundred synced batches over four starts, so that some of it stands in tables of several levels, some in
- * the write-ahead log; with a truncation, a compaction and the vote of a later term.
+ * Writes several hundred synced batches over four starts, so that the log spans tables of several levels and the
+ * write-ahead log. It includes a truncation, a compaction and a vote in a later term.
  */
 async function writeLog(dataDir: string): Promise<Truth> {
   const written: Entry[] = []
@@ -76,7 +76,7 @@ async function writeLog(dataDir: string): Promise<Truth> {
   }
 }
 
-/** Starts on it and holds what is found against what was durable; the kind of outcome. */
+/** Opens the store, compares it with what was durable, and returns the kind of outcome. */
 async function checkedStart(dataDir: string, truth: Truth): Promise<'sound' | 'damage'> {
   const store = new LevelLogStore(dataDir)
   try {
@@ -115,7 +115,7 @@ function isSameEntry(a: Entry, b: Entry | undefined): boolean {
   return isSame && a.id === b.id && a.time === b.time && Buffer.compare(a.data, b.data) === 0
 }
 
-/** As a node does that is damaged: it begins anew with what is sound, and starts well after that. */
+/** Quarantines the log as a node does, and checks that the next start is clean. */
 async function repair(store: LevelLogStore, stored: StoredNode): Promise<void> {
   const reaches = stored.entries.length > 0 && (stored.entries.at(-1)?.index ?? 0) >= snapshot.index
   const begin = {
@@ -140,7 +140,9 @@ async function repair(store: LevelLogStore, stored: StoredNode): Promise<void> {
 
 type Harm = { readonly what: string; readonly file: string; readonly harm: (file: string) => Promise<void> }
 
-/** For each file of the folder some places where a bit is flipped, a page zeroed, the tail cut, and that it is gone, or there twice. */
+/**
+ * For each file: flipped bits, zeroed pages and truncations at several positions, deletion, and duplicated contents.
+ */
 async function harms(dataDir: string, places: number): Promise<Harm[]> {
   const random = new Random(11)
   const names = (await readdir(dataDir, { recursive: true })).sort()
@@ -148,14 +150,14 @@ async function harms(dataDir: string, places: number): Promise<Harm[]> {
   const found: Harm[] = []
   for (const name of names) {
     const stats = await stat(path.join(dataDir, name))
-    // LevelDB's own notes and its lock tell nothing of what was written.
+    // LevelDB's info log and lock file hold no data.
     if (!stats.isFile() || /LOG|LOCK/.test(name)) continue
     found.push({ what: 'gone', file: name, harm: (file) => rm(file) })
     found.push({ what: 'there twice', file: name, harm: async (file) => appendFile(file, await readFile(file)) })
     if (manifest !== undefined && logFile.test(path.basename(name)))
       found.push({ what: 'the manifest', file: name, harm: (file) => cp(path.join(dataDir, manifest), file) })
     for (let n = 0; n < places; n += 1) {
-      // Most of a slot of the vote file is never written.
+      // Most of a vote file slot is never written.
       const at = random.below(name === 'vote' ? 200 : stats.size) + (name === 'vote' ? random.below(2) * slotBytes : 0)
       const bit = 1 << random.below(8)
       found.push({
@@ -182,7 +184,7 @@ async function change(file: string, at: number, length: number, to: (old: number
   }
 }
 
-describe('a damaged data directory', () => {
+describe('a corrupt data directory', () => {
   let root: string
   let whole: string
   let truth: Truth
@@ -201,7 +203,7 @@ describe('a damaged data directory', () => {
     return copy
   }
 
-  it('is sound before', async () => {
+  it('is intact before the corruption', async () => {
     const names = await readdir(path.join(whole, 'raft'))
     expect(names.filter((name) => name.endsWith('.ldb')).length).toBeGreaterThan(1)
     expect((await stat(path.join(whole, 'raft', names.find((name) => logFile.test(name)) ?? ''))).size).toBeGreaterThan(
@@ -211,7 +213,7 @@ describe('a damaged data directory', () => {
   })
 
   it(
-    'never starts without an entry that was durable and does not tell, whatever byte of whatever file',
+    'never silently loses a durable entry, whichever byte of whichever file is hit',
     { tags: ['soak'], timeout: 600_000 },
     async () => {
       const outcomes = { sound: 0, damage: 0 }
@@ -227,13 +229,13 @@ describe('a damaged data directory', () => {
         }
         await rm(copy, { recursive: true })
       }
-      // Only one slot of the vote file may be harmed unseen: the other one holds. Manifest and vote file may say the same twice.
+      // Only corruption of one vote file slot, or duplicated contents of the manifest or vote file, may go unnoticed.
       expect(outcomes.sound).toBeLessThanOrEqual(11)
       expect(outcomes.damage).toBeGreaterThan(45)
     },
   )
 
-  it('tells the log that an older copy of it took the place of', async () => {
+  it('is detected when the log was replaced by an older copy', async () => {
     const older = await copyOf(whole)
     const copy = await copyOf(whole)
     const store = new LevelLogStore(copy)
@@ -244,7 +246,7 @@ describe('a damaged data directory', () => {
     expect(await checkedStart(copy, truth)).toBe('damage')
   })
 
-  it('never takes for damage that what was not synced is gone, wherever it was cut', async () => {
+  it('is not reported when unsynced writes are lost, at any cut', async () => {
     const copy = await copyOf(whole)
     const store = new LevelLogStore(copy)
     await store.open({ nodeId: null })
@@ -270,7 +272,7 @@ describe('a damaged data directory', () => {
     }
   })
 
-  it('never takes for damage that the later of two write-ahead logs has a number of more digits', async () => {
+  it("is not reported when the newer write-ahead log's number has more digits", async () => {
     const copy = await copyOf(whole)
     const store = new LevelLogStore(copy)
     await store.open({ nodeId: null })
@@ -288,7 +290,7 @@ describe('a damaged data directory', () => {
     expect(await checkedStart(copy, truth)).toBe('sound')
   })
 
-  it('never takes for damage that the process was killed, and has what it said to be durable', async () => {
+  it('is not reported after a kill, and all acknowledged writes survive', async () => {
     const at = path.join(root, 'killed')
     let last = 0
     for (let life = 1; life <= 6; life += 1) {
@@ -304,7 +306,7 @@ describe('a damaged data directory', () => {
     }
   }, 60_000)
 
-  /** The damage of one more start. */
+  /** The corruption that another start reports. */
   async function again(dataDir: string): Promise<StoredNode['damage']> {
     const store = new LevelLogStore(dataDir)
     const { damage } = await store.open({ nodeId: null })
@@ -313,7 +315,7 @@ describe('a damaged data directory', () => {
   }
 })
 
-/** A process writes until it has said to have written so many batches, and is killed there; what it said last. */
+/** Kills a writing process after it has acknowledged this many batches, and returns its last acknowledgement. */
 async function lifeOf(dataDir: string, batches: number): Promise<{ index: number; term: number }> {
   const program = path.resolve(import.meta.dirname, '../../fixtures/log-store-process.ts')
   const child = spawn(process.execPath, ['--import', 'tsx', program, dataDir, 'write'], {

@@ -3,7 +3,7 @@ import type { Entry } from '../../../src/cluster/raft/entry.ts'
 import { EncodingBuffer, decodeEntry, encodeEntries } from '../../../src/cluster/storage/entry-record.ts'
 import type { ProposalId } from '../../../src/model/ids.ts'
 
-describe('the record of an entry', () => {
+describe('an entry record', () => {
   const entries: readonly Entry[] = [
     {
       index: 7,
@@ -16,18 +16,18 @@ describe('the record of an entry', () => {
     { index: 8, term: 3, kind: 'noop', id: 'ž' as ProposalId, time: 1_700_000_000_124, data: new Uint8Array() },
   ]
 
-  /** What data directories hold: another result needs another format version. */
+  /** The stored format. Any change needs a new format version. */
   const written = [
     '03fc000042c9fe67c46b41dbcf4f625b0908070605040302000000000000000300000000000000070000018bcfe5687b00000003000601006e312e322e39010203',
     '03fc00005a327731ffb8e6b3ac895223c46b41dbcf4f625b000000000000000300000000000000080000018bcfe5687c0000000000020000c5be',
   ]
 
-  it('has the bytes that it always had', () => {
+  it('keeps its released encoding', () => {
     const records = encodeEntries(entries, Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2))
     expect(records.map((record) => Buffer.from(record).toString('hex'))).toEqual(written)
   })
 
-  it('has the same bytes in memory that held others', () => {
+  it('encodes identically into a reused buffer', () => {
     const room = new EncodingBuffer()
     const before = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2)
     const longer = entries.map((entry) => ({ ...entry, term: 2 ** 40, data: new Uint8Array(100).fill(0xff) }))
@@ -37,7 +37,7 @@ describe('the record of an entry', () => {
     expect(records[0]?.buffer).toBe(first?.buffer)
   })
 
-  it('gives back the entry', () => {
+  it('decodes to the entry', () => {
     const read = written.map((hex) => decodeEntry(new Uint8Array(Buffer.from(hex, 'hex'))))
     expect(read.map((record) => ('entry' in record ? record.entry : record))).toEqual(entries)
   })

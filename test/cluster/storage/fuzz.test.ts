@@ -30,8 +30,8 @@ import { decodeSlots, encodeSlot, slotBytes } from '../../../src/cluster/storage
 import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { mutate } from '../../net/wire/mutate.ts'
 
-// Whatever the bytes of a disk say, they are read or called damaged in a sentence. Bytes whose checksums were made to fit
-// reach what is behind these. `FUZZ_SEED` and `FUZZ_ROUNDS` look further than the suite does.
+// Any bytes on disk are either decoded or reported as corrupt. Inputs with recomputed checksums exercise the checks
+// behind them. Set `FUZZ_SEED` and `FUZZ_ROUNDS` to search further.
 const seed = Number(process.env['FUZZ_SEED'] ?? 1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? 10_000)
 
@@ -95,7 +95,7 @@ twoSlots.set(encodeSlot({ ...slotRecord(), seq: 91 }, 13), slotBytes)
 type Format = {
   readonly samples: readonly Uint8Array[]
   readonly decode: (bytes: Uint8Array) => object
-  /** Makes its checksums fit, where there is room for any. */
+  /** Recomputes the checksums, if the bytes are long enough. */
   readonly reseal: (bytes: Uint8Array) => void
 }
 
@@ -129,8 +129,8 @@ const formats: Record<string, Format> = {
   },
 }
 
-describe.each(Object.entries(formats))('%s bytes that nobody wrote', (name, { samples, decode, reseal }) => {
-  it('are read or called damaged in a sentence, whether or not their checksums fit', () => {
+describe.each(Object.entries(formats))('fuzzed %s bytes', (name, { samples, decode, reseal }) => {
+  it('are decoded or reported as corrupt, with or without valid checksums', () => {
     const random = new Random(seed)
     let read = 0
     for (let round = 0; round < rounds; round += 1) {
@@ -144,7 +144,7 @@ describe.each(Object.entries(formats))('%s bytes that nobody wrote', (name, { sa
     expect(read, name).toBeGreaterThan(rounds / 100)
   })
 
-  it('are damaged when one bit is another, or the end is cut', () => {
+  it('are corrupt with any flipped bit or truncation', () => {
     const random = new Random(seed)
     for (const sample of samples.filter((each) => each.length <= slotBytes)) {
       for (let at = 0; at < sample.length; at += 1) {
@@ -157,7 +157,7 @@ describe.each(Object.entries(formats))('%s bytes that nobody wrote', (name, { sa
   })
 })
 
-it('an entry that is read says all that its bytes say', () => {
+it('a decoded entry re-encodes to the same bytes', () => {
   const random = new Random(seed)
   const samples = formats['entry']?.samples ?? []
   for (let round = 0; round < rounds; round += 1) {
@@ -165,7 +165,7 @@ it('an entry that is read says all that its bytes say', () => {
     formats['entry']?.reseal(bytes)
     const found = decodeEntry(bytes)
     const [again] = isDamage(found) ? [bytes] : encodeEntries([found.entry], found.prevHash)
-    // Text that is none has another length when it is written again.
+    // Invalid UTF-8 changes its length when it is re-encoded.
     const isSame = Buffer.compare(again ?? new Uint8Array(0), bytes) === 0 || bytes[55] !== 0
     expect(isSame || isDamage(found) || found.entry.id.includes('\uFFFD'), describeBytes(bytes)).toBe(true)
   }
@@ -177,7 +177,7 @@ describe.each([
   ['vote slots', 12],
 ] as const)('JSON of a %s', (name, jsonFrom) => {
   it.each(['null', '[]', '7', '"x"', '{}', '', '[null]', '{"a":', '['.repeat(9000), '{"__proto__":{"nodeId":"n1"}}'])(
-    'that is %j is called damaged',
+    'that is %j is reported as corrupt',
     (json) => {
       const bytes = new Uint8Array(jsonFrom + json.length)
       bytes.set(Buffer.from(json), jsonFrom)
@@ -189,7 +189,7 @@ describe.each([
   )
 })
 
-it("the beginning of a snapshot's file says only what the size of the file allows", () => {
+it('a snapshot header is accepted only if it matches the file size', () => {
   const random = new Random(seed)
   const whole = encodeSnapshot(snapshot, Buffer.from('the state'))
   for (let round = 0; round < rounds; round += 1) {
@@ -200,7 +200,7 @@ it("the beginning of a snapshot's file says only what the size of the file allow
   }
 })
 
-describe('the files of LevelDB, whatever became of them', () => {
+describe('fuzzed LevelDB files', () => {
   let folder: string
   const files: Record<'log' | 'manifest' | 'table', Uint8Array[]> = { log: [], manifest: [], table: [] }
 
@@ -234,14 +234,14 @@ describe('the files of LevelDB, whatever became of them', () => {
 
   afterAll(() => rmSync(folder, { recursive: true }))
 
-  it('are there as they should be', () => {
+  it('parse correctly before mutation', () => {
     expect(files.table.map((table) => parseTable(table))).toMatchObject([{ bad: [] }])
     expect(parseManifest(parseLog(files.manifest[0] ?? new Uint8Array(0)).records)?.tables).toHaveLength(1)
     const logs = files.log.map((log) => parseLog(log))
     expect(logs.flatMap(({ records }) => records.flatMap(parseBatch))).toHaveLength(40)
   })
 
-  it.each(['log', 'manifest', 'table'] as const)('are read as far as they go: a %s', (kind) => {
+  it.each(['log', 'manifest', 'table'] as const)('are read as far as possible: a %s', (kind) => {
     const random = new Random(seed)
     const samples = files[kind]
     for (let round = 0; round < rounds / 5; round += 1) {
@@ -256,12 +256,12 @@ describe('the files of LevelDB, whatever became of them', () => {
     }
   })
 
-  it('are called damaged when they are nothing but their end', () => {
+  it('are reported as corrupt if only a footer remains', () => {
     for (let from = 0; from < 48; from += 1)
       expect(parseTable((files.table[0] ?? new Uint8Array(0)).slice(-48).slice(from))).toBeTypeOf('string')
   })
 
-  it('are read as far as they go when their checksums fit', () => {
+  it('are read as far as possible when their checksums are valid', () => {
     const random = new Random(seed)
     const batches = files.log.flatMap((log) => [...parseLog(log).records])
     const edits = files.manifest.flatMap((manifest) => [...parseLog(manifest).records])
@@ -278,7 +278,7 @@ describe('the files of LevelDB, whatever became of them', () => {
   })
 })
 
-/** Writes the log out into a table. */
+/** Flushes the write-ahead log to a table. */
 function compact(db: object): Promise<void> {
   type Compacting = { compactRange(from: Uint8Array, to: Uint8Array): Promise<void> }
   return (db as Compacting).compactRange(Buffer.from('a'), Buffer.from('z'))
@@ -302,7 +302,7 @@ function resealSlot(bytes: Uint8Array): void {
   view.setUint32(4, crc32(bytes.subarray(8, end)))
 }
 
-/** A table of LevelDB whose one block, and whose index, are these bytes, with checksums that fit. */
+/** A LevelDB table with these bytes as its only block and its index, with valid checksums. */
 function tableOf(block: Uint8Array): Uint8Array {
   const sealed = withTrailer(block)
   const footer = Buffer.alloc(48)

@@ -32,7 +32,7 @@ describe('LevelLogStore', () => {
   })
   afterEach(() => rm(dataDir, { recursive: true }))
 
-  it('begins a new data directory with the generation that it is told, and counts on from there', async () => {
+  it('starts a new data directory at the given generation, and increments from there', async () => {
     const generationOf = async (firstGeneration?: number): Promise<number> => {
       const store = new LevelLogStore(dataDir, firstGeneration === undefined ? {} : { firstGeneration })
       const { generation } = await store.open({ nodeId: n1 })
@@ -116,7 +116,7 @@ describe('LevelLogStore', () => {
   }
 
   type Change = (db: Level<Uint8Array, Uint8Array>) => Promise<void>
-  /** What, how it is told, how many entries before it are sound, and how it comes. */
+  /** Each row: the description, the expected message, the number of intact entries and the corruption. */
   const damages: [string, RegExp, number, Change][] = [
     [
       'a flipped bit in an entry',
@@ -203,7 +203,7 @@ describe('LevelLogStore', () => {
   }
 
   it.each(damages)(
-    'tells %s, keeps what stands before it, and changes nothing',
+    'reports %s, keeps the preceding entries, and changes nothing',
     async (_what, message, sound, change) => {
       await writeLog()
       await withDatabase(change)
@@ -229,7 +229,7 @@ describe('LevelLogStore', () => {
     return (await everyRow()).filter((row) => row.startsWith('02')).length
   }
 
-  it('deletes what was compacted in the background, and at the next start what it did not come to', async () => {
+  it('deletes compacted entries in the background, and the remainder at the next start', async () => {
     const first = await compactedLog()
     await first.close()
     const left = await entryKeys()
@@ -270,13 +270,13 @@ describe('LevelLogStore', () => {
       /entry 2000 is damaged: it is missing; the next one is 2001/,
       (db) => db.del(entryKey(2000)),
     ],
-  ])('tells %s in a compacted log', async (_what, message, change) => {
+  ])('reports %s in a compacted log', async (_what, message, change) => {
     await (await compactedLog()).close()
     await withDatabase(change)
     expect((await openDamage()).why).toMatch(message)
   })
 
-  it('tells a commit index behind the end of the log', async () => {
+  it('reports a commit index beyond the end of the log', async () => {
     await opened()
     await withDatabase((db) => db.put(headKey, headBytes({ lastIndex: 0, commit: 4 })))
     expect((await openDamage()).why).toMatch(/the head record is damaged: it says that 4 is committed/)
@@ -286,7 +286,7 @@ describe('LevelLogStore', () => {
     ['meta', metaKey],
     ['head', headKey],
     ['entry', entryKey(2)],
-  ])('refuses a record of a later format (%s) and says so', async (_what, key) => {
+  ])('refuses a record in a later format (%s) with an explanation', async (_what, key) => {
     await writeLog()
     await withDatabase(async (db) => {
       const bytes = new Uint8Array((await db.get(key)) ?? [])
@@ -298,7 +298,7 @@ describe('LevelLogStore', () => {
     expect(error.message).toMatch(/another version wrote .* format 4; .* start the node with that version/)
   })
 
-  it('refuses a directory of an earlier format and says so', async () => {
+  it('refuses a directory in an earlier format with an explanation', async () => {
     await writeLog()
     const json = new TextEncoder().encode('{"nodeId":"n1"}')
     await withDatabase((db) => db.put(metaKey, Buffer.concat([Buffer.of(2, 0, 0, 0), uint32(crc32(json)), json])))
@@ -311,7 +311,7 @@ describe('LevelLogStore', () => {
     return bytes
   }
 
-  it('makes a data directory for its owner alone, and leaves one that is there as open as it is', async () => {
+  it('creates an owner-only data directory, and keeps the mode of an existing one', async () => {
     await chmod(dataDir, 0o750)
     const made = path.join(dataDir, 'made')
     for (const at of [dataDir, made]) {
@@ -323,7 +323,7 @@ describe('LevelLogStore', () => {
     expect(modes).toEqual([0o750, 0o700])
   })
 
-  it('answers a data directory that can not be made with what it must be', async () => {
+  it('explains the requirements when the data directory cannot be created', async () => {
     await writeFile(path.join(dataDir, 'file'), '')
     dataDir = path.join(dataDir, 'file')
     const error = await openError()
@@ -332,7 +332,7 @@ describe('LevelLogStore', () => {
     dataDir = path.dirname(dataDir)
   })
 
-  it('does not take for damage that another process is writing the files, nor a disk that fails', async () => {
+  it('does not report a locked directory or a failing disk as corruption', async () => {
     await writeLog()
     const holder = new LevelLogStore(dataDir)
     await holder.open({ nodeId: n1 })
@@ -346,7 +346,7 @@ describe('LevelLogStore', () => {
     expect(await openError()).toMatchObject({ code: 'storage-failed', cause: { code: 'EISDIR' } })
   })
 
-  it('says how to go on when another process holds the data directory', async () => {
+  it('explains what to do when another process holds the data directory', async () => {
     const other = startStoreProcess(`exec "$0" "$@"`, [dataDir, 'hold'])
     try {
       await other.line('open')
@@ -363,7 +363,7 @@ describe('LevelLogStore', () => {
     await store.close()
   })
 
-  it('is dead after a write that the disk refused, and what was written before opens again', async () => {
+  it('fails permanently after a refused write, and earlier data still opens', async () => {
     // The limit on file sizes makes the kernel refuse a write as a full disk does.
     const full = startStoreProcess(`ulimit -f 1024; exec "$0" "$@"`, [dataDir, 'fill'])
     let written: string
@@ -406,7 +406,7 @@ describe('LevelLogStore', () => {
 
 type StoreProcess = { line(beginning: string): Promise<string>; end(): Promise<void> }
 
-/** A second, real process with a store; `sh` is its wrapper, `exec`ed away. */
+/** A real second process with a store. `sh` is a wrapper script that ends in `exec`. */
 function startStoreProcess(sh: string, args: string[]): StoreProcess {
   const child = spawn('sh', ['-c', sh, process.execPath, '--import', 'tsx', storeProcess, ...args], {
     stdio: ['pipe', 'pipe', 'pipe'],

@@ -3,7 +3,7 @@ import { LogCleaner } from '../../../src/cluster/storage/log-cleaner.ts'
 import { indexOfKey } from '../../../src/cluster/storage/log-record.ts'
 import type { Records } from '../../../src/cluster/storage/records.ts'
 
-it('keys that are left while the deletion of others just ends are deleted too', async () => {
+it('keys queued just as another deletion finishes are deleted too', async () => {
   for (let turns = 0; turns < 20; turns += 1) {
     const deleted: (number | undefined)[] = []
     const records: Pick<Records, 'batch'> = {

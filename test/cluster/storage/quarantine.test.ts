@@ -32,7 +32,7 @@ describe('the quarantine of a log', () => {
     await store.close()
   }
 
-  /** A log of ten entries in term 3 with a vote, of which the last five are lost: the copy from before them is put back. */
+  /** A log of ten entries with a vote in term 3, whose last five are lost because an older copy is restored. */
   async function lostHalf(): Promise<void> {
     const store = new LevelLogStore(dataDir)
     await store.open({ nodeId: n1 })
@@ -62,7 +62,7 @@ describe('the quarantine of a log', () => {
     return { ...made, hardState: { ...made.hardState, isRecovering: true } }
   }
 
-  it('tells what the vote file knows that the log has lost', async () => {
+  it('uses the vote file to report what the log has lost', async () => {
     await lostHalf()
     const { damage, hardState, entries: sound, nodeId, promise: kept, generation } = await started()
     expect(damage?.why).toContain('the log has lost durable data')
@@ -70,7 +70,7 @@ describe('the quarantine of a log', () => {
     expect([sound.length, nodeId, kept, generation]).toEqual([5, n1, promise, 2])
   })
 
-  it('begins anew with what is sound, durably, and keeps what was there until it is well', async () => {
+  it('durably restarts from the intact entries, and keeps the old files until recovery ends', async () => {
     await lostHalf()
     const first = await started()
     const begun = await first.store.quarantine(begin())
@@ -96,7 +96,7 @@ describe('the quarantine of a log', () => {
     expect(await readdir(dataDir)).toEqual(['raft', 'vote'])
   })
 
-  it('says so when the log comes to be another one than was lost', async () => {
+  it('reports when the refilled log differs from the lost one', async () => {
     await lostHalf()
     const { store } = await started()
     await store.quarantine(begin())
@@ -115,7 +115,7 @@ describe('the quarantine of a log', () => {
       7,
     ],
     ['was replaced by a snapshot', begin(), 5],
-  ])('does not tell when the log %s', async (what, from, last) => {
+  ])('has no verification result when the log %s', async (what, from, last) => {
     await lostHalf()
     const { store } = await started()
     await store.quarantine(from)
@@ -125,7 +125,7 @@ describe('the quarantine of a log', () => {
     expect(store.lastQuarantine).toMatchObject({ lostUpTo: 10, verified: null })
   })
 
-  it('keeps the chain where the log goes on behind a snapshot of its own', async () => {
+  it('keeps the hash chain when the log continues after a local snapshot', async () => {
     await lostHalf()
     const { store } = await started()
     const hardState = { ...begin().hardState, commit: 4 }
@@ -134,7 +134,7 @@ describe('the quarantine of a log', () => {
     expect(store.lastQuarantine?.verified).toBe(true)
   })
 
-  it('begins anew with nothing when nothing is left, and keeps who it is', async () => {
+  it('restarts empty when nothing is left, and keeps the identity', async () => {
     await lostHalf()
     await rm(path.join(dataDir, 'raft'), { recursive: true })
     const first = await started()
@@ -154,7 +154,7 @@ describe('the quarantine of a log', () => {
     })
   })
 
-  it('refuses when nothing says who the node is any more', async () => {
+  it('refuses to open when the identity is lost', async () => {
     await lostHalf()
     await rm(path.join(dataDir, 'raft'), { recursive: true })
     await writeFile(path.join(dataDir, 'vote'), Buffer.alloc(slotBytes + 300, 'rubbish'))
@@ -164,7 +164,7 @@ describe('the quarantine of a log', () => {
     })
   })
 
-  it('takes for a first start what a power cut left of the first write of all', async () => {
+  it('treats a torn first write as a first start', async () => {
     const store = new LevelLogStore(dataDir)
     await store.open({ nodeId: n1 })
     await store.close()
@@ -179,7 +179,7 @@ describe('the quarantine of a log', () => {
     }
   })
 
-  it('takes for a first start what a power cut left of the making of the database', async () => {
+  it('treats an interrupted database creation as a first start', async () => {
     const raft = path.join(dataDir, 'raft')
     for (const files of [
       { 'MANIFEST-000001': '' },
@@ -195,7 +195,7 @@ describe('the quarantine of a log', () => {
     }
   })
 
-  it('is no damage that a write-ahead log can not be read now, and nothing is lost by it', async () => {
+  it('does not treat a temporarily unreadable write-ahead log as corrupt, and loses nothing', async () => {
     const first = await started()
     await first.store.write(batch({ term: 1, entries: entries(1, 3, 1) }))
     await stopped(first.store)
@@ -209,7 +209,7 @@ describe('the quarantine of a log', () => {
     expect(await started()).toMatchObject({ damage: null, entries: entries(1, 3, 1) })
   })
 
-  it('undoes what a crash left unfinished beside the log, and finishes what had begun to take its place', async () => {
+  it('undoes an unfinished replacement after a crash, and completes one that had begun to swap', async () => {
     await lostHalf()
     const first = await started()
     await first.store.quarantine(begin())
@@ -226,7 +226,7 @@ describe('the quarantine of a log', () => {
     expect(third).toMatchObject({ damage: null, entries: begin().entries })
   })
 
-  it('keeps only what was set aside last', async () => {
+  it('keeps only the latest files that were set aside', async () => {
     await lostHalf()
     const first = await started()
     await first.store.quarantine(begin())
@@ -234,12 +234,12 @@ describe('the quarantine of a log', () => {
     await rm(path.join(dataDir, 'raft', 'CURRENT'))
     const second = await started()
     expect(second).toMatchObject({ damage: {}, hardState: { isRecovering: true }, quarantine: { lostUpTo: 10 } })
-    // What the first one has lost is still lost.
+    // The first quarantine's loss still counts.
     expect((await second.store.quarantine(begin())).quarantine).toMatchObject({ lostUpTo: 10 })
     expect(await readdir(path.join(dataDir, 'damaged'))).toEqual(['4'])
   })
 
-  it.each([0, 1])('stays condemned when slot %i of the vote file is damaged as well', async (slot) => {
+  it.each([0, 1])('stays condemned when slot %i of the vote file is also corrupt', async (slot) => {
     const { store } = await started()
     await store.write(batch({ term: 1, entries: entries(1, 3, 1) }))
     await store.condemn('its state was another')
@@ -250,7 +250,7 @@ describe('the quarantine of a log', () => {
     expect((await started()).damage).toEqual({ why: 'its state was another', condemned: true })
   })
 
-  it('trusts nothing of a node that was condemned, until it has begun anew', async () => {
+  it('trusts no data of a condemned node until it is quarantined', async () => {
     const first = await started()
     await first.store.write(batch({ term: 1, entries: entries(1, 3, 1) }))
     await first.store.condemn("its state was another than the cluster's")

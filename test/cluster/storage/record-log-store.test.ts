@@ -8,7 +8,7 @@ import { batch, entry, n1, n2 } from '../../fixtures/log-batches.ts'
 import { MemoryRecords, MemorySlotFile } from '../../doubles/memory-records.ts'
 import { waitFor } from '../../wait.ts'
 
-describe('the two homes of term and vote', () => {
+describe('the two copies of term and vote', () => {
   let records: MemoryRecords
   let voteFile: MemorySlotFile
   let store: RecordLogStore
@@ -32,7 +32,7 @@ describe('the two homes of term and vote', () => {
     return isDamage(slots) ? -1 : slots.record.seq
   }
 
-  /** Whether the write has ended, told after everything else that can go on has gone on. */
+  /** Starts a write. The returned function lets pending work run, and tells whether the write has finished. */
   async function begin(written: LogBatch): Promise<() => Promise<boolean>> {
     let isDone = false
     void store.write(written).then(() => (isDone = true))
@@ -51,7 +51,7 @@ describe('the two homes of term and vote', () => {
     ['the term', batch({ term: 3 })],
     ['the vote', batch({ term: 3, vote: n2 })],
     ['that it is recovering', recovering],
-  ])('ends a write that changes %s only when the vote file is durable', async (_what, written) => {
+  ])('finishes a write that changes %s only once the vote file is durable', async (_what, written) => {
     const before = seqIn(voteFile.synced)
     const { promise, release } = gate()
     voteFile.gate = promise
@@ -77,7 +77,7 @@ describe('the two homes of term and vote', () => {
     expect(seqIn(voteFile.synced)).toBe(before + 1)
   })
 
-  it('does not wait for the vote file for entries, nor tell it what is not durable', async () => {
+  it('does not wait for the vote file on appends, and gives it only durable state', async () => {
     const before = seqIn(voteFile.bytes)
     voteFile.gate = gate().promise
     const isDone = await begin(batch({ term: 2, vote: n1, entries: [entry(1, 2)] }))
@@ -87,7 +87,7 @@ describe('the two homes of term and vote', () => {
     expect(seqIn(voteFile.bytes)).toBe(before)
   })
 
-  it('makes the vote file before the first record, so that a crash in between is a first start', async () => {
+  it('creates the vote file before the first record, so that a crash in between is a first start', async () => {
     const first = new MemoryRecords()
     const file = new MemorySlotFile()
     first.gate = Promise.reject(new Error('the power is gone'))
@@ -106,7 +106,7 @@ describe('the two homes of term and vote', () => {
     expect(await make().open({ nodeId: n1 })).toMatchObject({ generation: 7, damage: null })
   })
 
-  it('counts a first start that was broken off and then damaged as none, so it begins where a new one does', async () => {
+  it('does not count a first start that was interrupted and then corrupted', async () => {
     const first = new MemoryRecords()
     const file = new MemorySlotFile()
     first.gate = Promise.reject(new Error('the power is gone'))
@@ -126,7 +126,7 @@ describe('the two homes of term and vote', () => {
     expect(await damaged.quarantine(begin)).toMatchObject({ generation: 1000 })
   })
 
-  it('has begun anew even when a crash came before the vote file knew of it', async () => {
+  it('completes a quarantine even if a crash came before the vote file recorded it', async () => {
     for (let index = 1; index <= 9; index += 1)
       await store.write(batch({ term: 2, vote: n1, entries: [entry(index, 2)] }))
     await store.close()
@@ -143,7 +143,7 @@ describe('the two homes of term and vote', () => {
     expect(next).toMatchObject({ damage: null, hardState: recovering.hardState, quarantine: { lostUpTo: 9 } })
   })
 
-  it('is dead once the vote file could not be written', async () => {
+  it('fails permanently once the vote file cannot be written', async () => {
     voteFile.gate = Promise.reject(new Error('no space'))
     await expect(store.write(batch({ term: 3 }))).rejects.toMatchObject({ code: 'storage-failed' })
     voteFile.gate = null

@@ -14,7 +14,7 @@ import { MemoryRecords, MemorySlotFile } from '../../doubles/memory-records.ts'
 
 type Round = { records: number; damages: NonNullable<ScrubReport['damage']>[] }
 
-/** One round; what it asks for is rewritten at once. */
+/** Runs one round, and performs the requested rewrites immediately. */
 async function round(store: LogStore, log: readonly Entry[]): Promise<Round> {
   const found: Round = { records: 0, damages: [] }
   for (;;) {
@@ -47,7 +47,7 @@ describe('the scrub of the records', () => {
 
   const nameOf = (key: Uint8Array): string => Buffer.from(key).toString('latin1')
 
-  it('looks at every record in a round, and begins anew', async () => {
+  it('checks every record in a round, and then starts over', async () => {
     for (const _ of [1, 2]) expect(await round(store, log)).toEqual({ records: 10, damages: [] })
   })
 
@@ -59,7 +59,7 @@ describe('the scrub of the records', () => {
       (name) => records.rows.set(name, encodeEntries([entry(5, 1, 'other')], chainStart)[0] ?? chainStart),
     ],
     ['that of another place', (name) => records.rows.set(name, records.rows.get(nameOf(entryKey(4))) ?? chainStart)],
-  ])('finds an entry that is %s, and has it written once more', async (_what, harm) => {
+  ])('finds and rewrites an entry that is %s', async (_what, harm) => {
     harm(nameOf(entryKey(5)))
     const { damages } = await round(store, log)
     expect(damages).toEqual([{ why: 'entry 5 is corrupted', mend: { first: 5, last: 5 } }])
@@ -74,18 +74,18 @@ describe('the scrub of the records', () => {
     expect((await round(store, log)).damages).toEqual([])
   })
 
-  it('finds another record that is not what was written', async () => {
+  it('finds a corrupt non-entry record', async () => {
     records.rows.delete(nameOf(metaKey))
     expect((await round(store, log)).damages).toMatchObject([{ mend: { first: 1, last: 0 } }])
     expect((await round(store, log)).damages).toEqual([])
   })
 
-  it('finds an entry behind the end, which only a start can deal with', async () => {
+  it('finds an entry beyond the end, which needs a restart', async () => {
     records.rows.set(nameOf(entryKey(9)), encodeEntries([entry(9, 1)], chainStart)[0] ?? chainStart)
     expect((await round(store, log)).damages).toMatchObject([{ mend: 'restart' }])
   })
 
-  it('refuses to write an entry that is not what was written before', async () => {
+  it('refuses to rewrite an entry with different content', async () => {
     await expect(store.rewrite([entry(5, 1, 'other')])).rejects.toThrow('entry 5 is not what was written before')
   })
 
@@ -140,7 +140,7 @@ describe('the scrub of the files', () => {
     await handle.close()
   }
 
-  /** Nothing is wrong any more, now nor at the next start. */
+  /** Asserts that no corruption is left, now or at the next start. */
   async function expectMended(): Promise<void> {
     expect((await round(store, log)).damages).toEqual([])
     await store.close()
@@ -149,7 +149,7 @@ describe('the scrub of the files', () => {
     expect([damage, entries.length]).toEqual([null, log.length])
   }
 
-  it('finds nothing in sound files, all the time that they are written', async () => {
+  it('finds nothing in intact files while they are being written', async () => {
     for (const term of [2, 3, 4]) {
       expect((await round(store, log)).damages).toEqual([])
       await store.write(batch({ term }))
@@ -158,7 +158,7 @@ describe('the scrub of the files', () => {
   })
 
   it.each([10, 5000, 70_000])(
-    'finds a flipped bit in the write-ahead log at byte %i, and mends it by a table',
+    'finds a flipped bit in the write-ahead log at byte %i, and repairs it by flushing',
     async (at) => {
       await flip(await fileOf(/\.log$/), at)
       const { damages } = await round(store, log)
@@ -169,7 +169,7 @@ describe('the scrub of the files', () => {
     },
   )
 
-  it('finds a write-ahead log that was cut', async () => {
+  it('finds a truncated write-ahead log', async () => {
     await round(store, log)
     await truncate(await fileOf(/\.log$/), 20_000)
     expect((await round(store, log)).damages).toMatchObject([{ mend: 'done' }])
@@ -183,7 +183,7 @@ describe('the scrub of the files', () => {
   })
 
   it.each([0.1, 0.5, 0.9])(
-    'finds a flipped bit in a table, and has its entries written once more (at %f)',
+    'finds a flipped bit in a table, and rewrites its entries (at %f)',
     async (part) => {
       const file = await fileOf(/\.ldb$/)
       await flip(file, Math.floor((await readFile(file)).length * part))
@@ -194,12 +194,12 @@ describe('the scrub of the files', () => {
     },
   )
 
-  it.each([/MANIFEST/, /CURRENT/])('finds that %s is damaged, which only a start can deal with', async (name) => {
+  it.each([/MANIFEST/, /CURRENT/])('finds that %s is corrupt, which needs a restart', async (name) => {
     await flip(await fileOf(name), 3)
     expect((await round(store, log)).damages).toMatchObject([{ mend: 'restart' }])
   })
 
-  it('finds and mends the vote file', async () => {
+  it('finds and repairs a corrupt vote file', async () => {
     await flip(path.join(dataDir, 'vote'), 30)
     await rm(path.join(dataDir, 'vote'))
     expect((await round(store, log)).damages).toMatchObject([{ mend: 'done' }])

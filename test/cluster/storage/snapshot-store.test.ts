@@ -14,7 +14,7 @@ function flipped(bytes: Uint8Array, at: number): Uint8Array {
   return changed
 }
 
-it('a snapshot of format 1 that somebody kept is read, whatever became of the log since', () => {
+it("a saved snapshot in format 1 stays readable, whatever the log's format", () => {
   const head = Buffer.from('51534e5001fe00001e21e4560000009d0000000000000004', 'hex')
   const meta =
     '{"index":10,"term":2,"time":1010,"configuration":"{\\"clusterId\\":\\"c1\\",\\"voters\\":[\\"n1\\",\\"n2\\"],' +
@@ -67,7 +67,7 @@ describe('SnapshotFileStore', () => {
     await store.close()
   }
 
-  it('finds every flipped bit and every cut of a file, and goes back to the one before', async () => {
+  it('detects every flipped bit and truncation, and falls back to the previous snapshot', async () => {
     await written()
     const whole = await readFile(newestFile())
     const changes = [
@@ -88,7 +88,7 @@ describe('SnapshotFileStore', () => {
     expect(await readdir(path.dirname(newestFile()))).toEqual(['10-2.snapshot'])
   })
 
-  it('leaves a file of another version alone and says so', async () => {
+  it('leaves a file of another version untouched and reports it', async () => {
     await written()
     const bytes = new Uint8Array(await readFile(newestFile()))
     bytes.set([4, 4 ^ 0xff], 4)
@@ -100,7 +100,7 @@ describe('SnapshotFileStore', () => {
     expect(await readdir(path.join(dataDir, 'snapshots'))).toContain('25-3.snapshot')
   })
 
-  it('reads a file again with a pause between two pieces, which may end it', async () => {
+  it('verifies a file with pauses between pieces, which can abort it', async () => {
     const store = new SnapshotFileStore(dataDir)
     await store.open()
     await store.write(newer, new Uint8Array(2.5 * 1024 * 1024))
@@ -111,7 +111,7 @@ describe('SnapshotFileStore', () => {
     await expect(ended).rejects.toMatchObject({ code: 'storage-failed', cause: { message: 'enough' } })
   })
 
-  it('removes what a crash left of a write or a transfer, and nothing else', async () => {
+  it('removes only the leftovers of a crashed write or transfer', async () => {
     await written()
     const folder = path.join(dataDir, 'snapshots')
     for (const file of ['30-3.tmp', '31-3.part', 'notes.txt']) await writeFile(path.join(folder, file), data)
@@ -123,7 +123,7 @@ describe('SnapshotFileStore', () => {
     expect((await readdir(folder)).sort()).toEqual(left)
   })
 
-  it('answers a folder that can not be used with what to check', async () => {
+  it('explains what to check when the folder is unusable', async () => {
     await writeFile(path.join(dataDir, 'snapshots'), '')
     await expect(new SnapshotFileStore(dataDir).open()).rejects.toMatchObject({
       code: 'storage-failed',

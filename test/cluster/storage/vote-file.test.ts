@@ -48,14 +48,14 @@ describe('the vote file', () => {
     return isDamage(found) ? found.damage : found.seq
   }
 
-  it('is durable when that was waited for', async () => {
+  it('is durable after an awaited save', async () => {
     await vote.saveDurably(record(7))
     expect(await makeFile().open()).toEqual(record(7))
     expect(await seqIn(file.synced)).toBe(7)
     expect(clock.timers).toBe(0)
   })
 
-  it('writes the latest of what came while a write was under way, and syncs once in a second', async () => {
+  it('writes only the latest record after a write in progress, and syncs once a second', async () => {
     let release: () => void = () => undefined
     file.gate = new Promise((resolve) => (release = resolve))
     vote.save(record(1))
@@ -79,7 +79,7 @@ describe('the vote file', () => {
     expect(file.syncs).toBe(1)
   })
 
-  it('never writes the slot that was synced last before the other one was, so that a torn one leaves what was durable', async () => {
+  it('never overwrites the last synced slot before the other is synced, so a torn write loses nothing durable', async () => {
     await vote.saveDurably(record(1))
     const durable = file.bytes
     for (const seq of [2, 3, 4]) {
@@ -94,7 +94,7 @@ describe('the vote file', () => {
     expect(await seqIn(file.synced)).toBe(4)
   })
 
-  it('goes on in the slot that does not hold what a process before wrote last', async () => {
+  it("continues in the slot that does not hold the previous process's last write", async () => {
     for (const seq of [1, 2, 3]) await vote.saveDurably(record(seq))
     const next = makeFile()
     await next.open()
@@ -112,7 +112,7 @@ describe('the vote file', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('is dead after a write that failed', async () => {
+  it('fails permanently after a failed write', async () => {
     file.gate = Promise.reject(new Error('no space'))
     vote.save(record(1))
     clock.advance(20)
@@ -123,7 +123,7 @@ describe('the vote file', () => {
     expect(failures).toHaveLength(1)
   })
 
-  it('can be read from either slot alone once it was saved twice, and from none when both are damaged', async () => {
+  it('is readable from either slot after saving twice, and unreadable when both are corrupt', async () => {
     await vote.saveTwice(record(5))
     const whole = file.bytes ?? new Uint8Array()
     const harmed = (...slots: number[]): Uint8Array => {
@@ -135,7 +135,7 @@ describe('the vote file', () => {
     expect(await seqIn(harmed(0, 1))).toBe('neither of its slots can be read')
   })
 
-  it('finds a slot that is not what was written, and writes both anew', async () => {
+  it('detects a corrupt slot, and rewrites both', async () => {
     await vote.saveTwice(record(5))
     expect((await vote.verify()).why).toBeNull()
     const bytes = new Uint8Array(file.bytes ?? [])
@@ -148,7 +148,7 @@ describe('the vote file', () => {
     expect(await seqIn(file.synced)).toBe(5)
   })
 
-  it('does not go back behind what was saved while a damaged slot is written anew', async () => {
+  it('does not revert a record that was saved during a repair', async () => {
     await vote.saveTwice(record(5))
     file.bytes = null
     let release: () => void = () => undefined
@@ -162,7 +162,7 @@ describe('the vote file', () => {
     expect(await seqIn(file.synced)).toBe(6)
   })
 
-  it('makes durable what a process before has left, before it writes over the other slot', async () => {
+  it("syncs the previous process's write before it overwrites the other slot", async () => {
     await vote.saveDurably(record(1))
     vote.save(record(2))
     clock.advance(20)

@@ -36,7 +36,7 @@ const version3: readonly SourcePatch[] = [
     file: 'cluster/consensus/peer-links.ts',
     search: '    if (isBootstrapFrame(type)) {\n',
     replace: `    if (type === ${greeting}) return this.#options.log('info', 'greeted', { peer, wire: 3 })
-    if (isFormingFrame(type)) {\n`,
+    if (isBootstrapFrame(type)) {\n`,
   },
 ]
 

@@ -52,7 +52,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
   return new Handshake({ role, own, secret: ownSecret, admit, isHelloStale: isOutgrown })
 }
 
-/** Carries messages as bytes between both until neither has more to say; each admits whom it finds proven. */
+/** Relays encoded messages between both sides until they are done. Each admits a peer that has proven the secret. */
 function meet(
   dialer: Handshake,
   acceptor: Handshake,
@@ -99,7 +99,7 @@ describe('the handshake', () => {
     expect(met.acceptor).toMatchObject({ kind: 'open', version: 2, peer: { node: 'n1' } })
   })
 
-  it('refuses a peer without the secret, before anything else is looked at', () => {
+  it('refuses a peer without the secret before checking anything else', () => {
     const met = meet(handshake('dialer', { secret: otherSecret, clusterName: 'other' }), handshake('acceptor', {}))
     expect(refusalOf(met.dialer)).toMatchObject({ code: 'wrong-secret', by: 'us', fatal: false })
     expect(refusalOf(met.acceptor)).toMatchObject({ code: 'wrong-secret', by: 'peer', fatal: false })
@@ -109,7 +109,7 @@ describe('the handshake', () => {
     [{ min: 4, max: 5 }, 'this node speaks wire versions 4 to 5 and the other wire version 2', 'both 2 and 4'],
     [{ min: 3, max: 3 }, 'this node speaks wire version 3 and the other wire version 2', 'both 2 and 3'],
   ])(
-    'refuses versions without overlap, %j, and tells both sides the ranges and the way out',
+    'refuses the disjoint versions %j, and tells both sides the ranges and the remedy',
     (versions, ranges, way) => {
       const met = meet(handshake('dialer', { versions }), handshake('acceptor', {}))
       expect(met.sent).toEqual(['dialer-hello', 'acceptor-hello', 'refuse'])
@@ -123,7 +123,7 @@ describe('the handshake', () => {
     },
   )
 
-  it('refuses versions without overlap first, and believes no id of a peer without the secret', () => {
+  it('reports disjoint versions first, and does not trust the id of a peer without the secret', () => {
     const met = meet(
       handshake('dialer', { versions: { min: 3, max: 4 }, secret: otherSecret }),
       handshake('acceptor', {}),
@@ -134,7 +134,7 @@ describe('the handshake', () => {
     }
   })
 
-  it('lets nobody in who proves the secret but speaks no common version', () => {
+  it('refuses a peer that proves the secret but has no common version', () => {
     const acceptor = handshake('acceptor', {})
     const dialer = handshake('dialer', { versions: { min: 3, max: 3 } })
     const [hello] = sent(dialer.start())
@@ -145,7 +145,7 @@ describe('the handshake', () => {
     expect(endOf(step)).toMatchObject({ why: 'refused', by: 'us', node: 'n1', error: { code: 'incompatible-version' } })
   })
 
-  it('speaks the highest common version', () => {
+  it('negotiates the highest common version', () => {
     const met = meet(
       handshake('dialer', { versions: { min: 1, max: 4 } }),
       handshake('acceptor', { versions: { min: 1, max: 2 } }),
@@ -154,7 +154,7 @@ describe('the handshake', () => {
     expect(met.dialer).toMatchObject({ kind: 'open', version: 2 })
   })
 
-  it('refuses another cluster name and names both', () => {
+  it('refuses a different cluster name and names both', () => {
     const met = meet(handshake('dialer', { clusterName: 'alpha' }), handshake('acceptor', { clusterName: 'beta' }))
     for (const side of [met.dialer, met.acceptor]) {
       expect(refusalOf(side)).toMatchObject({ code: 'wrong-cluster', fatal: false })
@@ -162,7 +162,7 @@ describe('the handshake', () => {
     }
   })
 
-  it('refuses another cluster id, and takes a node that has none yet', () => {
+  it('refuses a different cluster id, and accepts a node that has none yet', () => {
     const a = '11111111-1111-4111-8111-111111111111' as ClusterId
     const b = '22222222-2222-4222-8222-222222222222' as ClusterId
     const met = meet(handshake('dialer', { clusterId: a }), handshake('acceptor', { clusterId: b }))
@@ -170,12 +170,12 @@ describe('the handshake', () => {
     expect(meet(handshake('dialer', { clusterId: a }), handshake('acceptor', {})).dialer.kind).toBe('open')
   })
 
-  it('refuses a connection of another lane', () => {
+  it('refuses a connection for another lane', () => {
     const met = meet(handshake('dialer', { lane: 'log' }), handshake('acceptor', { lane: 'ctl' }))
     expect(refusalOf(met.dialer)).toMatchObject({ code: 'bad-request', by: 'us' })
   })
 
-  it('ends in silence when a node meets itself', () => {
+  it('ends silently when a node connects to itself', () => {
     const self = { node: 'n1' as NodeId, boot: 'same' }
     const dialer = handshake('dialer', self)
     const met = meet(dialer, handshake('acceptor', self))
@@ -191,7 +191,7 @@ describe('the handshake', () => {
       { clusterId: 'c' as ClusterId, generation: 7 },
     ],
     ['the greater boot id, when all else is equal', { boot: 'z' }, { boot: 'a' }],
-  ])('of two live processes with one id stops %s, whoever dials', (_, yielding, staying) => {
+  ])('of two live processes with one id, stops %s regardless of which dials', (_, yielding, staying) => {
     const id = { node: 'twin' as NodeId }
     const dials = meet(handshake('dialer', { ...id, ...yielding }), handshake('acceptor', { ...id, ...staying }))
     expect(refusalOf(dials.dialer)).toMatchObject({ code: 'duplicate-node', fatal: true })
@@ -201,7 +201,7 @@ describe('the handshake', () => {
     expect(refusalOf(accepts.acceptor)).toMatchObject({ code: 'duplicate-node', fatal: true })
   })
 
-  it.each(['dialer', 'acceptor'] as const)('tells a wiped node that it must stop, refused by the %s', (refuser) => {
+  it.each(['dialer', 'acceptor'] as const)('tells a wiped node to stop when the %s refuses it', (refuser) => {
     const admit: AdmitPeer = (hello) =>
       new OperatingError('wiped-node', `${hello.node} came with an empty data directory`)
     const met = meet(
@@ -213,14 +213,14 @@ describe('the handshake', () => {
     expect(refusalOf(refused)).toMatchObject({ code: 'wiped-node', by: 'peer', fatal: true })
   })
 
-  it('does not stop a node that was taken for a wiped one because it joined the cluster while they spoke', () => {
+  it('does not stop a node that looked wiped because it joined during the handshake', () => {
     const admit: AdmitPeer = () => new OperatingError('wiped-node', 'it came with an empty data directory')
     const met = meet(handshake('dialer', { isOutgrown: () => true }), handshake('acceptor', { admit }))
     expect(endOf(met.dialer)).toEqual({ why: 'outgrown' })
   })
 
   it.each(['dialer', 'acceptor'] as const)(
-    'alarms nobody when the cluster of the %s forms while they speak',
+    'reports no error when the cluster of the %s bootstraps during the handshake',
     (side) => {
       const admit: AdmitPeer = () => new OperatingError('wiped-node', 'it came with an empty data directory')
       const formed = { admit, isOutgrown: () => true }
@@ -233,7 +233,7 @@ describe('the handshake', () => {
     },
   )
 
-  it('asks admit about nobody who has not proven the secret', () => {
+  it('calls admit only for a peer that has proven the secret', () => {
     const asked: string[] = []
     const admit: AdmitPeer = (hello) => (asked.push(hello.node), null)
     meet(handshake('dialer', { secret: otherSecret, admit }), handshake('acceptor', { admit }))
@@ -242,7 +242,7 @@ describe('the handshake', () => {
     expect(asked.sort()).toEqual(['n1', 'n2'])
   })
 
-  it('does not let a refusal without proof stop this node', () => {
+  it('does not treat an unproven refusal as fatal', () => {
     for (const proof of [new Uint8Array(0), new Uint8Array(32)]) {
       const dialer = handshake('dialer', {})
       dialer.start()
@@ -252,7 +252,7 @@ describe('the handshake', () => {
     }
   })
 
-  it('does not take a refusal that was proven in another connection', () => {
+  it('rejects a refusal replayed from another connection', () => {
     const admit: AdmitPeer = () => new OperatingError('wiped-node', 'wiped')
     const first = handshake('dialer', {})
     const acceptor = handshake('acceptor', { admit })
@@ -266,7 +266,7 @@ describe('the handshake', () => {
     expect(refusalOf(first.receive(refusal))).toMatchObject({ code: 'wiped-node', fatal: true })
   })
 
-  it('does not take its own proof reflected', () => {
+  it('rejects its own reflected proof', () => {
     const acceptor = handshake('acceptor', {})
     const [answer] = sent(acceptor.receive(sent(handshake('dialer', {}).start())[0]))
     if (answer.kind !== 'acceptor-hello') throw new Error('no answer')
@@ -274,7 +274,7 @@ describe('the handshake', () => {
     expect(refusalOf(step)).toMatchObject({ code: 'wrong-secret' })
   })
 
-  it('does not take a proof over a hello that was changed on the way', () => {
+  it('rejects a proof over a hello that was modified in transit', () => {
     const dialer = handshake('dialer', {})
     const acceptor = handshake('acceptor', {})
     dialer.start()
@@ -283,7 +283,7 @@ describe('the handshake', () => {
     expect(refusalOf(dialer.receive(answer))).toMatchObject({ code: 'wrong-secret' })
   })
 
-  it('does not take a message out of turn', () => {
+  it('rejects an out-of-order message', () => {
     const acceptor = handshake('acceptor', {})
     expect(endOf(acceptor.receive({ kind: 'welcome' }))).toEqual({
       why: 'malformed',
@@ -294,14 +294,14 @@ describe('the handshake', () => {
     expect(endOf(dialer.receive({ kind: 'welcome' }))).toMatchObject({ why: 'malformed' })
   })
 
-  it('cuts a refusal to what the codec carries, and proves what it sends', () => {
+  it("truncates a refusal to the codec's limit, and proves the truncated text", () => {
     const admit: AdmitPeer = () => new OperatingError('wiped-node', 'x'.repeat(5000))
     const met = meet(handshake('dialer', {}), handshake('acceptor', { admit }))
     expect(refusalOf(met.dialer)).toMatchObject({ code: 'wiped-node', fatal: true })
     expect(refusalOf(met.dialer).message.length).toBeLessThan(600)
   })
 
-  it('tells the peer without alarm that another connection is kept', () => {
+  it('gives way to another connection without an error', () => {
     const dialer = handshake('dialer', {})
     const acceptor = handshake('acceptor', {})
     const [hello] = sent(dialer.start())
@@ -312,15 +312,15 @@ describe('the handshake', () => {
   })
 })
 
-describe("the cluster's secret", () => {
-  it('is at least 32 bytes, and the refusal does not contain it', () => {
+describe('the cluster secret', () => {
+  it('needs at least 32 bytes, and does not appear in the error', () => {
     const short = 'short but precious'
     expect(() => ClusterSecret.from(short)).toThrowError(/18 bytes, at least 32/)
     expect(() => ClusterSecret.from(short)).not.toThrowError(short)
     expect(() => ClusterSecret.from('é'.repeat(secretBytesMin / 2))).not.toThrow()
   })
 
-  it('shows nothing of itself when it is printed', () => {
+  it('is not revealed when printed', () => {
     const text = 'a secret of the cluster, long enough to serve'
     expect(`${JSON.stringify(secret)} ${inspect(secret, { showHidden: true })}`).not.toContain(text)
   })

@@ -9,7 +9,7 @@ import type { ClusterId, NodeId } from '../../../src/model/ids.ts'
 import type { JoinAnswer, JoinRequest, SentJoinRequest } from '../../../src/model/join.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 
-// One join as data: a joiner with a token, a node that knows the secret, and who stands between.
+// The join exchange without I/O: a joiner with a token, a member with the secret, and an intermediary.
 const secret = ClusterSecret.from('the secret of the cluster that is joined')
 const other = ClusterSecret.from('the secret of quite another cluster here')
 const clusterId = '11111111-2222-4333-8444-555555555555' as ClusterId
@@ -19,7 +19,7 @@ const grant = Buffer.from('what the joiner is given')
 
 type Changed = Partial<Omit<JoinRequest, 'key' | 'nonce'>>
 
-/** A joiner, and its request as the codec would hand it over. */
+/** A joiner, and its request as the codec would decode it. */
 function joiner(token = makeJoinToken(secret, clusterId), changed: Changed = {}): Joiner {
   const { id, key, clusterId: named } = parseJoinToken(token.text)
   const said = { versions: { min: 2, max: 2 }, tokenId: id, clusterId: named, clusterName: null, clock: now }
@@ -60,20 +60,20 @@ function code(found: JoinCheck): string {
   return found.kind === 'refused' ? `${found.error.code}${found.key === null ? '' : ', proven'}` : found.kind
 }
 
-describe('a joiner with a token of the cluster', () => {
-  it('is believed, and alone can read what it is given', () => {
+describe('a joiner with a valid token', () => {
+  it('is accepted, and only it can decrypt the grant', () => {
     const one = joiner()
     const found = check(one.sent)
     expect(found).toMatchObject({ kind: 'proven', request: { node: 'n4' } })
     const answer = welcome(one)
     expect(read(one, answer)).toEqual({ kind: 'welcome', grant: new Uint8Array(grant) })
     expect(answer.kind === 'welcome' && Buffer.from(answer.sealed).includes('the joiner')).toBe(false)
-    // The same token, which a thief learns later, does not open a recorded answer: the keys are gone.
+    // A token that leaks later cannot decrypt a recorded response, because the ephemeral keys are gone.
     const thief = new JoinAttempt({ ...one.attempt.request })
     expect(thief.read(answer, { key: one.key, sent: one.sent.bytes })).toEqual({ kind: 'not-believed' })
   })
 
-  it('is refused, with a proof, for a clock that is far off, another version and another name of the cluster', () => {
+  it('gets a proven refusal for clock skew, an incompatible version or a wrong cluster name', () => {
     expect(code(check(joiner(undefined, { clock: now + 60_000 }).sent))).toBe('proven')
     expect(code(check(joiner(undefined, { clock: now - 60_001 }).sent))).toBe('clock-skew, proven')
     expect(code(check(joiner(undefined, { clock: now + 60_001 }).sent))).toBe('clock-skew, proven')
@@ -85,7 +85,7 @@ describe('a joiner with a token of the cluster', () => {
     expect(skewed).toMatchObject({ error: { message: expect.stringContaining('3600 s behind the cluster') } })
   })
 
-  it('is not believed when a byte of its request or of its proof is another', () => {
+  it('is refused when any byte of its request or proof is modified', () => {
     const { sent } = joiner()
     for (let at = 0; at < sent.bytes.length; at += 7) {
       expect(code(check({ ...sent, bytes: flipped(sent.bytes, at) }))).toBe('token-refused')
@@ -97,14 +97,14 @@ describe('a joiner with a token of the cluster', () => {
     expect(code(check({ ...sent, tokenId: 'f'.repeat(16) }))).toBe('token-refused')
   })
 
-  it('is refused by another cluster, which proves it when the two have one secret', () => {
+  it('is refused by another cluster, with a proof if both share the secret', () => {
     expect(code(check(joiner(makeJoinToken(other, elsewhere)).sent))).toBe('wrong-cluster')
     expect(code(check(joiner(makeJoinToken(secret, elsewhere)).sent))).toBe('wrong-cluster, proven')
     // A forged token of this cluster.
     expect(code(check(joiner(makeJoinToken(other, clusterId)).sent))).toBe('token-refused')
   })
 
-  it('with a key of low order gets nothing, and does no harm', () => {
+  it('gets no grant for a low-order key', () => {
     const { key, sent } = joiner()
     if (sent.request === null) throw new Error('it can be read')
     for (const low of [0, 1]) {
@@ -114,8 +114,8 @@ describe('a joiner with a token of the cluster', () => {
   })
 })
 
-describe('an answer is not believed', () => {
-  it('when a byte of it is another', () => {
+describe('a response is not trusted', () => {
+  it('when any byte is modified', () => {
     const one = joiner()
     const answer = welcome(one)
     if (answer.kind !== 'welcome') throw new Error('it is welcome')
@@ -129,7 +129,7 @@ describe('an answer is not believed', () => {
     for (const each of changed) expect(read(one, each)).toEqual({ kind: 'not-believed' })
   })
 
-  it('when it is to another request of the same joiner, be it a welcome or a refusal', () => {
+  it('when it is a welcome or refusal for another request of the same joiner', () => {
     const token = makeJoinToken(secret, clusterId)
     const [first, second] = [joiner(token), joiner(token)]
     expect(read(second, welcome(first))).toEqual({ kind: 'not-believed' })
@@ -139,18 +139,18 @@ describe('an answer is not believed', () => {
     expect(read(second, refusal)).toMatchObject({ kind: 'refused', isProven: false })
   })
 
-  it('when who answers does not know the token, though it swaps the keys in between', () => {
+  it('when the responder lacks the token, even if it substitutes keys', () => {
     const one = joiner()
     const foreign = joinKeyOf(other, { clusterId, id: one.attempt.request.tokenId })
     expect(read(one, welcome({ key: foreign, sent: one.sent }))).toEqual({ kind: 'not-believed' })
     const between = { ...one.attempt.request, key: new ExchangeKey().publicBytes }
     const changed = sentOf(between, () => one.sent.proof)
     expect(code(check(changed))).toBe('token-refused')
-    // Even if a node answered it, the joiner sees that it is no answer to what it sent.
+    // Even if a member responded, the joiner detects that the response is for a different request.
     expect(read(one, welcome({ key: one.key, sent: changed }))).toEqual({ kind: 'not-believed' })
   })
 
-  it('as a refusal without a proof, with that of a welcome, or with other words', () => {
+  it('when a refusal has no proof, the proof of a welcome, or a modified message', () => {
     const one = joiner()
     const error = new OperatingError('token-refused', 'it has expired')
     const proven = refuseJoiner(error, { key: one.key, sent: one.sent.bytes })
@@ -164,7 +164,7 @@ describe('an answer is not believed', () => {
     for (const answer of answers) expect(read(one, answer)).toMatchObject({ kind: 'refused', isProven: false })
   })
 
-  it('with what a terminal would take for an order', () => {
+  it('with terminal control characters, which are removed', () => {
     const one = joiner()
     const answer = refuseJoiner(new OperatingError('internal', 'x'), null)
     const said = read(one, { ...answer, message: 'go\u001b[2J away' } as JoinAnswer)

@@ -15,15 +15,15 @@ function sealed(): Uint8Array {
   return box
 }
 
-describe('a box of a join', () => {
-  it('is opened by the other end of the exchange with the same token, and is another each time', () => {
+describe('a sealed join grant', () => {
+  it('opens at the other end with the same token, and differs each time', () => {
     const box = sealed()
     expect(key.open(box, { own: here, theirs: there.publicBytes, context: about })).toEqual(plain)
     expect(Buffer.from(box).includes('secret')).toBe(false)
     expect(sealed()).not.toEqual(box)
   })
 
-  it('holds whatever bytes', () => {
+  it('carries arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 2000 }), (bytes) => {
         const box = key.seal(bytes, { own: there, theirs: here.publicBytes, context: about })
@@ -33,7 +33,7 @@ describe('a box of a join', () => {
     )
   })
 
-  it('is opened by nobody with another key pair, another token or another exchange in mind', () => {
+  it('does not open with another key pair, token or context', () => {
     const box = sealed()
     const theirs = there.publicBytes
     expect(key.open(box, { own: new ExchangeKey(), theirs, context: about })).toBe(null)
@@ -42,7 +42,7 @@ describe('a box of a join', () => {
     expect(otherKey.open(box, { own: here, theirs, context: about })).toBe(null)
   })
 
-  it('with any bit changed, cut or lengthened, is not opened', () => {
+  it('does not open when modified, truncated or extended', () => {
     const box = sealed()
     const open = (changed: Uint8Array): unknown =>
       key.open(changed, { own: here, theirs: there.publicBytes, context: about })
@@ -56,7 +56,7 @@ describe('a box of a join', () => {
     expect(open(box)).toEqual(plain)
   })
 
-  // With these points every key pair agrees on the same secret, which is all zeros (RFC 7748, section 6.1).
+  // These points give every key pair the same all-zero secret (RFC 7748, section 6.1).
   it.each([
     ['0', '00'.repeat(32)],
     ['1', `01${'00'.repeat(31)}`],
@@ -68,15 +68,15 @@ describe('a box of a join', () => {
     ['31 bytes', '09'.repeat(31)],
     ['33 bytes', '09'.repeat(33)],
     ['nothing', ''],
-  ])('is neither sealed nor opened for a key that is none: %s', (_, hex) => {
+  ])('is neither sealed nor opened for an invalid key: %s', (_, hex) => {
     const theirs = new Uint8Array(Buffer.from(hex, 'hex'))
     expect(key.seal(plain, { own: there, theirs, context: about })).toBe(null)
     expect(key.open(sealed(), { own: here, theirs, context: about })).toBe(null)
   })
 })
 
-describe('the key of an exchange', () => {
-  it('is another for each, of 32 bytes, and its private part is in nothing that is printed', () => {
+describe('an exchange key', () => {
+  it('is unique, has 32 bytes, and does not reveal its private part when printed', () => {
     expect(here.publicBytes).toHaveLength(exchangeKeyBytes)
     expect(here.publicBytes).not.toEqual(there.publicBytes)
     const { d = '' } = here.privateKey.export({ format: 'jwk' })
@@ -85,10 +85,10 @@ describe('the key of an exchange', () => {
   })
 })
 
-describe('a proof by a token', () => {
+describe('a token proof', () => {
   const parts = [Uint8Array.of(1, 2), Uint8Array.of(3)]
 
-  it('is believed for the same label, parts and token, and for no others', () => {
+  it('verifies only with the same label, parts and token', () => {
     const proof = key.prove('label', parts)
     expect(key.verify(proof, 'label', parts)).toBe(true)
     expect(otherKey.verify(proof, 'label', parts)).toBe(false)
@@ -103,7 +103,7 @@ describe('a proof by a token', () => {
       expect(key.verify(proof, 'label', others)).toBe(false)
   })
 
-  it('with any bit changed, or of another length, is not believed', () => {
+  it('fails when any bit or the length is changed', () => {
     const proof = key.prove('label', parts)
     for (let bit = 0; bit < proof.length * 8; bit += 1) {
       const changed = new Uint8Array(proof)

@@ -13,7 +13,7 @@ const clusterId = '9f3c6a1e-2b7d-4c58-8e0f-1a2b3c4d5e6f' as ClusterId
 const label = 'test'
 const told = [Uint8Array.of(1, 2, 3)]
 
-/** What it is refused for; null: it is taken. */
+/** The error message, or null if the token is accepted. */
 function refusalOf(text: string): string | null {
   try {
     parseJoinToken(text)
@@ -24,14 +24,14 @@ function refusalOf(text: string): string | null {
   }
 }
 
-/** Whether what the text's key proves is proven to who has that secret. */
+/** Whether a node with this secret accepts a proof by the token. */
 function isBelieved(text: string, by: ClusterSecret): boolean {
   const token = parseJoinToken(text)
   return joinKeyOf(by, token).verify(token.key.prove(label, told), label, told)
 }
 
 describe('a join token', () => {
-  it('names its cluster and itself, and proves itself to every node with the secret of that cluster, and to no other', () => {
+  it("names its cluster and id, and verifies only with that cluster's secret", () => {
     const { id, text } = makeJoinToken(secret, clusterId)
     expect(text).toMatch(/^qj1\.[0-9a-f-]{36}\.[0-9a-f]{16}\.[A-Za-z0-9_-]{43}$/)
     expect(parseJoinToken(text)).toMatchObject({ clusterId, id })
@@ -39,25 +39,25 @@ describe('a join token', () => {
     expect(isBelieved(text, other)).toBe(false)
   })
 
-  it('is another each time it is made, and one is not known from another', () => {
+  it('has a new id and key each time', () => {
     const [a, b] = [makeJoinToken(secret, clusterId), makeJoinToken(secret, clusterId)]
     expect(a.id).not.toBe(b.id)
     expect(a.text.split('.')[3]).not.toBe(b.text.split('.')[3])
   })
 
-  it('is the same key by the same secret, now and after any upgrade', () => {
+  it('derives the same key from the same secret in every release', () => {
     const id = '0123456789abcdef'
     const proof = joinKeyOf(secret, { clusterId, id }).prove(label, told)
-    // Worked out by another implementation.
+    // Computed by an independent implementation.
     expect(Buffer.from(proof).toString('hex')).toBe('ea689bc831986d7c8ed9e27ccf7916471a6fb6f1392d3d7dfb1623434c971165')
   })
 
-  it('is taken with space around it, as files have it', () => {
+  it('is accepted with surrounding whitespace', () => {
     const { text } = makeJoinToken(secret, clusterId)
     expect(isBelieved(`\r\n ${text}\n\n`, secret)).toBe(true)
   })
 
-  it('with any one character changed is no token, or none that is believed', () => {
+  it('is invalid or unverifiable when any character is changed', () => {
     const { text } = makeJoinToken(secret, clusterId)
     const character = fc.constantFrom(...Array.from('abcdefABCDEF0129_-.+/= \u00e9'))
     fc.assert(
@@ -90,7 +90,7 @@ describe('a join token', () => {
     ['an id in capitals', `qj1.${clusterId}.${'F'.repeat(16)}.${key}`, 'is corrupted'],
     ['bits that are no part of the key', `qj1.${clusterId}.${id}.${'A'.repeat(42)}B`, 'is corrupted'],
     ['letters of the other base64', `qj1.${clusterId}.${id}.${'+'.repeat(43)}`, 'is corrupted'],
-  ])('is not read from %s, and the error says why without repeating it', (_, wrong, why) => {
+  ])('is not parsed from %s, and the error explains why without quoting it', (_, wrong, why) => {
     const message = refusalOf(wrong) ?? ''
     expect(message).toContain(why)
     expect(message).toContain('quorate token create')
@@ -98,7 +98,7 @@ describe('a join token', () => {
     expect(redactText(message)).toBe(message)
   })
 
-  it('is never thrown about by any text, and never taken for one that was made', () => {
+  it('rejects arbitrary text with a configuration error', () => {
     fc.assert(
       fc.property(
         fc.oneof(
@@ -113,7 +113,7 @@ describe('a join token', () => {
     )
   })
 
-  it('is shown by nothing that its parts print', () => {
+  it('does not reveal its key when printed', () => {
     const parsed = parseJoinToken(text)
     const key = Buffer.from(text.split('.')[3] ?? '', 'base64url')
     for (const shown of [JSON.stringify(parsed), inspect(parsed, { depth: 9, showHidden: true })]) {

@@ -15,14 +15,14 @@ import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../src/
 import { recordingLog } from '../transport/rig.ts'
 import { waitFor } from '../../wait.ts'
 
-// Who asks to be let in, and what it makes of the answers, over real sockets.
+// The joiner's handling of responses, over real sockets.
 const secret = ClusterSecret.from('the secret of the cluster that is joined')
 const clusterId = '11111111-2222-4333-8444-555555555555' as ClusterId
 const grant: JoinGrant = { clusterId, clusterName: 'prod', secret: 's'.repeat(40), peers: ['10.0.0.1:6271'] }
 const token = parseJoinToken(makeJoinToken(secret, clusterId).text)
 
 type Answered = { readonly status: number; readonly text: string } | null
-/** Null: the connection breaks. */
+/** Null breaks the connection. */
 type Answer = (sent: SentJoinRequest) => Answered
 
 const welcome: Answer = (sent) => {
@@ -53,7 +53,7 @@ afterEach(() => {
   for (const server of servers) server.close().closeAllConnections()
 })
 
-/** Answers in turn, the last one for ever. */
+/** Gives the responses in order, and repeats the last one. */
 async function asked(...answers: readonly Answer[]): Promise<{ address: string; count: () => number }> {
   let count = 0
   const server = createServer((request, response) => {
@@ -83,7 +83,7 @@ function join(...addresses: readonly string[]): Promise<JoinGrant> {
     version: '1.0.0',
     signal: stopping.signal,
     waiting: (why) => waits.push(why),
-    // Its waits are a twentieth here.
+    // Waits are twenty times shorter.
     clock: { ...realClock, after: (ms, fire) => realClock.after(ms / 20, fire) },
     random: new Random(1),
     log: recordingLog(lines),
@@ -91,7 +91,7 @@ function join(...addresses: readonly string[]): Promise<JoinGrant> {
 }
 
 describe('a joiner', () => {
-  it('goes round the addresses until one lets it in, and says once for each why it is not', async () => {
+  it('cycles through the addresses until one admits it, and logs each failure once', async () => {
     const [nobody, first, second] = ['127.0.0.1:1', await asked(broken), await asked(broken, broken, welcome)]
     expect(await join(nobody, first.address, second.address)).toEqual(grant)
     expect([first.count(), second.count()]).toEqual([3, 3])
@@ -104,7 +104,7 @@ describe('a joiner', () => {
     expect(waits[0]).toContain('ECONNREFUSED')
   })
 
-  it('says again why it waits when that is another reason', async () => {
+  it('logs again when the reason for waiting changes', async () => {
     const only = await asked(broken, refused('no-leader', true), refused('no-leader', true), welcome)
     await join(only.address)
     expect(waits).toEqual([
@@ -120,7 +120,7 @@ describe('a joiner', () => {
     'clock-skew',
     'incompatible-version',
     'wrong-cluster',
-  ] as const)('ends at once with a proven %s', async (code) => {
+  ] as const)('fails immediately on a proven %s', async (code) => {
     const only = await asked(refused(code, true))
     await expect(join(only.address, '127.0.0.1:1')).rejects.toMatchObject({
       code,
@@ -129,26 +129,26 @@ describe('a joiner', () => {
     expect([only.count(), lines]).toEqual([1, []])
   })
 
-  it('does not end for what is not proven, as long as one of the addresses may still let it in', async () => {
+  it('ignores unproven refusals while another address may still admit it', async () => {
     const liar = await asked(refused('token-refused', false))
     const slow = await asked(broken, broken, broken, broken, welcome)
     expect(await join(liar.address, slow.address)).toEqual(grant)
     expect(liar.count()).toBe(5)
   })
 
-  it('ends when all addresses say three times that it never comes in', async () => {
+  it('fails after three rounds of permanent refusals from all addresses', async () => {
     const [one, two] = [await asked(refused('wrong-cluster', false)), await asked(refused('token-refused', false))]
     await expect(join(one.address, two.address)).rejects.toMatchObject({ code: 'wrong-cluster' })
     expect([one.count(), two.count()]).toEqual([3, 3])
   })
 
-  it('does not end for one bad round after others in which it could not be told', async () => {
+  it('does not fail on one round of refusals after rounds of connection errors', async () => {
     const only = await asked(broken, broken, broken, refused('token-refused', false), broken, welcome)
     expect(await join(only.address)).toEqual(grant)
     expect(only.count()).toBe(6)
   })
 
-  it('goes on when it is answered by what is no node of the cluster, and names that', async () => {
+  it('retries when the responder is not a cluster member, and reports that', async () => {
     const foreign: Answer = (sent) => {
       const answered = welcome({ ...sent, tokenId: 'f'.repeat(16) })
       return answered
@@ -171,7 +171,7 @@ describe('a joiner', () => {
     ])
   })
 
-  it('ends when it is stopped, while it waits as while it is not answered', async () => {
+  it('stops during a backoff and during a request', async () => {
     const waiting = join('127.0.0.1:1')
     await waitFor('it to wait', () => waits.length === 1)
     stopping.abort()

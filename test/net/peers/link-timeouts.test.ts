@@ -18,7 +18,7 @@ const members = (voters: string, learners = '', votersOutgoing = '') => ({
 })
 const long = { livenessMs: 3000, linkWaitMs: 2000 }
 const short = { livenessMs: 1000, linkWaitMs: 500 }
-/** From the loss until new links are no more expected. */
+/** Time from the loss until a reconnect is no longer expected. */
 const returnMs = 1500
 const clock = { nowMs: 0, monotonic: () => clock.nowMs }
 const patienceOf = (self: string): LinkTimeouts => new LinkTimeouts({ self: id(self), clock })
@@ -28,14 +28,14 @@ const of = (patience: LinkTimeouts, node: string) => ({
 })
 
 describe('a peer', () => {
-  it('is waited for shortly while consensus has lost its lanes to it, and no longer', () => {
+  it('gets short timeouts only while consensus has lost its lanes to it', () => {
     const patience = patienceOf('a')
     patience.update(members('a b c'), ids('b c'))
     expect([of(patience, 'b'), of(patience, 'c')]).toEqual([long, long])
     patience.update(members('a b c'), ids('c'))
     expect([of(patience, 'b'), of(patience, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, long])
     clock.nowMs += returnMs - 1
-    // Said again, as it is each second.
+    // The status is repeated every second.
     patience.update(members('a b c'), ids('c'))
     expect(of(patience, 'b').linkWaitMs).toBe(2000)
     clock.nowMs += 1
@@ -44,7 +44,7 @@ describe('a peer', () => {
     expect(of(patience, 'b')).toEqual(long)
   })
 
-  it('is waited for as long as ever where nothing is known of it: before its lanes, and when it is no member', () => {
+  it('gets long timeouts before its first lane, and when it is not a member', () => {
     const patience = patienceOf('a')
     patience.update(null, ids('b'))
     patience.update(members('a b c'), [])
@@ -56,7 +56,7 @@ describe('a peer', () => {
     expect(of(patience, 'b')).toEqual(long)
   })
 
-  it('counts if it or this node votes, now or until a change is over', () => {
+  it('is tracked if it or this node votes, including as an outgoing voter', () => {
     const learner = patienceOf('l')
     for (const reached of ['a m o', '']) learner.update(members('a', 'l m', 'o'), ids(reached))
     const voter = patienceOf('a')
@@ -67,14 +67,14 @@ describe('a peer', () => {
   })
 })
 
-describe('a node that is silent', () => {
-  it('is given up where it is lost: what is asked there is unknown, also when it comes back; no other link ends', async () => {
+describe('a silent node', () => {
+  it('is dropped once lost, its calls stay unknown even if it returns, and other links stay open', async () => {
     const lost = new Set<NodeId>()
     const b = await startNode('b', { transport: { livenessMs: 60_000 } })
     const c = await startNode('c', { transport: { livenessMs: 60_000 } })
     const relays = await Promise.all([Relay.to(b.address), Relay.to(c.address)])
     try {
-      // Without the rule nothing ends within the time of this test.
+      // Without the short timeouts, nothing would end during this test.
       const a = await startNode('a', {
         join: relays.map(({ address }) => address),
         transport: {
@@ -110,7 +110,7 @@ describe('a node that is silent', () => {
 })
 
 describe('a wait for a link', () => {
-  it('gets shorter when its node is lost meanwhile', async () => {
+  it('shortens when the node is lost meanwhile', async () => {
     const clock = new ManualClock()
     let limitMs = 2000
     const waits = new LinkWaits({ clock, linkWaitMs: () => limitMs })
@@ -126,7 +126,7 @@ describe('a wait for a link', () => {
     { how: 'fell silent, and its links are ended', lostForMs: 750, returnsMs: null, overMs: returnMs - 750 },
     { how: 'is lost while both links are reset', lostForMs: 0, returnsMs: null, overMs: returnMs },
     { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 2000 },
-  ])('is over in time where its node $how', async ({ lostForMs, returnsMs, overMs }) => {
+  ])('ends on time when the node $how', async ({ lostForMs, returnsMs, overMs }) => {
     const clock = new ManualClock()
     const patience = new LinkTimeouts({ self: id('a'), clock })
     const waits = new LinkWaits({ clock, linkWaitMs: (node) => patience.linkWaitMs(node) })
@@ -144,7 +144,7 @@ describe('a wait for a link', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('is not over after a pause of this process: what came meanwhile is seen first', async () => {
+  it('reads pending input before it ends after a process pause', async () => {
     const clock = new ManualClock()
     const waits = new LinkWaits({ clock, linkWaitMs: () => 500 })
     let isOver = false

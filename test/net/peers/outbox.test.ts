@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { Outbox } from '../../../src/net/peers/outbox.ts'
 
-/** An outbox whose way is open or not as the test says, and whose time passes by hand. */
+/** An outbox with a test-controlled send buffer and clock. */
 function rig() {
   const sent: number[] = []
   const due: (() => void)[] = []
@@ -21,7 +21,7 @@ function rig() {
 }
 
 describe('the outbox', () => {
-  it('keeps the order, also when the way opens while something waits', () => {
+  it('preserves order when the buffer frees up while frames are queued', () => {
     const { outbox, sent, state, pass } = rig()
     outbox.push(1, new Uint8Array(10), 100)
     outbox.push(2, new Uint8Array(10), 100)
@@ -33,7 +33,7 @@ describe('the outbox', () => {
     expect(sent).toEqual([1, 2, 3, 4])
   })
 
-  it('refuses what passes the limit of its kind, and has room again when it is sent', () => {
+  it('refuses a frame over its limit, and has room again after sending', () => {
     const { outbox, sent, state, pass } = rig()
     expect(outbox.push(1, new Uint8Array(60), 100)).toBe(true)
     expect(outbox.push(2, new Uint8Array(60), 100)).toBe(false)
@@ -45,7 +45,7 @@ describe('the outbox', () => {
     expect(sent).toEqual([1, 3])
   })
 
-  it('forgets all when it is cleared, and leaves no timer', () => {
+  it('drops all frames and its timer when cleared', () => {
     const { outbox, sent, state, pass, due } = rig()
     outbox.push(1, new Uint8Array(10), 100)
     outbox.clear()

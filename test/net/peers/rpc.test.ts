@@ -25,7 +25,7 @@ describe('peer RPC', () => {
     await expect(a.lane.rpc.request(b.node, method, false)).rejects.toThrow(/^test failed; see the log/)
   })
 
-  it('tells a request that never ran from one whose result was lost', async () => {
+  it('distinguishes a request that never ran from one whose result was lost', async () => {
     const [a, b] = await pair()
     const huge = new Uint8Array(17 * 1024 * 1024)
     for (const node of [b.node, 'absent' as NodeId])

@@ -42,7 +42,7 @@ describeTransport('memory', () => {
 })
 
 describe('the memory network', () => {
-  it('cuts a link with what is on its way, and heals it', async () => {
+  it('drops frames in flight when a link is cut, and heals it', async () => {
     const network = new MemoryNetwork(realClock, 2)
     const [a, b] = ['a', 'b'].map((node) => {
       const hello = helloOf(node)

@@ -6,7 +6,7 @@ import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 
 const peer = 'n2' as NodeId
 
-/** A dialler whose address failed many times, parked for a while on the peer's own connection and woken again. */
+/** A dialer that failed many times, was parked on the peer's connection, and was woken again. */
 function wokenAfter(parkedMs: number): { clock: ManualClock; dialer: Dialer; attempts: () => number } {
   const clock = new ManualClock()
   let attempts = 0
@@ -24,8 +24,8 @@ function wokenAfter(parkedMs: number): { clock: ManualClock; dialer: Dialer; att
   return { clock, dialer, attempts: () => attempts }
 }
 
-describe('a dialler', () => {
-  it('dials at once when a connection closed, and knows whose it was until that is answered', () => {
+describe('a dialer', () => {
+  it('redials immediately after a close, and remembers the peer until that attempt ends', () => {
     const { clock, dialer, attempts } = wokenAfter(10)
     expect(dialer.lost).toBe(peer)
     clock.advance(0)
@@ -34,7 +34,7 @@ describe('a dialler', () => {
     expect(dialer.lost).toBeNull()
   })
 
-  it('starts from the shortest wait when the connection it was parked on stood for long', () => {
+  it('resets its backoff after being parked on a long-lived connection', () => {
     const { clock, dialer, attempts } = wokenAfter(10_000)
     clock.advance(0)
     dialer.ended(null)
@@ -43,14 +43,14 @@ describe('a dialler', () => {
     expect(attempts()).toBe(2)
   })
 
-  it('starts from the shortest wait when a connection that it made stood for long', () => {
+  it('resets its backoff after its own long-lived connection', () => {
     const { clock, dialer, attempts } = wokenAfter(0)
     dialer.closed(peer, 10_000)
     clock.advance(50)
     expect(attempts()).toBe(1)
   })
 
-  it('goes on with longer waits when that connection broke soon', () => {
+  it('keeps its backoff after a short-lived connection', () => {
     const { clock, dialer, attempts } = wokenAfter(9_999)
     clock.advance(0)
     dialer.ended(null)
@@ -60,7 +60,7 @@ describe('a dialler', () => {
     expect(attempts()).toBe(2)
   })
 
-  it('waits before it remakes a connection that breaks again within a second', () => {
+  it('backs off when a connection breaks again within a second', () => {
     const { clock, dialer, attempts } = wokenAfter(0)
     clock.advance(0)
     dialer.closed(peer, 5)

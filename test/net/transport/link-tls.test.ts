@@ -18,7 +18,7 @@ import { freePorts } from '../../../scripts/lib/free-ports.ts'
 const nextSecret = ClusterSecret.from('the next secret of the test clusters')
 afterEach(closeStations)
 
-it('encrypts frames, and shows a proxy only who dials', async () => {
+it("encrypts frames, and reveals only the dialer's id to a proxy", async () => {
   const [a, b] = [await station('a'), await station('b')]
   const { relay, address } = await Relay.to(b.address)
   onTestFinished(() => relay.close())

@@ -11,7 +11,7 @@ type Verdict = 'waiting' | 'admitted' | 'gave way' | 'open' | 'closed'
 const hellos: Record<Side, PeerHello> = { a: helloOf('a'), b: helloOf('b') }
 const other = (side: Side): Side => (side === 'a' ? 'b' : 'a')
 
-/** One end of a connection, as its lane sees it; what is asked of it is kept. */
+/** One end of a connection, which records the calls made on it. */
 class End implements Contender {
   readonly lane = 'ctl'
   readonly isOpen = true
@@ -54,7 +54,7 @@ class End implements Contender {
   }
 }
 
-/** Both nodes with connections between them, dialled by the given sides; each goes on one step at a time. */
+/** Two nodes with connections dialed by the given sides. Each connection advances one step at a time. */
 class World {
   readonly lanes: Record<Side, OpenLanes>
   readonly connections: { dialler: Side; ends: Record<Side, End>; at: number }[]
@@ -70,7 +70,7 @@ class World {
     }))
   }
 
-  /** The dialler has the acceptor's proof; the acceptor has the dialler's; the dialler hears the answer. */
+  /** The steps: the dialer gets the acceptor's proof, the acceptor gets the dialer's, the dialer gets the response. */
   step(index: number): void {
     const connection = this.connections[index]
     if (connection === undefined) throw new Error('no such connection')
@@ -108,7 +108,7 @@ class World {
   }
 }
 
-/** Every order in which each of `count` connections can take its three steps. */
+/** Every interleaving of the connections' remaining steps. */
 function* orders(left: readonly number[]): Generator<number[]> {
   if (left.every((steps) => steps === 0)) yield []
   for (const [index, steps] of left.entries()) {
@@ -117,13 +117,13 @@ function* orders(left: readonly number[]): Generator<number[]> {
   }
 }
 
-describe('of several connections of a lane', () => {
+describe('competing connections of a lane', () => {
   it.each<[string, Side[]]>([
     ['one dialled by each', ['a', 'b']],
     ['two dialled by the smaller and one by the greater id', ['a', 'a', 'b']],
     ['two dialled by the greater and one by the smaller id', ['b', 'b', 'a']],
     ['two dialled by the same', ['b', 'b']],
-  ])('%s: in every order of events, both keep the same one and none that was open is closed', (_, diallers) => {
+  ])('%s: in every event order, both nodes keep the same one and close no open one', (_, diallers) => {
     let count = 0
     for (const order of orders(diallers.map(() => 3))) {
       const world = new World(diallers)
@@ -137,7 +137,7 @@ describe('of several connections of a lane', () => {
     expect(count).toBe(diallers.length === 2 ? 20 : 1680)
   })
 
-  it('of two claimed at once, the one dialled by the smaller id stays', () => {
+  it('the one dialed by the smaller id wins when both are claimed at once', () => {
     for (const rest of orders([2, 2])) {
       const world = new World(['a', 'b'])
       for (const index of [0, 1, ...rest]) world.step(index)
@@ -145,7 +145,7 @@ describe('of several connections of a lane', () => {
     }
   })
 
-  it('a new one of a peer that has lost the old one takes its place', () => {
+  it('a new one replaces the old one that the peer has lost', () => {
     const world = new World(['b', 'b'])
     for (const index of [0, 0, 0]) world.step(index)
     const lost = world.connections[0]?.ends
@@ -158,7 +158,7 @@ describe('of several connections of a lane', () => {
   })
 })
 
-it('a lane is taken while it is open or claimed, and free when its connection is gone', () => {
+it('a lane is taken while open or claimed, and free once its connection closes', () => {
   const world = new World(['a'])
   const b = 'b' as NodeId
   expect(world.lanes.a.isTaken(b, 'ctl')).toBe(false)

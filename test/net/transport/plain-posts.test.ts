@@ -9,7 +9,7 @@ import { closeStations, station } from './rig.ts'
 import type { Station } from './rig.ts'
 import { RawClient } from './strangers.ts'
 
-// The one plain POST of a listener, over real sockets.
+// A listener's plain POST endpoint, over real sockets.
 afterEach(closeStations)
 
 type Times = { readonly answerMs?: number; readonly bodyMs?: number }
@@ -20,8 +20,8 @@ function listening(answer: AnswerPost, { answerMs = 3000, bodyMs = 3000 }: Times
 
 const echo: AnswerPost = ({ body }) => Promise.resolve({ status: 200, text: `{"bytes":${body.length}}` })
 
-describe('a listener that takes a plain POST', () => {
-  it('answers it as it is told, and everything else as before', async () => {
+describe('a listener with a POST endpoint', () => {
+  it('serves the endpoint, and treats other requests as before', async () => {
     const asked: string[] = []
     const { address } = await listening(({ body, from }) => {
       asked.push(`${Buffer.from(body).toString()} ${from.replace(/:\d+$/, '')}`)
@@ -42,7 +42,7 @@ describe('a listener that takes a plain POST', () => {
     expect((await fetch(`http://${plain.address}/join`, { method: 'POST', body: 'x' })).status).toBe(426)
   })
 
-  it('reads 16 KiB of it and not more, whether or not it says before how much comes', async () => {
+  it('reads at most 16 KiB, with or without Content-Length', async () => {
     const { address } = await listening(echo)
     const post = (bytes: number): Promise<Response> =>
       fetch(`http://${address}/join`, { method: 'POST', body: new Uint8Array(bytes) })
@@ -53,7 +53,7 @@ describe('a listener that takes a plain POST', () => {
     expect(await chunked.answer()).toContain('HTTP/1.1 413')
   })
 
-  it('takes eight at a time; one more is told to try again, and comes in when one is done', async () => {
+  it('serves eight requests at a time, and tells further clients to retry', async () => {
     const held = Array.from({ length: 9 }, () => deferred<void>())
     let asked = 0
     const { address } = await listening(async ({ body }) => {
@@ -75,7 +75,7 @@ describe('a listener that takes a plain POST', () => {
     expect(new Set(await Promise.all(eight))).toEqual(new Set([200]))
   })
 
-  it('ends who sends its body too slowly, and answers in time when nobody else does', async () => {
+  it('disconnects a slow upload, and times out a slow handler', async () => {
     const signals: AbortSignal[] = []
     const never: AnswerPost = ({ signal }) => {
       signals.push(signal)
@@ -92,7 +92,7 @@ describe('a listener that takes a plain POST', () => {
     expect(signals.map(({ aborted }) => aborted)).toEqual([true])
   })
 
-  it('keeps no place for those who do not say what they want', async () => {
+  it('reserves no slot for incomplete requests', async () => {
     const { address } = await listening(echo)
     const idle = Array.from({ length: 12 }, () => new RawPost(address, 'Content-Length: 100'))
     for (const { socket } of idle) socket.write('only this')
@@ -105,7 +105,7 @@ describe('a listener that takes a plain POST', () => {
     for (const { socket } of idle) socket.destroy()
   })
 
-  it('is told when who asked goes away, and has room for others then', async () => {
+  it('aborts the handler and frees its slot when the client disconnects', async () => {
     const signals: AbortSignal[] = []
     const { address } = await listening(({ signal }) => {
       signals.push(signal)
@@ -137,7 +137,7 @@ class RawPost {
     this.socket.write(`POST /join HTTP/1.1\r\nHost: x\r\n${header}\r\n\r\n`)
   }
 
-  /** When the listener has ended the connection. */
+  /** Resolves once the listener has closed the connection. */
   async answer(): Promise<string> {
     await waitFor('the listener to end it', () => this.#isClosed)
     return this.#text

@@ -10,7 +10,7 @@ import type { PeerHello } from '../../../src/model/handshake.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { waitFor } from '../../wait.ts'
 
-/** What a transport said, in order, and what it logged. */
+/** Records a transport's events in order. */
 export class Recorder implements TransportEvents {
   readonly opens: { node: NodeId; lane: string; boot: string; version: number }[] = []
   readonly closes: { node: NodeId; lane: string }[] = []
@@ -77,7 +77,7 @@ export type Station = {
 
 const stations: Transport[] = []
 
-/** A WebSocket transport that listens on a free loopback port, with short waits; closed by `closeStations`. */
+/** A WebSocket transport on a free loopback port, with short timeouts. `closeStations` closes it. */
 export async function station(
   node: string,
   hello: Partial<PeerHello> = {},

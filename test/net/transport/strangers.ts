@@ -14,9 +14,9 @@ import {
 import { waitFor } from '../../wait.ts'
 import { testSecret } from './rig.ts'
 
-/** Clients of a listener that are no transport: what they send is up to the test. */
+/** Raw clients of a listener, which send whatever the test wants. */
 
-/** A WebSocket whose end is kept. */
+/** A WebSocket that records how it was closed. */
 export class RawClient {
   readonly socket: WebSocket
   readonly received: Buffer[] = []
@@ -40,7 +40,7 @@ export class RawClient {
   }
 }
 
-/** One that knows the secret and shakes hands, as a node would, and then does what the test wants. */
+/** A client that completes the handshake like a node, and is then controlled by the test. */
 export class RawPeer extends RawClient {
   seq = 0
   readonly handshake: Handshake
@@ -72,7 +72,7 @@ export class RawPeer extends RawClient {
     this.seq = nextSeq(this.seq)
   }
 
-  /** Resolves to `open`, or to how else the handshake ended. */
+  /** Resolves to `open`, or to the reason that the handshake ended. */
   async shakeHands(): Promise<string> {
     await this.open()
     let step = this.handshake.start()
@@ -98,7 +98,7 @@ export class RawPeer extends RawClient {
   }
 }
 
-/** Resolves to all that the listener answered, when it has closed. */
+/** Resolves to the listener's whole response once the connection closes. */
 export async function rawTcp(address: string, bytes: Uint8Array | string, end = false): Promise<string> {
   const [host, port] = address.split(':')
   let answer = ''
@@ -113,12 +113,12 @@ export async function rawTcp(address: string, bytes: Uint8Array | string, end = 
   return answer
 }
 
-/** A TCP relay on loopback that can be told to swallow what passes, without closing anything. */
+/** A loopback TCP relay that can drop traffic silently. */
 export class Relay {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
   #swallow = false
-  /** What has come from who dials, in pieces as they came. */
+  /** The chunks received from the dialer. */
   readonly dialled: Buffer[] = []
 
   private constructor(target: string) {

@@ -16,8 +16,8 @@ afterEach(closeStations)
 
 const opens = (at: Station, lane = 'ctl'): number => at.said.opens.filter((each) => each.lane === lane).length
 
-describe('two nodes that do not belong together', () => {
-  it('with different secrets refuse each other, once, and neither secret is logged', async () => {
+describe('connecting two nodes', () => {
+  it('different secrets are refused once, and neither is logged', async () => {
     const text = 'another secret that is certainly long enough'
     const a = await station('a', {}, { secret: ClusterSecret.from(text) })
     const b = await station('b')
@@ -32,7 +32,7 @@ describe('two nodes that do not belong together', () => {
     expect(JSON.stringify([a.said, b.said, a.logged, b.logged])).not.toContain(text)
   })
 
-  it('with different cluster names refuse each other and name both', async () => {
+  it('different cluster names are refused, and both are named', async () => {
     const a = await station('a', { clusterName: 'alpha' })
     const b = await station('b', { clusterName: 'beta' })
     a.transport.dial(b.address)
@@ -43,7 +43,7 @@ describe('two nodes that do not belong together', () => {
     }
   })
 
-  it('with different cluster ids refuse each other', async () => {
+  it('different cluster ids are refused', async () => {
     const a = await station('a', { clusterId: 'aaaa' as ClusterId })
     const b = await station('b', { clusterId: 'bbbb' as ClusterId })
     a.transport.dial(b.address)
@@ -52,7 +52,7 @@ describe('two nodes that do not belong together', () => {
     expect(b.said.refusals[0]?.code).toBe('wrong-cluster')
   })
 
-  it('are retried soon by who took a node for wiped that was about to form its cluster', async () => {
+  it('a node that looked wiped just before bootstrap is retried soon', async () => {
     let wiped = true
     const admit = () => (wiped ? new OperatingError('wiped-node', 'it came with an empty data directory') : null)
     const a = await station('a', {}, { admit, refusedRetryMs: 60_000 })
@@ -63,7 +63,7 @@ describe('two nodes that do not belong together', () => {
     await linked(a, b)
   })
 
-  it('do belong together when one got the cluster during the handshake, and it is not taken for wiped', async () => {
+  it('a node that bootstraps during the handshake is not treated as wiped', async () => {
     const clusterId = 'aaaa' as ClusterId
     let own = helloOf('a')
     const a = await station('a', {}, { hello: () => own })
@@ -77,7 +77,7 @@ describe('two nodes that do not belong together', () => {
     expect(a.said.refusals).toEqual([])
   })
 
-  it('are retried slowly', async () => {
+  it('a permanent refusal is retried slowly', async () => {
     const a = await station('a', { clusterName: 'other' }, { refusedRetryMs: 60_000 })
     const b = await station('b')
     const c = await station('c', { clusterName: 'other' })
@@ -89,7 +89,7 @@ describe('two nodes that do not belong together', () => {
     expect(b.transport.counters.framesIn).toBe(4)
   })
 
-  it('without a common wire version: the other is told both ranges', async () => {
+  it('a peer without a common wire version is told both ranges', async () => {
     const a = await station('a')
     const peer = new RawPeer(a.address, helloOf('b'), { versions: { min: 7, max: 9 } })
     expect(await peer.shakeHands()).toBe('incompatible-version')
@@ -98,7 +98,7 @@ describe('two nodes that do not belong together', () => {
     expect(a.said.refusals[0]?.message).toContain('7 to 9')
   })
 
-  it('but have a common wire version are told the highest one', async () => {
+  it('the highest common wire version is used', async () => {
     const a = await station('a')
     const peer = new RawPeer(a.address, helloOf('b'), { versions: { min: 1, max: 9 } })
     expect(await peer.shakeHands()).toBe('open')
@@ -107,7 +107,7 @@ describe('two nodes that do not belong together', () => {
     peer.socket.terminate()
   })
 
-  it('on listeners of two kinds get a clear failure', async () => {
+  it('a listener of the wrong kind gives a clear failure', async () => {
     const a = await station('a')
     const b = await station('b', {}, { kind: 'peer' })
     a.transport.dial(b.address)
@@ -115,7 +115,7 @@ describe('two nodes that do not belong together', () => {
     expect((line.fields['error'] as Error).message).toContain('404')
   })
 
-  it('at an address that is none are not dialled', async () => {
+  it('an invalid address is not dialed', async () => {
     const a = await station('a')
     for (const address of ['nonsense', '127.0.0.1', '127.0.0.1:0', '127.0.0.1:99999']) a.transport.dial(address)
     expect(a.logged.map((each) => each.event)).toEqual(Array.from({ length: 4 }, () => 'dial-address-invalid'))
@@ -123,7 +123,7 @@ describe('two nodes that do not belong together', () => {
 })
 
 describe('a second process with the same node id', () => {
-  it('is refused while the first one lives, and told that it must stop', async () => {
+  it('is refused and told to stop while the first one is alive', async () => {
     const a = await station('a')
     const first = await station('twin', { generation: 3 })
     first.transport.dial(a.address)
@@ -138,7 +138,7 @@ describe('a second process with the same node id', () => {
     expect(a.transport.isOpen(first.node, 'ctl')).toBe(true)
   })
 
-  it('is refused in the other direction, too', async () => {
+  it('is also refused when it is the acceptor', async () => {
     const a = await station('a')
     const first = await station('twin')
     first.transport.dial(a.address)
@@ -149,7 +149,7 @@ describe('a second process with the same node id', () => {
     expect(second.said.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'a', fatal: true }])
   })
 
-  it('takes its place when the first one does not answer any more', async () => {
+  it('replaces the first one if that no longer responds', async () => {
     const a = await station('a', {}, { livenessMs: 400 })
     const dead = new RawPeer(a.address, helloOf('twin'), { autoPong: false })
     expect(await dead.shakeHands()).toBe('open')
@@ -161,7 +161,7 @@ describe('a second process with the same node id', () => {
     expect(a.said.closes).toEqual([{ node: 'twin', lane: 'ctl' }])
   })
 
-  it('is found when both meet; the one that belongs to no cluster must stop', async () => {
+  it('is detected when the two connect, and the one without a cluster must stop', async () => {
     const member = await station('twin', { clusterId: 'cccc' as ClusterId })
     const newcomer = await station('twin')
     member.transport.dial(newcomer.address)
@@ -172,10 +172,10 @@ describe('a second process with the same node id', () => {
 })
 
 describe('two nodes that dial each other', () => {
-  it('end up with one connection a lane, and close none that the other keeps', { timeout: 60_000 }, async () => {
+  it('end up with one connection per lane, and close none that the other keeps', { timeout: 60_000 }, async () => {
     for (let round = 0; round < 50; round += 1) {
       const [a, b] = await Promise.all([station('a'), station('b')])
-      // In turn: both at once, and one a little earlier than the other.
+      // Alternate between dialing simultaneously and slightly apart.
       a.transport.dial(b.address)
       for (let turn = 0; turn < round % 10; turn += 1) await new Promise((resolve) => setImmediate(resolve))
       b.transport.dial(a.address)
@@ -194,7 +194,7 @@ describe('two nodes that dial each other', () => {
     }
   })
 
-  it('reach each other by two addresses without a second connection', async () => {
+  it('keep one connection when reachable at two addresses', async () => {
     const a = await station('a')
     const b = await station('b')
     a.transport.dial(b.address)
@@ -207,7 +207,7 @@ describe('two nodes that dial each other', () => {
     expect(b.said.closes).toEqual([])
   })
 
-  it('find each other again when one restarts with the same id', async () => {
+  it('reconnect when one restarts with the same id', async () => {
     const a = await station('a')
     const b = await station('b')
     a.transport.dial(b.address)
@@ -222,13 +222,13 @@ describe('two nodes that dial each other', () => {
   })
 })
 
-describe('a connection on which nothing comes any more', () => {
+describe('a silent connection', () => {
   /** An empty ping or pong, by its size: 6 bytes in a TLS record that adds 22. */
   function isPing(bytes: Buffer): boolean {
     return bytes.length === 28
   }
 
-  it('is ended by both sides, and made again when the way is good', async () => {
+  it('is closed by both sides, and reopened when the network recovers', async () => {
     const a = await station('a', {}, { handshakeTimeoutMs: 300 })
     const b = await station('b')
     const { relay, address } = await Relay.to(b.address)
@@ -247,13 +247,13 @@ describe('a connection on which nothing comes any more', () => {
     }
   })
 
-  it('but whose other end lives stays, however long', async () => {
+  it('stays open while the peer answers pings', async () => {
     const [a, b] = [await station('a'), await station('b')]
     const { relay, address } = await Relay.to(b.address)
     try {
       a.transport.dial(address)
       await linked(a, b)
-      // More than a silence may last, on both lanes.
+      // Longer than the liveness timeout, on both lanes.
       await waitFor('signs of life', () => relay.dialled.filter(isPing).length >= 32, 20_000)
       expect([a.said.closes, b.said.closes]).toEqual([[], []])
     } finally {
@@ -261,7 +261,7 @@ describe('a connection on which nothing comes any more', () => {
     }
   })
 
-  it('is asked for a sign of life from a fifth of the silence on, and not before', async () => {
+  it('is pinged after a fifth of the liveness timeout, and not before', async () => {
     const clock = new ManualClock()
     const lanes = { ctl: testLanes.ctl }
     const a = await station('a', {}, { lanes, clock })
@@ -284,7 +284,7 @@ describe('a connection on which nothing comes any more', () => {
     }
   })
 
-  it('takes no more than its send buffer', async () => {
+  it('accepts no more than its send buffer holds', async () => {
     const a = await station('a', {}, { livenessMs: 10_000 })
     const b = await station('b', {}, { livenessMs: 10_000 })
     const { relay, address } = await Relay.to(b.address)
@@ -305,7 +305,7 @@ describe('a connection on which nothing comes any more', () => {
 })
 
 describe('the listener', () => {
-  it('that can not listen leaves nothing behind', async () => {
+  it('leaks nothing when it cannot listen', async () => {
     const clock = new ManualClock()
     const taken = await station('a')
     const [host = '', port] = taken.address.split(':')
@@ -353,13 +353,13 @@ describe('the listener', () => {
   it.each([
     ['nothing', ''],
     ['half a request', 'GET /raft/ctl HTTP/1.1\r\nHost: x\r\n'],
-  ])('closes a TCP client that sends %s within the time of a handshake', async (_, bytes) => {
+  ])('closes a TCP client that sends %s after the handshake timeout', async (_, bytes) => {
     const a = await station('a', {}, { handshakeTimeoutMs: 100 })
     expect(await rawTcp(a.address, bytes)).toBe('')
     await survives(a)
   })
 
-  it('closes a WebSocket client that says nothing within the time of a handshake', async () => {
+  it('closes a silent WebSocket client after the handshake timeout', async () => {
     const a = await station('a', {}, { handshakeTimeoutMs: 100 })
     const client = await new RawClient(a.address).open()
     expect(await client.closed()).toBe(1006)
@@ -373,7 +373,7 @@ describe('the listener', () => {
     ['a frame of an unknown type', encodeFrame({ type: 99, seq: 0, payload: Uint8Array.of(0x90) }), 1002],
     ['a cut hello', encodeFrame({ type: 1, seq: 0, payload: Uint8Array.of(0x91, 0xc4, 40, 1, 2) }), 1002],
     ['a welcome out of turn', encodeFrame({ type: 4, seq: 0, payload: Uint8Array.of(0x90) }), 1002],
-  ])('closes a stranger that sends %s, and counts it', async (_, bytes, code) => {
+  ])('closes and counts an unauthenticated client that sends %s', async (_, bytes, code) => {
     const a = await station('a')
     const client = await new RawClient(a.address).open()
     client.socket.send(bytes)
@@ -384,7 +384,7 @@ describe('the listener', () => {
     await survives(a)
   })
 
-  it('does not let a stranger fill the memory: 64 KiB before the proof, a lane frame never more', async () => {
+  it('limits an unauthenticated client to 64 KiB', async () => {
     const a = await station('a')
     const client = await new RawClient(a.address).open()
     client.socket.send(randomBytes(200 * 1024))
@@ -392,7 +392,7 @@ describe('the listener', () => {
     await survives(a)
   })
 
-  it('takes 320 strangers at most at a time, and nodes also then: whoever comes takes the place of the oldest', async () => {
+  it('keeps at most 320 unauthenticated clients, and evicts the oldest so that nodes can connect', async () => {
     const a = await station('a', {}, { handshakeTimeoutMs: 30_000 })
     const strangers = Array.from({ length: 320 }, () => new RawClient(a.address))
     await Promise.all(strangers.map((stranger) => stranger.open()))
@@ -415,7 +415,7 @@ describe('the listener', () => {
     ],
     ['a frame twice', (peer: RawPeer) => ((peer.seq -= 1), peer.sendFrame(16, new Uint8Array(1))), 1002],
     ['a frame too large', (peer: RawPeer) => peer.sendFrame(16, new Uint8Array(testLanes.ctl.frameBytesMax)), 1009],
-  ])('closes a proven peer that sends %s, and takes it again', async (_, misbehave, code) => {
+  ])('closes an authenticated peer that sends %s, and accepts it again', async (_, misbehave, code) => {
     const a = await station('a')
     const hello = helloOf('b')
     const peer = new RawPeer(a.address, hello)
@@ -449,7 +449,7 @@ describe('the listener', () => {
     await survives(a)
   })
 
-  it('says false to a frame that no peer would take', async () => {
+  it('refuses to send an oversized frame', async () => {
     const a = await station('a')
     const b = await station('b')
     a.transport.dial(b.address)
@@ -461,7 +461,7 @@ describe('the listener', () => {
 })
 
 describe('after close', () => {
-  it('no timer and no socket is left, whatever was under way', async () => {
+  it('no timer or socket is left, whatever was in progress', async () => {
     const resources = (): string[] => process.getActiveResourcesInfo().filter((name) => /Timeout|TCP/.test(name))
     const before = resources().length
     const a = await station('a')

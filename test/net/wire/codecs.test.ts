@@ -84,7 +84,7 @@ const families: Record<
 }
 
 describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode }) => {
-  it('come back equal from their bytes', () => {
+  it('round-trip through their encoding', () => {
     fc.assert(
       fc.property(any, (message) => {
         const { type, payload } = encode(message)
@@ -94,7 +94,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('are never read from a frame that was cut, lengthened or changed in one bit', () => {
+  it('are never read from a frame that was truncated, extended or has a flipped bit', () => {
     fc.assert(
       fc.property(any, seqs, damage, (message, seq, change) => {
         const damaged = change(encodeFrame({ ...encode(message), seq }))
@@ -104,7 +104,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('are read or called malformed, never thrown at, when the payload itself is damaged', () => {
+  it('decode or are reported as malformed, without throwing, when the payload is corrupt', () => {
     fc.assert(
       fc.property(any, damage, (message, change) => {
         const { type, payload } = encode(message)
@@ -114,7 +114,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('are not found in random bytes by throwing', () => {
+  it('never throw when decoded from random bytes', () => {
     fc.assert(
       fc.property(fc.nat(255), fc.uint8Array({ maxLength: 200 }), (type, payload) => {
         expect(decode(type, payload)).toBeTypeOf('object')
@@ -125,13 +125,13 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
     )
   })
 
-  it('may have more fields than this version knows', () => {
+  it('may have trailing fields that this version does not know', () => {
     fc.assert(
       fc.property(any, (message) => {
         const { type, payload } = encode(message)
         const fields = unpack(payload)
         if ('malformed' in fields) throw new Error(fields.malformed)
-        // An outcome's own fields end with the frame, so that a tail stands behind the ones its kind knows.
+        // An outcome's fields run to the end of the frame, so it cannot have extra ones.
         const longer = pack([...(fields as never[]), ...(type === frameTypes['call-end'] ? [] : ['new', 7])])
         expect(plain(decode(type, longer))).toEqual(plain(message))
       }),
@@ -140,7 +140,7 @@ describe.each(Object.entries(families))('%s messages', (_, { any, encode, decode
 })
 
 describe('the frame', () => {
-  it('of the bulk lane holds the largest chunk of a snapshot', () => {
+  it('holds the largest snapshot chunk on the bulk lane', () => {
     const bytes = new Uint8Array(snapshotChunkBytesMax)
     const { type, payload } = encodeSnapshotMessage({ kind: 'snapshot-chunk', transfer: 2 ** 53 - 1, offset: 7, bytes })
     expect(payload.length).toBeLessThan(payloadBytesMax(raftLanes.bulk))
@@ -152,7 +152,7 @@ describe('the frame', () => {
     expect(nextSeq(2 ** 32 - 1)).toBe(0)
   })
 
-  it('has a table of types in which no number has two meanings', () => {
+  it('has unique type numbers', () => {
     const numbers = Object.values(frameTypes)
     expect(new Set(numbers).size).toBe(numbers.length)
     expect(
@@ -164,7 +164,7 @@ describe('the frame', () => {
     expect(snapshots.every(([kind]) => kind.startsWith('snapshot-')) && snapshots.length).toBe(5)
   })
 
-  it('holds a mebibyte of entries and one entry of two mebibytes more', () => {
+  it('holds 1 MiB of entries plus one entry of 2 MiB', () => {
     const entry = (index: number, length: number) => ({
       index,
       term: 1,
@@ -213,13 +213,13 @@ describe('a payload', () => {
     expect(after.heapUsed + after.arrayBuffers - before.heapUsed - before.arrayBuffers).toBeLessThan(4 * 1024 * 1024)
   })
 
-  it('of more values than any message has is malformed', () => {
+  it('with too many values is malformed', () => {
     const bytes = new Uint8Array(300_005).fill(0xc0)
     bytes.set([0xdd, 0x00, 0x04, 0x93, 0xe0])
     expect(unpack(bytes)).toEqual({ malformed: 'payload holds too many values' })
   })
 
-  it('does not stay alive through the data of a decoded entry', () => {
+  it('is not kept alive by the data of a decoded entry', () => {
     const message: Message = {
       ...envelope,
       term: 1,
@@ -274,14 +274,14 @@ describe('a raft message', () => {
     expect(append(fields)).toHaveProperty('malformed')
   })
 
-  it('of a leader that does not say what it counts the receiver for is malformed', () => {
+  it('is malformed if a heartbeat lacks the match index', () => {
     const heartbeat = (fields: number[]) => decodeMessage(frameTypes['heartbeat-request'], pack(fields), envelope)
     expect(heartbeat([3, 7, 1, 9])).toMatchObject({ match: 9 })
     expect(heartbeat([3, 7, 1])).toHaveProperty('malformed')
     expect(heartbeat([3, 7, 1, -9])).toHaveProperty('malformed')
   })
 
-  it('of a node that does not speak of its disk is of one that has room', () => {
+  it('implies free disk space if it has no disk flag', () => {
     const response = (fields: (number | boolean)[]) =>
       decodeMessage(frameTypes['heartbeat-response'], pack(fields), envelope)
     expect(response([3, 7])).toMatchObject({ read: 7, isDiskFull: false })
@@ -297,7 +297,7 @@ describe('a raft message', () => {
     expect(decodeMessage(type, pack([3, 7, false]), envelope)).toEqual(plain)
   })
 
-  it('is of the connection, whatever its payload says', () => {
+  it('takes its sender from the connection, not the payload', () => {
     const { type, payload } = encodeMessage({
       ...envelope,
       from: 'liar' as NodeId,
@@ -325,7 +325,7 @@ describe('a raft message', () => {
     expect(decodeMessage(frameTypes.propose, pack([1, ...fields]), envelope)).toHaveProperty('malformed')
   })
 
-  it('that refuses for a reason of a newer version refuses all the same: the proposal entered no log', () => {
+  it('is still a refusal when its reason comes from a newer version', () => {
     const refused = (why: string | number) =>
       decodeMessage(frameTypes['propose-refused'], pack([1, 'n1.1.1', why]), envelope)
     for (const why of ['moon-phase', 'toString', '']) {
@@ -339,7 +339,7 @@ describe('a snapshot message', () => {
   const meta = [5, 2, 0, new TextEncoder().encode('{}')]
   const configuration = makeConfiguration('00000000-0000-4000-8000-000000000001' as ClusterId, ['n1' as NodeId])
   const goodMeta = [5, 2, 0, encodeConfiguration(configuration)]
-  it('that is whole is taken', () => {
+  it('that is well-formed is accepted', () => {
     const payload = pack([1, 3, goodMeta, 1])
     expect(decodeSnapshotMessage(frameTypes['snapshot-offer'], payload)).toMatchObject({ size: 1 })
   })
@@ -362,7 +362,7 @@ describe('a snapshot message', () => {
   })
 })
 
-describe('a forming proposal', () => {
+describe('a bootstrap proposal', () => {
   it.each([
     ['unsorted voters', ['n2', 'n1']],
     ['a voter twice', ['n1', 'n1']],
@@ -374,13 +374,13 @@ describe('a forming proposal', () => {
   })
 })
 
-it('a frame of each size has its header and nothing else around the payload', () => {
+it('a frame consists of just its header and payload', () => {
   const bytes = encodeFrame({ type: 3, seq: 9, payload: Uint8Array.of(1, 2) })
   expect(bytes.length).toBe(frameHeaderBytes + 2)
   expect(decodeFrame(bytes)).toMatchObject({ type: 3, seq: 9 })
 })
 
-/** Errors compare by their fields, so that details and codes count and stacks do not. */
+/** Compares errors by their fields, including code and details but not the stack. */
 function plain(value: unknown): unknown {
   if (value instanceof OperatingError) {
     const { code, message, retry, retryAfterMs, details, said } = value

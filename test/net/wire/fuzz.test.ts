@@ -44,19 +44,19 @@ import {
 import { mutate } from './mutate.ts'
 import { bySuite } from '../../suite.ts'
 
-// What may come over a socket, and more: whatever it is, it is read or called malformed in a sentence, in time and memory
-// that follow its size. `FUZZ_SEED` and `FUZZ_ROUNDS` look further than the suite does.
+// Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `FUZZ_SEED`
+// and `FUZZ_ROUNDS` to search further.
 const seed = Number(process.env['FUZZ_SEED'] ?? 1)
 const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(4000, 20_000))
 
-/** By how much a collection or a busy machine may make the larger of two look worse; squared time is worse by 16. */
+/** Tolerance for garbage collection and machine load. Quadratic time would be 16 times worse. */
 const slack = 8
 
 type Encoded = { readonly type: number; readonly payload: Uint8Array }
 type Family = {
   readonly samples: readonly Encoded[]
   readonly decode: (type: number, payload: Uint8Array) => object
-  /** Of what was decoded. */
+  /** Re-encodes a decoded message. */
   readonly encode: (message: never) => Encoded
 }
 
@@ -138,8 +138,8 @@ const families: Record<string, Family> = {
 }
 const everything = Object.values(families).flatMap(({ samples }) => samples)
 
-describe.each(Object.entries(families))('%s messages out of bytes that nobody wrote', (_, family) => {
-  it('are read so that they can be sent again, or called malformed in a sentence', () => {
+describe.each(Object.entries(families))('fuzzed %s messages', (_, family) => {
+  it('decode to something that re-encodes, or are reported as malformed', () => {
     const random = new Random(seed)
     let read = 0
     for (let round = 0; round < rounds; round += 1) {
@@ -152,7 +152,7 @@ describe.each(Object.entries(families))('%s messages out of bytes that nobody wr
         continue
       }
       read += 1
-      // Only how long a call may take, and a gauge, is a number of any kind.
+      // Only call timeouts and gauges may be arbitrary numbers.
       expect(
         'call' in message || 'outcome' in message || 'deltas' in message || isWhole(message),
         describeBytes(payload),
@@ -162,11 +162,11 @@ describe.each(Object.entries(families))('%s messages out of bytes that nobody wr
       expect('malformed' in once, describeBytes(payload)).toBe(false)
       expect(Buffer.compare(family.encode(once as never).payload, again.payload), describeBytes(payload)).toBe(0)
     }
-    // Else nothing was tried but the first check.
+    // Otherwise only the first check was exercised.
     expect(read).toBeGreaterThan(rounds / 50)
   })
 
-  it('are malformed when they are cut anywhere, but behind the fields that are needed', () => {
+  it('are malformed when truncated anywhere', () => {
     for (const { type, payload } of family.samples) {
       for (let end = 0; end < payload.length; end += 1) {
         const cut = payload.subarray(0, end)
@@ -176,7 +176,7 @@ describe.each(Object.entries(families))('%s messages out of bytes that nobody wr
     }
   })
 
-  it('are read alike wherever their bytes lie, and never from beside them', () => {
+  it('decode identically at any buffer offset, without reading out of bounds', () => {
     for (const { type, payload } of family.samples) {
       for (const beside of [0x00, 0xc1, 0xdd]) {
         const slab = new Uint8Array(payload.length + 64).fill(beside)
@@ -190,7 +190,7 @@ describe.each(Object.entries(families))('%s messages out of bytes that nobody wr
 })
 
 describe('the outer frame', () => {
-  it('is malformed whatever is changed in it, in its type and its lengths too', () => {
+  it('is malformed after any change, including to its type and length', () => {
     const random = new Random(seed)
     for (let round = 0; round < rounds; round += 1) {
       const { type, payload } = pick(random, everything)
@@ -203,7 +203,7 @@ describe('the outer frame', () => {
 })
 
 describe('a payload', () => {
-  it('holds what an independent reader finds in it', () => {
+  it('decodes as an independent reader does', () => {
     const random = new Random(seed)
     let read = 0
     for (let round = 0; round < rounds; round += 1) {
@@ -216,7 +216,7 @@ describe('a payload', () => {
     expect(read).toBeGreaterThan(rounds / 50)
   })
 
-  it('keeps every text that has a meaning, and text that is cut to a length keeps to it', () => {
+  it('preserves valid text, and truncated text stays within its limit', () => {
     const any = fc.string({
       unit: fc.constantFrom('a', 'é', '€', '😀', '\u0000', '\uFEFF', '\uFFFF', '\uD83D'),
       maxLength: 200,
@@ -250,7 +250,7 @@ describe('a payload', () => {
     ['a length that would be allowed', () => head(0xdd, 262_000), 4],
     ['ever deeper arrays', (size) => Buffer.alloc(size, 0x91), 4],
     ['many values after a length that fits', (size) => Buffer.concat([head(0xdd, size), Buffer.alloc(size, 0x90)]), 4],
-  ])('of %s costs memory and time that follow its size', (_, make, factor) => {
+  ])('of %s takes memory and time proportional to its size', (_, make, factor) => {
     for (const size of [1024, MiB, 2 * MiB]) {
       const bytes = make(Math.floor(size))
       expect(
@@ -268,7 +268,7 @@ describe('a payload', () => {
     ['entries', (count: number) => ({ type: frameTypes['append-request'], payload: appendOf(count) })],
     ['a reason', (count: number) => ({ type: frameTypes['form-refused'], payload: pack(['x'.repeat(8 * count)]) })],
     ['details', (count: number) => ({ type: frameTypes['call-end'], payload: endOf('['.repeat(8 * count)) })],
-  ])('of ever more %s costs time that follows its size', (_, make) => {
+  ])('with more and more %s takes time proportional to its size', (_, make) => {
     const decode = ({ type, payload }: Encoded): void => {
       for (const family of Object.values(families)) family.decode(type, payload)
     }
@@ -277,8 +277,8 @@ describe('a payload', () => {
   })
 })
 
-describe('JSON that comes inside a frame', () => {
-  it('brings no prototype with it', () => {
+describe('JSON inside a frame', () => {
+  it('cannot pollute prototypes', () => {
     const details = '{"__proto__":{"polluted":true},"constructor":{"prototype":{"polluted":true}}}'
     const decoded = decodeCallMessage(frameTypes['call-end'], endOf(details))
     expect(decoded).toMatchObject({ kind: 'call-end', outcome: { kind: 'unknown' } })
@@ -294,19 +294,19 @@ function describeBytes(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex')
 }
 
-/** For the log: a sentence of bounded length, whatever the bytes were. */
+/** The reason is logged, so it must be short and printable for any input. */
 function expectSentence(said: Malformed, bytes: Uint8Array): void {
   expect(said.malformed, describeBytes(bytes)).toMatch(/^[\x20-\x7e]{3,200}$/)
 }
 
-/** Whether every number in it is a term, an index, a size or the like. */
+/** Whether every number in the value is a non-negative safe integer. */
 function isWhole(value: unknown): boolean {
   if (typeof value === 'number') return Number.isSafeInteger(value) && value >= 0
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return true
   return Object.values(value).every(isWhole)
 }
 
-/** A second reader of what we write, as plain as can be; foreign bytes make it throw. */
+/** A minimal independent decoder of the types that Quorate writes. It throws on anything else. */
 function readPlainly(bytes: Uint8Array): unknown {
   const view = Buffer.from(bytes)
   let at = 0
@@ -339,7 +339,9 @@ function head(token: number, length: number): Uint8Array {
   return bytes
 }
 
-/** What the heap and the buffers grow by; the least of some tries, since compiled code and a begun page of the heap count too. */
+/**
+ * The growth of the heap and buffers. Takes the minimum of several runs, because compiled code and new pages add noise.
+ */
 function memoryOf(act: () => unknown): number {
   let least = Number.POSITIVE_INFINITY
   for (let tries = 0; tries < 5; tries += 1) {

@@ -16,7 +16,7 @@ import {
 } from '../../../src/net/wire/join-codec.ts'
 import { mutate } from './mutate.ts'
 
-// What comes over the plain POST of a join, from whoever: it is read, or called malformed in a sentence without the value.
+// Any body of a join request is either decoded, or reported as malformed without revealing its values.
 const bytes = (length: number, fill = 7): Uint8Array => new Uint8Array(length).fill(fill)
 const request: JoinRequest = {
   versions: wireVersions,
@@ -42,13 +42,13 @@ function body(said: object): Uint8Array {
   return Buffer.from(encodeJoinBody({ bytes: Buffer.from(JSON.stringify(said)), proof: bytes(32, 3) }))
 }
 
-/** As it is sent. */
+/** The request as it is sent. */
 function plain(of: JoinRequest): Record<string, unknown> {
   return JSON.parse(Buffer.from(encodeJoinRequest(of)).toString()) as Record<string, unknown>
 }
 
 describe('the join codec', () => {
-  it('reads what it wrote', () => {
+  it('round-trips every message', () => {
     const sent = encodeJoinRequest(request)
     expect(decodeJoinBody(body(plain(request)))).toEqual({
       versions: request.versions,
@@ -64,7 +64,7 @@ describe('the join codec', () => {
     expect(decodeJoinGrant(encodeJoinGrant(grant))).toEqual(grant)
   })
 
-  it('reads of a request of another version only whose it is, and ignores what it does not know', () => {
+  it('reads only the identity of an incompatible request, and ignores unknown fields', () => {
     const { versions: _, ...rest } = request
     const newer = { versions: { min: 9, max: 12 }, tokenId: rest.tokenId, clusterId: rest.clusterId, more: [1] }
     expect(decodeJoinBody(body(newer))).toMatchObject({ versions: newer.versions, request: null })
@@ -72,12 +72,12 @@ describe('the join codec', () => {
     expect(decodeJoinBody(body(more))).toMatchObject({ request: { node: 'n4' } })
   })
 
-  it('takes the code of a newer node for an accident, and what it says for what it says', () => {
+  it('maps an unknown error code to internal, and keeps its message', () => {
     const text = JSON.stringify({ kind: 'refuse', code: 'not-invented', message: 'no', proof: '' })
     expect(decodeJoinAnswer(Buffer.from(text))).toMatchObject({ code: 'internal', message: 'no' })
   })
 
-  it('refuses each field that is not what it should be, by its name', () => {
+  it('rejects each invalid field by name', () => {
     const said = plain(request)
     const wrong: Record<string, unknown> = {
       versions: { min: 2, max: 1 },
@@ -113,7 +113,7 @@ describe('the join codec', () => {
     expect(decodeJoinAnswer(Buffer.from(encodeJoinAnswer(answer)))).toEqual(answer)
   })
 
-  it('says of any bytes, cut and changed messages too, what they are not', () => {
+  it('decodes or rejects arbitrary, truncated and mutated bytes', () => {
     const random = new Random(Number(process.env['FUZZ_SEED'] ?? 1))
     const samples = [body(plain(request)), Buffer.from(encodeJoinAnswer(welcome)), encodeJoinGrant(grant)]
     const decoders = [decodeJoinBody, decodeJoinAnswer, decodeJoinGrant]

@@ -1,8 +1,8 @@
 import type { Random } from '../../../src/std/random.ts'
 
-/** Bytes that no writer of ours would make, out of bytes that one made. The same seed makes the same. */
+/** Seeded mutations of valid encodings. */
 
-/** What begins something large, foreign or deep in MessagePack, with lengths that no frame holds. */
+/** MessagePack tokens that start something huge, unsupported or deeply nested. */
 const nastyTokens: readonly (readonly number[])[] = [
   [0xdd, 0xff, 0xff, 0xff, 0xff], // array 32
   [0xdc, 0xff, 0xff], // array 16
@@ -15,9 +15,9 @@ const nastyTokens: readonly (readonly number[])[] = [
   [0x81, 0xa9, ...Buffer.from('__proto__'), 0x90], // map 1
   [0xc9, 0xff, 0xff, 0xff, 0xff, 0x72], // ext 32
   [0xc7, 0xff, 0x72], // ext 8
-  [0xd4, 0x72, 0x40], // a record definition, as msgpackr has them
+  [0xd4, 0x72, 0x40], // a msgpackr record definition
   [0xd6, 0xff, 0, 0, 0, 0], // a timestamp
-  [0xd4, 0x69, 0], // a structured clone, as msgpackr has them
+  [0xd4, 0x69, 0], // a msgpackr structured clone
   [0xcf, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff], // uint 64
   [0xd3, 0x80, 0, 0, 0, 0, 0, 0, 0], // int 64
   [0xca, 0x7f, 0x80, 0, 0], // float 32
@@ -26,8 +26,8 @@ const nastyTokens: readonly (readonly number[])[] = [
   [0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0], // -0
   [0xce, 0xff, 0xff, 0xff, 0xff], // uint 32
   [0xc1], // never used
-  [0xa4, 0xf0, 0x9f, 0x98, 0x80], // a character of four bytes
-  [0xa1, 0xf0], // its beginning
+  [0xa4, 0xf0, 0x9f, 0x98, 0x80], // a four-byte character
+  [0xa1, 0xf0], // its first byte
   [0xff],
   [0xc0],
   [0x90],

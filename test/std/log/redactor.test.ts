@@ -25,7 +25,7 @@ const secretNames = [
 ]
 const plainNames = ['node', 'key', 'server', 'tool', 'revision', 'keys', 'passed', 'monkey', 'secretFile', 'name']
 
-/** A value that holds the planted text somewhere under a secret name, in every kind of container. */
+/** A value with the planted text somewhere under a secret name, in any kind of container. */
 const tree = fc.letrec<{ value: unknown; secret: unknown }>((tie) => ({
   secret: fc.oneof(
     fc.constant(planted),
@@ -72,7 +72,7 @@ describe('the redactor', () => {
     )
   })
 
-  it('gives plain JSON for anything, and leaves its input as it was', () => {
+  it('returns plain JSON for any value, without mutating it', () => {
     fc.assert(
       fc.property(fc.anything({ withMap: true, withSet: true, withDate: true, withBigInt: true }), (value) => {
         const before = fc.stringify(value)
@@ -84,15 +84,15 @@ describe('the redactor', () => {
     )
   })
 
-  it('keeps what is no secret', () => {
+  it('keeps values that are not secret', () => {
     const value = { node: 'n1', key: 'greeting', hasToken: true, tokenFile: '/run/t', password: null, list: [1, 'a'] }
     expect(redact(value)).toEqual(value)
   })
 
-  it.each(secretNames)('takes %s for a secret', (name) => expect(isSecretName(name)).toBe(true))
-  it.each(plainNames)('does not take %s for a secret', (name) => expect(isSecretName(name)).toBe(false))
+  it.each(secretNames)('treats %s as a secret', (name) => expect(isSecretName(name)).toBe(true))
+  it.each(plainNames)('does not treat %s as a secret', (name) => expect(isSecretName(name)).toBe(false))
 
-  it('ends at circles, depth, width and length', () => {
+  it('bounds cycles, depth, width and length', () => {
     const circle: Record<string, unknown> = { a: 1 }
     circle['self'] = circle
     expect(redact(circle)).toEqual({ a: 1, self: '[circular]' })
@@ -106,7 +106,7 @@ describe('the redactor', () => {
     expect(redact(`{"token":"${'y'.repeat(10_000)}"}`)).toBe('[10012 characters of JSON]')
   })
 
-  it('survives objects that throw when they are looked at', () => {
+  it('survives objects that throw on access', () => {
     const bad = {
       get x(): string {
         throw new Error('no')
@@ -127,7 +127,7 @@ describe('the log', () => {
     return written.map((line) => JSON.parse(line) as Record<string, unknown>)
   }
 
-  it('writes one JSON line an event, with ISO time, level and fields', () => {
+  it('writes one JSON line per event, with ISO time, level and fields', () => {
     const [line] = lines('info', (log) => log.info('node-started', { node: 'n1', took: 12 }))
     expect(line).toEqual({ level: 'info', time: expect.any(String), event: 'node-started', node: 'n1', took: 12 })
     expect(new Date(String(line?.['time'])).toISOString()).toBe(line?.['time'])
@@ -145,7 +145,7 @@ describe('the log', () => {
     })
   })
 
-  it("adds a child's fields to each line, the line's own first, and no name twice", () => {
+  it("adds a child's fields to each line, prefers the line's own, and repeats no key", () => {
     const [line] = lines('info', (log) =>
       log
         .child({ node: 'n1', token: planted })
