@@ -45,17 +45,21 @@ describe('a hundred nodes', () => {
 })
 
 describe('a partition', () => {
-  it.each([3, 5, 25])('of %i nodes heals after a long time, and no live node stays dead', { timeout: 60_000 }, (nodes) => {
-    const sim = new Sim({ seed: 3, nodes })
-    agree(sim)
-    const ids = [...sim.nodes.keys()]
-    const half = Math.ceil(nodes / 2)
-    sim.partition([ids.slice(0, half), ids.slice(half)])
-    sim.run(120_000)
-    for (const { gossip } of sim.up) expect(gossip.status().members.alive).toBeLessThan(nodes - 1)
-    sim.heal()
-    expect(agree(sim)).toBeLessThan(60_000)
-  })
+  it.each([3, 5, 25])(
+    'of %i nodes heals after a long time, and no live node stays dead',
+    { timeout: 60_000 },
+    (nodes) => {
+      const sim = new Sim({ seed: 3, nodes })
+      agree(sim)
+      const ids = [...sim.nodes.keys()]
+      const half = Math.ceil(nodes / 2)
+      sim.partition([ids.slice(0, half), ids.slice(half)])
+      sim.run(120_000)
+      for (const { gossip } of sim.up) expect(gossip.status().members.alive).toBeLessThan(nodes - 1)
+      sim.heal()
+      expect(agree(sim)).toBeLessThan(60_000)
+    },
+  )
 
   it('that outlasts reaping and tombstones also heals, and no deleted key returns', () => {
     const sim = new Sim({ seed: 4, nodes: 5, timing: { reapTicks: 300, tombstoneTicks: 100 } })

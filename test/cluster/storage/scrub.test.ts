@@ -182,17 +182,14 @@ describe('the scrub of the files', () => {
     await expectMended()
   })
 
-  it.each([0.1, 0.5, 0.9])(
-    'finds a flipped bit in a table, and rewrites its entries (at %f)',
-    async (part) => {
-      const file = await fileOf(/\.ldb$/)
-      await flip(file, Math.floor((await readFile(file)).length * part))
-      const { damages } = await round(store, log)
-      expect(damages).toHaveLength(1)
-      expect(damages[0]?.why).toMatch(/the table .*\.ldb is damaged: the checksum of its block at \d+/)
-      await expectMended()
-    },
-  )
+  it.each([0.1, 0.5, 0.9])('finds a flipped bit in a table, and rewrites its entries (at %f)', async (part) => {
+    const file = await fileOf(/\.ldb$/)
+    await flip(file, Math.floor((await readFile(file)).length * part))
+    const { damages } = await round(store, log)
+    expect(damages).toHaveLength(1)
+    expect(damages[0]?.why).toMatch(/the table .*\.ldb is damaged: the checksum of its block at \d+/)
+    await expectMended()
+  })
 
   it.each([/MANIFEST/, /CURRENT/])('finds that %s is corrupt, which needs a restart', async (name) => {
     await flip(await fileOf(name), 3)

@@ -108,20 +108,17 @@ describe('the handshake', () => {
   it.each([
     [{ min: 4, max: 5 }, 'this node speaks wire versions 4 to 5 and the other wire version 2', 'both 2 and 4'],
     [{ min: 3, max: 3 }, 'this node speaks wire version 3 and the other wire version 2', 'both 2 and 3'],
-  ])(
-    'refuses the disjoint versions %j, and tells both sides the ranges and the remedy',
-    (versions, ranges, way) => {
-      const met = meet(handshake('dialer', { versions }), handshake('acceptor', {}))
-      expect(met.sent).toEqual(['dialer-hello', 'acceptor-hello', 'refuse'])
-      expect(endOf(met.dialer)).toMatchObject({ why: 'refused', by: 'us', node: 'n2', fatal: false })
-      expect(endOf(met.acceptor)).toMatchObject({ why: 'refused', by: 'peer', node: 'n1', fatal: false })
-      expect(refusalOf(met.dialer)).toMatchObject({ code: 'incompatible-version' })
-      expect(refusalOf(met.dialer).message).toContain(ranges)
-      expect(refusalOf(met.acceptor)).toMatchObject({ code: 'incompatible-version' })
-      expect(refusalOf(met.acceptor).message).toContain('this node speaks wire version 2 and the other')
-      for (const side of [met.dialer, met.acceptor]) expect(refusalOf(side).message).toContain(way)
-    },
-  )
+  ])('refuses the disjoint versions %j, and tells both sides the ranges and the remedy', (versions, ranges, way) => {
+    const met = meet(handshake('dialer', { versions }), handshake('acceptor', {}))
+    expect(met.sent).toEqual(['dialer-hello', 'acceptor-hello', 'refuse'])
+    expect(endOf(met.dialer)).toMatchObject({ why: 'refused', by: 'us', node: 'n2', fatal: false })
+    expect(endOf(met.acceptor)).toMatchObject({ why: 'refused', by: 'peer', node: 'n1', fatal: false })
+    expect(refusalOf(met.dialer)).toMatchObject({ code: 'incompatible-version' })
+    expect(refusalOf(met.dialer).message).toContain(ranges)
+    expect(refusalOf(met.acceptor)).toMatchObject({ code: 'incompatible-version' })
+    expect(refusalOf(met.acceptor).message).toContain('this node speaks wire version 2 and the other')
+    for (const side of [met.dialer, met.acceptor]) expect(refusalOf(side).message).toContain(way)
+  })
 
   it('reports disjoint versions first, and does not trust the id of a peer without the secret', () => {
     const met = meet(
