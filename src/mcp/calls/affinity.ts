@@ -93,11 +93,11 @@ function sessionIsolation(server: ServerName, session: SessionId, { view, sessio
 /** Whether the call creates or uses a subscription or task, which lives on one connection. */
 export function isBound({ method, params }: Call): boolean {
   if (method === 'resources/subscribe' || method === 'resources/unsubscribe' || method.startsWith('tasks/')) return true
-  // A call that begins a task, which is asked for later.
+  // A call that creates a task, which later requests refer to.
   return params.includes('"task"') && jsonMember(params, 'task') !== undefined
 }
 
-/** Whether the request is about one task that a server has, or had. */
+/** Whether the request refers to one specific task of a server. */
 export function isOfTask({ method }: Pick<Call, 'method'>): boolean {
   return method === 'tasks/get' || method === 'tasks/result' || method === 'tasks/cancel'
 }

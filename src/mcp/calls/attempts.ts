@@ -48,7 +48,7 @@ export class Attempts implements RouteRequest {
     this.#startWaitMs = isWork(call.method) ? (call.timeoutMs ?? this.configuredMs) : 0
   }
 
-  /** Admission is likely to make the call wait. */
+  /** Whether admission is likely to make the call wait. */
   get isLimited(): boolean {
     return this.demand !== null || this.policy.concurrencyMax < defaultRoutingPolicy.concurrencyMax
   }

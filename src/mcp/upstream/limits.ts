@@ -26,7 +26,7 @@ export type UpstreamLimits = {
    */
   readonly callsInFlightMax: number
   /** Maximum pending server-initiated requests per connection. Beyond it, the oldest is cancelled. */
-  readonly questionsOpenMax: number
+  readonly serverRequestsMax: number
   /**
    * Maximum entries in each ownership table: server tasks per connection, URL elicitations per server, and client tasks
    * per node. Beyond it, the oldest is evicted.
@@ -121,7 +121,7 @@ export const defaultLimits: UpstreamLimits = {
   answersWaitingBytesMax: 16 * 1024 * 1024,
   answerTriesMax: 3,
   callsInFlightMax: 1024,
-  questionsOpenMax: 256,
+  serverRequestsMax: 256,
   taskOwnersMax: 4096,
   clientTasksKeptMs: 86_400_000,
   elicitationsKeptMs: 3_600_000,

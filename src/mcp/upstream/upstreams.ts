@@ -37,22 +37,22 @@ import type { SandboxHost } from './sandbox/host.ts'
  * leaves no process, socket or timer behind.
  */
 export type UpstreamsOptions = {
-  /** This one, and which of its lives: what the ids of questions say. */
+  /** This node's id and generation. The ids of server-initiated requests contain both. */
   readonly node: NodeId
   readonly generation: number
   readonly servers: readonly ConfiguredServer[]
-  /** Where the records of running children are kept. */
+  /** The directory that holds the records of running child processes. */
   readonly dataDir: string
   /** Without it, a server with `sandbox` fails to start. */
   readonly sandboxHost?: SandboxHost
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
-  /** Ours, said in initialize. */
+  /** Quorate's version, sent in `initialize`. */
   readonly version: string
   readonly limits?: Partial<UpstreamLimits>
   readonly sessions: ClientSessions
-  /** What a server says to a session outside of any call. */
+  /** Delivers a server message that belongs to a session but not to a call. */
   notifySession(session: SessionId, notifySession: { readonly server: ServerName; readonly message: JsonText }): void
   /** Called for every change, from `start` on until `stop` is called. */
   onStatus(server: ServerName, status: UpstreamStatus): void
@@ -61,7 +61,7 @@ export type UpstreamsOptions = {
 
 export type RunningUpstreams = Upstreams &
   ControlSink & {
-    /** Ends what a killed process of this node left behind, then starts every server and waits for none. */
+    /** Terminates the orphans of an earlier run of this node, then starts every server without waiting for it. */
     start(): Promise<void>
     stop(): Promise<void>
     /** Adds a server, or replaces the one of that name. Does not wait for it to become ready. */
@@ -89,7 +89,7 @@ export type RunningUpstreams = Upstreams &
     listProblems(server: ServerName): readonly string[]
     /** Recent stderr lines, masked, with a sequence number above `after`. */
     stderr(server: ServerName, after?: number): readonly StderrLine[]
-    /** What clients may see of what the server, which has to run here, once offered. */
+    /** Filters a server's listings down to what clients may see. The server must run on this node. */
     allowed(server: ServerName, offer: Offer): Offer
     /** Empty unless the server runs here with several endpoints. */
     endpoints(server: ServerName): readonly EndpointState[]
@@ -105,14 +105,14 @@ export type RunningUpstreams = Upstreams &
     onStreamMessage(listener: StreamListener): void
     readonly respond: ServerRequests['respond']
     statuses(): ReadonlyMap<ServerName, UpstreamStatus>
-    /** Nothing of theirs is needed any more. */
+    /** Releases all state of these sessions. */
     sessionsEnded(ids: readonly SessionId[]): void
     /**
-     * The session's record says which node keeps what the server keeps for it. Here: its subscriptions are made good.
-     * Elsewhere: what is kept here goes as soon as no call uses it.
+     * Applies a change of a session's pin. If it names this node, the session's subscriptions are restored here.
+     * Otherwise its local state is released once no call uses it.
      */
     pinned(pin: { readonly session: SessionId; readonly server: ServerName; readonly node: NodeId }): void
-    /** Of servers, how many sessions have an upstream to themselves here; and questions that wait for an answer. */
+    /** The number of per-session connections of each server, and the number of pending server-initiated requests. */
     figures(): UpstreamFigures
   }
 
@@ -147,7 +147,7 @@ type RootsLookup = (server: ServerName) => RootsSource | undefined
 type StreamListener = (stream: StreamAddress, message: JsonText) => void
 type EndpointListener = (server: ServerName, state: EndpointState) => void
 
-export type UpstreamFigures = { readonly own: ReadonlyMap<ServerName, number>; readonly questions: number }
+export type UpstreamFigures = { readonly own: ReadonlyMap<ServerName, number>; readonly serverRequests: number }
 
 /** A program that adds a tool expects to call it at once. */
 const inProcessLimits = { refreshEveryMs: 0, relistEveryMs: 100 }
@@ -157,11 +157,11 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   const { node, generation, log, clock, random, version, dataDir } = options
   const limits = { ...defaultLimits, ...options.limits }
   const records = new ChildRecords(dataDir)
-  const turns = new StartQueue()
+  const startQueue = new StartQueue()
   const clients = new Clients(options.sessions)
-  const questions = new ServerRequests({
+  const serverRequests = new ServerRequests({
     nextId: makeServerRequestIds(node, generation),
-    openMax: limits.questionsOpenMax,
+    openMax: limits.serverRequestsMax,
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),
   })
   const slots = new Map<ServerName, ServerSlot>()
@@ -202,7 +202,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       tokens: tokens && (() => tokens.secrets()),
       endpoints: server.endpoints,
     })
-    const own = {
+    const serverLimits = {
       ...limits,
       callsInFlightMax: Math.max(limits.callsInFlightMax, server.concurrencyMax),
       handshakeTimeoutMs: server.startTimeoutMs,
@@ -216,7 +216,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       clock,
       random,
       version,
-      limits: own,
+      limits: serverLimits,
       mask,
       tokens,
       pins,
@@ -229,7 +229,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     }
     let { links } = given
     if (link.kind === 'stdio')
-      links = stdioLinks({ ...common, link, records, turns, onStderr, sandboxHost: options.sandboxHost })
+      links = stdioLinks({ ...common, link, records, startQueue, onStderr, sandboxHost: options.sandboxHost })
     if (link.kind === 'http') links = httpLinks({ ...common, link })
     assert(links !== undefined, 'an in-process server comes with its links')
     const slot = slotOf(name)
@@ -240,7 +240,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
         roots: rootsOf?.(name),
         node,
         clients,
-        questions,
+        serverRequests,
         notifySession(session, message) {
           if (slot.isAudible(instance, session)) options.notifySession(session, { server: name, message })
         },
@@ -295,17 +295,17 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     for (const listener of messageListeners) listener(session, message)
     switch (message.kind) {
       case 'answer':
-        return questions.answer(session, message.serverRequestId, { result: message.result })
+        return serverRequests.answer(session, message.serverRequestId, { result: message.result })
       case 'refusal':
-        return questions.answer(session, message.serverRequestId, { error: message.error })
+        return serverRequests.answer(session, message.serverRequestId, { error: message.error })
       case 'progress':
-        return questions.progress(session, message.serverRequestId, message.params)
+        return serverRequests.progress(session, message.serverRequestId, message.params)
       case 'cancel':
-        // A call's own signal says so.
+        // Cancellation reaches a call through its own signal.
         return
       case 'notification': {
         if (message.method === 'notifications/tasks/status')
-          return questions.tasks.tellStatus(session, message.params ?? asJsonText('{}'))
+          return serverRequests.tasks.forwardStatus(session, message.params ?? asJsonText('{}'))
         for (const [name, slot] of slots)
           if (message.server === null || message.server === name)
             slot.holderOf(session)?.upstream.notify(session, message)
@@ -365,7 +365,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     provideRoots: (lookup) => void (rootsOf = lookup),
     onClientMessage: (listener) => void messageListeners.push(listener),
     onStreamMessage: (listener) => (streamListener = listener),
-    respond: (id, answer) => questions.respond(id, answer),
+    respond: (id, answer) => serverRequests.respond(id, answer),
     statuses: () => new Map(currents().map(({ server, upstream }) => [server.name, upstream.status])),
     call(call, listener, cancelled) {
       const instance = slots.get(call.server)?.instanceFor(call)
@@ -378,7 +378,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     sendControl,
     sessionsEnded(ids) {
       const ended = new Set(ids)
-      questions.sessionsEnded(ended)
+      serverRequests.sessionsEnded(ended)
       for (const slot of slots.values()) for (const instance of slot.all()) instance.sessionsEnded(ended)
     },
     pinned({ session, server, node: pin }) {
@@ -388,7 +388,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     },
     figures: () => ({
       own: new Map(currents().map(({ server, upstream }) => [server.name, upstream.perSessionCount])),
-      questions: questions.count,
+      serverRequests: serverRequests.count,
     }),
   }
 }

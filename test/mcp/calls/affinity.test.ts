@@ -23,8 +23,9 @@ const nodes = ['n1', 'n2', 'n3', 'n4', 'n5']
 const caller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 
 /**
- * A server on five nodes, or `on` these; `tried` says where each call went, `pins` where its session is, `outcomes` what came of it. There is
- * no link to those that are `away`, which live, nor to the `dead`. `waited` is told of each pause, with the time.
+ * A server on five nodes, or on those in `on`. `tried` records where each call went, `pins` each session's node, and
+ * `outcomes` the results. Nodes in `away` are alive but unreachable, and those in `dead` are dead. `waited` receives
+ * the time after each pause.
  */
 function cluster(
   isolation: Replica['isolation'],
@@ -128,13 +129,13 @@ function cluster(
   return { dispatch, call, callAll, pins, outcomes, continued, elapsedMs: () => now }
 }
 
-describe('calls of a session', () => {
+describe("session affinity", () => {
   it.each<[Replica['isolation'], boolean]>([
     ['session', false],
     ['session', true],
     ['asking', true],
   ])(
-    'to a server that is isolated by %s (asks: %s) go to one node, which is pinned by the first result',
+    "with isolation %s (accepts server requests: %s), the first result pins the session to one node",
     async (isolation, asks) => {
       const { call, callAll, pins } = cluster(isolation, { asks })
       const [first] = await call('s1')
@@ -150,7 +151,7 @@ describe('calls of a session', () => {
   it.each<[Replica['isolation'], boolean]>([
     ['shared', true],
     ['asking', false],
-  ])('to a server that is %s (asks: %s) go to all in turn, and nothing is pinned', async (isolation, asks) => {
+  ])("with isolation %s (accepts server requests: %s), calls are balanced and nothing is pinned", async (isolation, asks) => {
     const { callAll, pins } = cluster(isolation, { asks })
     expect(new Set(await callAll(nodes.map(() => 's1'))).size).toBe(5)
     expect(pins.size).toBe(0)
@@ -161,7 +162,7 @@ describe('calls of a session', () => {
     ['resources/unsubscribe', { method: 'resources/unsubscribe' }],
     ['tasks/get', { method: 'tasks/get' }],
     ['a call that begins a task', { params: asJsonText('{"name":"x","task":{"ttl":1}}') }],
-  ])('%s goes where the session is pinned, of a shared server too', async (_, given) => {
+  ])("%s goes to the pinned node even on a shared server", async (_, given) => {
     const { call, pins } = cluster('shared')
     pins.set('s1', 'n4' as NodeId)
     expect(await call('s1', given)).toEqual(['n4'])
@@ -169,7 +170,7 @@ describe('calls of a session', () => {
     expect(await call('s1', { params: asJsonText('{"arguments":{"task":1}}') })).not.toEqual(await call('s1'))
   })
 
-  it('whose node can not be reached go elsewhere, and stay there', async () => {
+  it("a session moves for good when its node cannot take a call", async () => {
     const down = ['n4']
     const { call, pins } = cluster('session', { down })
     pins.set('s1', 'n4' as NodeId)
@@ -180,7 +181,7 @@ describe('calls of a session', () => {
     expect(await call('s1')).toEqual([went[1]])
   })
 
-  it('stay with what their server has of them though it refuses one, and go elsewhere where it has nothing yet', async () => {
+  it("a rejection does not move a pinned session, but an unpinned one fails over", async () => {
     const { call, pins } = cluster('session', { refuses: ['n4'] })
     pins.set('s1', 'n4' as NodeId)
     expect(await call('s1')).toEqual(['n4'])
@@ -190,7 +191,7 @@ describe('calls of a session', () => {
     expect(fresh.map((session) => pins.get(session))).not.toContain('n4')
   })
 
-  it('pin nothing before a server has given a result, and leave a node that had something with whatever came of it', async () => {
+  it("an error does not create a pin, but moves one from a dead node", async () => {
     const fails = [...nodes]
     const { call, pins, continued } = cluster('session', { fails, dead: ['n4'] })
     const first = await call('s1')
@@ -201,7 +202,7 @@ describe('calls of a session', () => {
     expect(continued).toEqual([false, true])
   })
 
-  it('do not take the session back from where a later one has brought it meanwhile', async () => {
+  it("an earlier call does not undo the pin of a later one", async () => {
     const on = ['n2', 'n3']
     const { call, pins } = cluster('session', {
       on,
@@ -211,55 +212,55 @@ describe('calls of a session', () => {
     expect(pins.get('s1')).not.toBe(first)
   })
 
-  it('pin the node where one goes on whose client has gone', async () => {
+  it("a call whose client left pins its node", async () => {
     const { call, pins } = cluster('session', { leaves: nodes })
     const [first] = await call('s1')
     expect(pins.get('s1')).toBe(first)
   })
 
-  it('of nobody, as an operator’s, are bound to no node', async () => {
+  it("calls without a session have no affinity", async () => {
     const { callAll, pins } = cluster('session')
     expect(new Set(await callAll(nodes.map(() => null))).size).toBe(5)
     expect(pins.size).toBe(0)
   })
 })
 
-describe('a session whose node is out of reach', () => {
+describe("a session whose pinned node is unreachable", () => {
   const setting = (isolation: Replica['isolation'], options: Parameters<typeof cluster>[1] = {}) => {
     const made = cluster(isolation, { asks: true, ...options })
     made.pins.set('s1', 'n4' as NodeId)
     return made
   }
 
-  it('waits for the link while the node lives, and finds there what was kept', async () => {
+  it("waits for the link while the node is alive and stays on it", async () => {
     const away = ['n4']
     const { call, elapsedMs } = setting('session', { away, waited: (ms) => ms >= 400 && away.pop() })
     expect(await call('s1')).toEqual(['n4'])
     expect(elapsedMs()).toBeLessThan(500)
   })
 
-  it('is refused, to be tried again, when the link stays away, and is not moved', async () => {
+  it("gets a retryable error and stays pinned if the link does not return", async () => {
     const { call, pins, outcomes, elapsedMs } = setting('session', { away: ['n4'] })
     expect(await call('s1')).toEqual([])
     expect(outcomes).toMatchObject([{ kind: 'not-sent', error: { code: 'server-unavailable', retry: 'after' } }])
     expect([pins.get('s1'), elapsedMs()]).toEqual(['n4', awayWaitMs])
   })
 
-  it('moves then where the server is not known to keep anything for it', async () => {
+  it("moves after the wait if the server is not known to hold state for it", async () => {
     const { call, pins } = setting('asking', { away: ['n4'] })
     const [went] = await call('s1')
     expect(went).not.toBe('n4')
     expect(pins.get('s1')).toBe(went)
   })
 
-  it('waits for a suspect as long as for any link that broke, and moves then', async () => {
+  it("moves after the usual link wait if the node is suspect", async () => {
     const suspects: string[] = []
     const { call, elapsedMs } = setting('session', { away: ['n4'], suspects, waited: () => suspects.push('n4') })
     const [went] = await call('s1')
     expect([went === 'n4', elapsedMs()]).toEqual([false, 700])
   })
 
-  it('moves as soon as the node is found dead', async () => {
+  it("moves as soon as the node is declared dead", async () => {
     const dead: string[] = []
     const { call, pins, elapsedMs } = setting('session', {
       away: ['n4'],
@@ -270,7 +271,7 @@ describe('a session whose node is out of reach', () => {
     expect([went === 'n4', pins.get('s1'), elapsedMs()]).toEqual([false, went, 1000])
   })
 
-  it.each(['lives', 'has died'])('is followed to where another call has brought it while its node %s', async (how) => {
+  it.each(['lives', 'has died'])("follows a pin that another call has moved while its old node %s", async (how) => {
     const dead: string[] = []
     const { call, pins, elapsedMs } = setting('session', {
       away: ['n4'],
@@ -281,14 +282,14 @@ describe('a session whose node is out of reach', () => {
         if (how === 'has died') dead.push('n4')
       },
     })
-    // Where it would not go by itself.
+    // Pick a node that hashing would not choose.
     const [chosen] = await cluster('session', { on: nodes.filter((node) => node !== 'n4') }).call('s1')
     const other = nodes.find((node) => node !== chosen && node !== 'n4') as NodeId
     expect(await call('s1')).toEqual([other])
     expect([pins.get('s1'), elapsedMs()]).toEqual([other, 1000])
   })
 
-  it('does not wait with a call that its client has cancelled by another node, nor make it', async () => {
+  it("stops waiting and sends nothing when the call is cancelled through another node", async () => {
     const away = ['n4']
     const { call, outcomes, elapsedMs } = setting('session', {
       away,
@@ -305,7 +306,7 @@ describe('a session whose node is out of reach', () => {
     expect(await call('s1')).toEqual(['n4'])
   })
 
-  it('is told that a task may have been done when nobody can be asked for it any more', async () => {
+  it("gets an unknown outcome for a task whose node is dead", async () => {
     const { call, outcomes } = setting('session', { on: ['n4'], dead: ['n4'] })
     for (const method of ['tasks/get', 'tasks/result', 'tasks/cancel', 'tasks/list', 'tools/call'])
       await call('s1', { method })

@@ -15,7 +15,7 @@ const outcomes: Readonly<Record<Outcome['kind'], Outcome>> = {
   left: { kind: 'left' },
 }
 
-/** Calls in turn: of which server, how each ends, and after how long. */
+/** Runs calls in order, each given as server, outcome and duration. */
 async function after(calls: readonly (readonly [string, Outcome['kind'], number])[]): Promise<CallMeasurements> {
   let nowMs = 0
   let next: readonly [kind: Outcome['kind'], tookMs: number] = ['result', 0]
@@ -46,8 +46,8 @@ async function after(calls: readonly (readonly [string, Outcome['kind'], number]
   return measured
 }
 
-describe('the measured upstreams', () => {
-  it('tell of each server how many calls it was asked, how long they took, and how many failed', async () => {
+describe("call measurements", () => {
+  it("report the call count, total duration and failures of each server", async () => {
     const measured = await after([
       ['files', 'result', 10],
       ['sql', 'error', 5],
@@ -60,11 +60,11 @@ describe('the measured upstreams', () => {
     })
   })
 
-  it.each(['not-sent', 'rejected', 'cancelled'] as const)('count no call that says nothing of it: %s', async (kind) => {
+  it.each(['not-sent', 'rejected', 'cancelled'] as const)("ignore an outcome that says nothing about the server: %s", async (kind) => {
     expect((await after([['files', kind, 10]])).take().size).toBe(0)
   })
 
-  it('tell nothing twice', async () => {
+  it("are reset when taken", async () => {
     const measured = await after([['files', 'result', 10]])
     expect(measured.take().size).toBe(1)
     expect(measured.take().size).toBe(0)

@@ -30,8 +30,8 @@ const refused = (kind: 'not-sent' | 'rejected' | 'unknown'): Outcome => ({
 const caller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 
 /**
- * A dispatch on n1 in a cluster whose nodes answer as scripted; `tried` says who was asked, in order, `timesMs` within which
- * time. Each attempt takes 5 ms.
+ * A dispatch on n1 in a cluster with scripted nodes. `tried` records the node of each attempt, and `timesMs` its
+ * timeout. Each attempt takes 5 ms.
  */
 function scripted(options: { replicas: readonly Replica[]; answer: (node: string, try_: number) => Outcome }): {
   dispatch: Dispatch
@@ -78,15 +78,15 @@ function scripted(options: { replicas: readonly Replica[]; answer: (node: string
   dispatch.routeAfter([observing((end) => ended.push(end), { clock: { monotonic: () => now }, log: silentLog })])
   return { dispatch, tried, timesMs, ended }
 }
-/** No upstream may be asked. */
-const nobody = {
+/** Fails the test if it is called. */
+const neverCalled = {
   call: (): Promise<Outcome> => expect.fail('nothing may be performed'),
   resume: (): Promise<Outcome> => expect.fail('nothing may be resumed'),
 }
 const on = (...nodes: string[]): Replica[] => nodes.map((node) => replica({ server: 'files', node }))
 
 describe('dispatch', () => {
-  it('performs a call of a server on this node here, and another on the one node that runs it', async () => {
+  it("executes a local server's call here and forwards a remote server's call to its node", async () => {
     const local = scripted({ replicas: on('n1'), answer: () => done })
     expect(await local.dispatch.call(call, caller)).toBe(done)
     expect(local.tried).toEqual(['local'])
@@ -113,19 +113,19 @@ describe('dispatch', () => {
     { kind: 'error', error: asJsonText('{"code":-32603,"message":"x"}') },
     { kind: 'cancelled' },
     done,
-  ])('returns $kind as it came and never tries again', async (outcome) => {
+  ])("returns $kind unchanged and does not retry", async (outcome) => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3'), answer: () => outcome })
     expect(await dispatch.call(call, caller)).toBe(outcome)
     expect(tried).toHaveLength(1)
   })
 
-  it('gives up after three tries with the last answer', async () => {
+  it("returns the last failure after three attempts", async () => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3', 'n4', 'n5'), answer: () => refused('rejected') })
     expect((await dispatch.call(call, caller)).kind).toBe('rejected')
     expect(tried).toEqual(['n2', 'n3', 'n4'])
   })
 
-  it('says how many of its calls wait for another node', async () => {
+  it("counts the forwarded calls in flight", async () => {
     const waiting: number[] = []
     const { dispatch } = scripted({
       replicas: on('n2'),
@@ -144,7 +144,7 @@ describe('dispatch', () => {
     expect(waiting).toEqual([1, 0])
   })
 
-  it('gives a further try only what is left of the time', async () => {
+  it("gives a retry only the remaining time", async () => {
     const { dispatch, tried, timesMs } = scripted({ replicas: on('n2', 'n3', 'n4'), answer: () => refused('not-sent') })
     expect((await dispatch.call({ ...call, timeoutMs: 59 }, caller)).kind).toBe('not-sent')
     expect(tried).toEqual(['n2', 'n3'])
@@ -152,7 +152,7 @@ describe('dispatch', () => {
     expect(dispatch.counters.retries).toBe(1)
   })
 
-  it('tries no further once the caller has cancelled', async () => {
+  it("stops retrying once the caller has cancelled", async () => {
     const cancellation = new AbortController()
     const { dispatch, tried } = scripted({
       replicas: on('n2', 'n3'),
@@ -165,7 +165,7 @@ describe('dispatch', () => {
     expect(tried).toEqual(['n2'])
   })
 
-  it('says that nothing was sent, and why, when no replica can take the call', async () => {
+  it("returns not-sent with the cause when no replica is available", async () => {
     const { dispatch, tried, ended } = scripted({
       replicas: [replica({ server: 'files', node: 'n1', status: 'failed', reason: 'exit code 3' })],
       answer: () => done,
@@ -178,10 +178,10 @@ describe('dispatch', () => {
   })
 })
 
-describe('a call that is resumed', () => {
+describe("a resumed call", () => {
   const ref = { id: call.id, session: 's' as SessionId, after: 3 }
 
-  it('goes to the node that performs it, this one or another, and nowhere else', async () => {
+  it("goes only to its executing node, local or remote", async () => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3'), answer: () => refused('unknown') })
     expect((await dispatch.resume('n1' as NodeId, ref, caller)).kind).toBe('unknown')
     expect((await dispatch.resume('n9' as NodeId, ref, caller)).kind).toBe('unknown')
@@ -191,9 +191,9 @@ describe('a call that is resumed', () => {
 })
 
 describe('serve', () => {
-  it('rejects a call of a server that does not run here, before any work', async () => {
+  it("rejects a call for a server that does not run here", async () => {
     const serve = new Serve({
-      here: nobody,
+      here: neverCalled,
       runs: () => false,
       takes: () => true,
     })
@@ -204,9 +204,9 @@ describe('serve', () => {
     expect(serve.counters).toEqual({ active: 0, served: 0, refused: 1 })
   })
 
-  it('rejects every call while it takes none, before any work', async () => {
+  it("rejects every call while draining", async () => {
     const serve = new Serve({
-      here: nobody,
+      here: neverCalled,
       runs: () => true,
       takes: () => false,
     })
@@ -216,10 +216,10 @@ describe('serve', () => {
     })
   })
 
-  it('rejects what is above its limit, and takes calls again when others have ended', async () => {
+  it("rejects calls above its limit and accepts them again once others have ended", async () => {
     const answer = deferred<Outcome>()
     const serve = new Serve({
-      here: { ...nobody, call: () => answer.promise },
+      here: { ...neverCalled, call: () => answer.promise },
       runs: () => true,
       takes: () => true,
       activeMax: 1,
@@ -234,7 +234,7 @@ describe('serve', () => {
 })
 
 describe('call ids', () => {
-  it('name node and generation and never repeat', () => {
+  it("contain the node and generation and never repeat", () => {
     const next = makeCallIds('n1' as NodeId, 7)
     expect([next(), next()]).toEqual(['n1.7.1', 'n1.7.2'])
   })

@@ -6,51 +6,51 @@ import { asJsonText } from '../../../src/std/json-text.ts'
 import type { NodeId, ServerRequestId, SessionId } from '../../../src/model/ids.ts'
 
 const session = 's1' as SessionId
-const questionOf = (node: string): ServerRequestId => makeServerRequestIds(node as NodeId, 3)()
+const requestIdOf = (node: string): ServerRequestId => makeServerRequestIds(node as NodeId, 3)()
 
-/** Who was told, when a client of n1 says something in a cluster of n1, n2 and n.3. */
-function toldOf(message: ControlMessage): string[] {
-  const told: string[] = []
+/** The recipients of a message from a client of n1, in a cluster of n1, n2 and n.3. */
+function recipientsOf(message: ControlMessage): string[] {
+  const recipients: string[] = []
   const routed = new ControlRouter({
     self: 'n1' as NodeId,
-    here: { sendControl: () => told.push('here') },
-    links: { sendControl: (node) => told.push(node), broadcastControl: () => told.push('n2', 'n.3') },
+    here: { sendControl: () => recipients.push('here') },
+    links: { sendControl: (node) => recipients.push(node), broadcastControl: () => recipients.push('n2', 'n.3') },
   })
   routed.sendControl(session, message)
-  return told
+  return recipients
 }
 
-describe('what a client says', () => {
-  it.each<[string, (question: ServerRequestId) => ControlMessage]>([
-    ['an answer', (question) => ({ kind: 'answer', serverRequestId: question, result: asJsonText('{}') })],
-    ['a refusal', (question) => ({ kind: 'refusal', serverRequestId: question, error: asJsonText('{}') })],
-    ['progress', (question) => ({ kind: 'progress', serverRequestId: question, params: asJsonText('{}') })],
-  ])('%s goes to the node of its question only', (_, message) => {
-    expect(toldOf(message(questionOf('n1')))).toEqual(['here'])
-    expect(toldOf(message(questionOf('n.3')))).toEqual(['n.3'])
-    expect(toldOf(message('not ours' as ServerRequestId))).toEqual([])
+describe("control messages", () => {
+  it.each<[string, (id: ServerRequestId) => ControlMessage]>([
+    ['an answer', (id) => ({ kind: 'answer', serverRequestId: id, result: asJsonText('{}') })],
+    ['a refusal', (id) => ({ kind: 'refusal', serverRequestId: id, error: asJsonText('{}') })],
+    ['progress', (id) => ({ kind: 'progress', serverRequestId: id, params: asJsonText('{}') })],
+  ])("%s goes only to the node that issued the server request", (_, message) => {
+    expect(recipientsOf(message(requestIdOf('n1')))).toEqual(['here'])
+    expect(recipientsOf(message(requestIdOf('n.3')))).toEqual(['n.3'])
+    expect(recipientsOf(message('not ours' as ServerRequestId))).toEqual([])
   })
 
-  it('a cancellation and a notification go to every node', () => {
-    expect(toldOf({ kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })).toEqual([
+  it("a cancellation and a notification are broadcast", () => {
+    expect(recipientsOf({ kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })).toEqual([
       'here',
       'n2',
       'n.3',
     ])
     const notification = { kind: 'notification', server: null, method: 'x', params: asJsonText('{}') } as const
-    expect(toldOf(notification)).toEqual(['here', 'n2', 'n.3'])
+    expect(recipientsOf(notification)).toEqual(['here', 'n2', 'n.3'])
   })
 
-  it('to this node ends the calls that a cancellation means, and else is for the upstreams', () => {
-    const told: string[] = []
+  it("locally, a cancellation goes to the calls and everything else to the upstreams", () => {
+    const recipients: string[] = []
     const here = new LocalControl({
-      calls: ['kept', 'asked'].map((name) => ({
-        cancelRequest: (_, id, params) => told.push(`${name} ${id} ${params}`),
+      calls: ['local', 'forwarded'].map((name) => ({
+        cancelRequest: (_, id, params) => recipients.push(`${name} ${id} ${params}`),
       })),
-      upstreams: { sendControl: (_, message) => told.push(message.kind) },
+      upstreams: { sendControl: (_, message) => recipients.push(message.kind) },
     })
     here.sendControl(session, { kind: 'cancel', requestId: asJsonText('"a"'), params: asJsonText('{}') })
-    here.sendControl(session, { kind: 'answer', serverRequestId: questionOf('n1'), result: asJsonText('{}') })
-    expect(told).toEqual(['kept "a" {}', 'asked "a" {}', 'answer'])
+    here.sendControl(session, { kind: 'answer', serverRequestId: requestIdOf('n1'), result: asJsonText('{}') })
+    expect(recipients).toEqual(['local "a" {}', 'forwarded "a" {}', 'answer'])
   })
 })

@@ -17,7 +17,7 @@ const MiB = 1024 * 1024
 const session = 's1' as SessionId
 const origin: CallOrigin = { session, requestId: asJsonText('1'), isKept: true, isContinued: false }
 
-/** As servers' messages are: cut from a long text, of which the rest is nobody's business. */
+/** Like a server's message, this is a slice of a much longer text. */
 function cutFromLong(at: number): JsonText {
   return asJsonText(`${'x'.repeat(MiB)}{"message":"number ${at}"}`.slice(MiB))
 }
@@ -27,8 +27,8 @@ function makeCall(at: number): ResumableCall {
   return new ResumableCall({ id: `c${at}` as CallId, origin, startedAtMs: 0 }, owner)
 }
 
-/** Who keeps a call that has ended so. */
-function keeperOf(at: number, makeOutcome: () => Outcome): ResumableCalls {
+/** Returns a store that retains a call with this outcome. */
+function storeWith(at: number, makeOutcome: () => Outcome): ResumableCalls {
   const kept = new ResumableCalls({
     node: 'n1' as NodeId,
     upstreams: { call: () => Promise.resolve(makeOutcome()) },
@@ -50,10 +50,10 @@ it.each<[string, (at: number) => unknown]>([
       return call
     },
   ],
-  ['a result', (at) => keeperOf(at, () => ({ kind: 'result', result: cutFromLong(at) }))],
-  ['an error', (at) => keeperOf(at, () => ({ kind: 'error', error: cutFromLong(at) }))],
+  ['a result', (at) => storeWith(at, () => ({ kind: 'result', result: cutFromLong(at) }))],
+  ['an error', (at) => storeWith(at, () => ({ kind: 'error', error: cutFromLong(at) }))],
   [
-    'a mail',
+    'a notification',
     (at) => {
       const notificationQueues = new NotificationQueues({ epoch: 1, clock: new ManualClock() })
       notificationQueues.put(session, { server: 'files' as ServerName, message: cutFromLong(at) })
@@ -69,7 +69,7 @@ it.each<[string, (at: number) => unknown]>([
       return body.kind === 'request' ? body.id : null
     },
   ],
-])('%s that is kept does not keep the text that it was cut from', async (_what, keep) => {
+])("retaining %s does not retain the text that it was sliced from", async (_what, keep) => {
   const heldBytes = (): number => {
     collectGarbage()
     const { heapUsed, external } = process.memoryUsage()

@@ -11,48 +11,48 @@ import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 
 const session = 's1' as SessionId
 const server = 'files' as ServerName
-const onNotification = (text: string): { server: ServerName; message: QueuedNotification['message'] } => ({
+const notification = (text: string): { server: ServerName; message: QueuedNotification['message'] } => ({
   server,
   message: asJsonText(text),
 })
 
-/** The boxes of a node and whoever reads them. */
+/** One node's queues, with helpers to fill and read them. */
 function queues(limits: Partial<QueueLimits> = {}, epoch = 7) {
   const clock = new ManualClock()
-  const mailboxes = new NotificationQueues({ epoch, clock, limits })
-  const open = (given: Partial<QueueOpening> = {}, takes = Infinity) => {
+  const store = new NotificationQueues({ epoch, clock, limits })
+  const open = (given: Partial<QueueOpening> = {}, capacity = Infinity) => {
     const reading = {
-      heard: [] as QueuedNotification[],
+      received: [] as QueuedNotification[],
       at: null as QueuePosition | null,
       displaced: 0,
       close: (() => undefined) as CloseQueue,
     }
-    const box = { session, position: null, isFresh: true, isReconnect: false, ...given }
-    reading.close = mailboxes.open(box, {
+    const queue = { session, position: null, isFresh: true, isReconnect: false, ...given }
+    reading.close = store.open(queue, {
       at: (position) => (reading.at = position),
-      onNotification: (each) => reading.heard.length < takes && reading.heard.push(each) > 0,
+      onNotification: (each) => reading.received.length < capacity && reading.received.push(each) > 0,
       displaced: () => (reading.displaced += 1),
     })
-    return { ...reading, texts: () => reading.heard.map(({ message }) => message as string), now: () => reading }
+    return { ...reading, texts: () => reading.received.map(({ message }) => message as string), now: () => reading }
   }
   const put = (...texts: string[]): void => {
-    for (const text of texts) mailboxes.put(session, onNotification(text))
+    for (const text of texts) store.put(session, notification(text))
   }
   const at = (seq: number, of = epoch): Partial<QueueOpening> => ({ position: { epoch: of, seq } })
-  return { mailboxes, clock, open, put, at }
+  return { store, clock, open, put, at }
 }
 
-describe('a box', () => {
-  it('hands what waits and what comes to its reading, in order, and tells before from where on', () => {
+describe("a notification queue", () => {
+  it("reports the starting position, then delivers queued and new messages in order", () => {
     const { put, open } = queues()
     put('1', '2')
     const reading = open()
     put('3')
     expect(reading.now().at).toEqual({ epoch: 7, seq: 0 })
-    expect(reading.now().heard).toEqual(['1', '2', '3'].map((text, at) => ({ seq: at + 1, ...onNotification(text) })))
+    expect(reading.now().received).toEqual(['1', '2', '3'].map((text, at) => ({ seq: at + 1, ...notification(text) })))
   })
 
-  it('without a position gives only what nobody has read yet, and with one what is behind it', () => {
+  it("starts at the unread messages without a position, and after the position with one", () => {
     const { put, open, at } = queues()
     put('1', '2')
     open().close()
@@ -63,7 +63,7 @@ describe('a box', () => {
     expect(open(at(1)).texts()).toEqual(['2', '3'])
   })
 
-  it('that is closed while mail is on its way keeps that for who begins anew', () => {
+  it("keeps messages that were in transit at close for the next fresh reader", () => {
     const { put, open } = queues()
     const reading = open()
     put('1', '2', '3')
@@ -71,7 +71,7 @@ describe('a box', () => {
     expect(open().texts()).toEqual(['2', '3'])
   })
 
-  it('without a position of its own in an event id gives what came since the client had none, handed out or not', () => {
+  it("replays everything since the fresh start when the event id has no position for it", () => {
     const { put, open } = queues()
     put('1')
     open().close()
@@ -83,22 +83,22 @@ describe('a box', () => {
     expect(open().texts()).toEqual([])
   })
 
-  it('read by another life of the node, is read from its start', () => {
+  it("is read from the start when the position has another epoch", () => {
     const { put, open, at } = queues()
     put('1', '2')
     open().close()
     expect(open(at(99, 6)).texts()).toEqual(['1', '2'])
   })
 
-  it('keeps no more what the client is known to have', () => {
-    const { mailboxes, put, open, at } = queues()
+  it("drops the messages that the client has acknowledged", () => {
+    const { store, put, open, at } = queues()
     put('1', '2', '3')
     open(at(2)).close()
-    expect(mailboxes.counters.notifications).toBe(1)
+    expect(store.counters.notifications).toBe(1)
     expect(open(at(0)).texts()).toEqual(['3'])
   })
 
-  it('has one reading: a later one displaces it, but one that goes on after a gap does not', () => {
+  it("lets a new reader displace the current one, but not a reconnecting reader", () => {
     const { put, open, at } = queues()
     const first = open()
     const second = open()
@@ -111,7 +111,7 @@ describe('a box', () => {
     expect(second.texts()).toEqual(['1', '2'])
   })
 
-  it('forgets a reading that can take no more, which goes on where it stood when it opens again', () => {
+  it("detaches a full reader, which continues from its position when it reopens", () => {
     const { put, open, at } = queues()
     const slow = open({}, 2)
     put('1', '2', '3', '4')
@@ -119,45 +119,45 @@ describe('a box', () => {
     expect(open({ ...at(2), isReconnect: true }).texts()).toEqual(['3', '4'])
   })
 
-  it('that was empty and is there again does not use a position twice', () => {
-    const { mailboxes, put, open, at, clock } = queues()
+  it("does not reuse a position after it was emptied and recreated", () => {
+    const { store, put, open, at, clock } = queues()
     put('1', '2')
     clock.advance(302_000)
-    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0, lost: 2 })
+    expect(store.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0, lost: 2 })
     put('3')
     expect(open(at(2)).texts()).toEqual(['3'])
   })
 })
 
-describe('mail is bounded', () => {
-  it('in number and bytes of a session: the oldest is lost', () => {
+describe("notification queue limits", () => {
+  it("a session over its count or byte limit loses its oldest message", () => {
     const few = queues({ queueLengthMax: 3 })
     few.put('1', '2', '3', '4', '5')
     expect(few.open().texts()).toEqual(['3', '4', '5'])
-    expect(few.mailboxes.counters.lost).toBe(2)
+    expect(few.store.counters.lost).toBe(2)
     const short = queues({ queueBytesMax: 1000 })
     for (let n = 0; n < 9; n += 1) short.put(`"${n}${'x'.repeat(200)}"`)
-    expect(short.mailboxes.counters.bytes).toBeLessThanOrEqual(1000)
+    expect(short.store.counters.bytes).toBeLessThanOrEqual(1000)
     const long = `"${'x'.repeat(5000)}"`
     short.put(long)
     expect(short.open().texts()).toEqual([long])
   })
 
-  it('in bytes of all sessions: the oldest of all is lost, and what is read counts as none that is lost', () => {
-    const { mailboxes, put, open } = queues({ bytesMax: 2000 })
+  it("the total byte limit evicts the oldest message overall, and read messages do not count as lost", () => {
+    const { store, put, open } = queues({ bytesMax: 2000 })
     open()
     put('"read"')
-    for (let n = 0; n < 20; n += 1) mailboxes.put(`other ${n}` as SessionId, onNotification(`"${'x'.repeat(98)}"`))
-    expect(mailboxes.counters.bytes).toBeLessThanOrEqual(2000)
-    expect(mailboxes.counters.lost).toBe(20 - mailboxes.counters.notifications)
+    for (let n = 0; n < 20; n += 1) store.put(`other ${n}` as SessionId, notification(`"${'x'.repeat(98)}"`))
+    expect(store.counters.bytes).toBeLessThanOrEqual(2000)
+    expect(store.counters.lost).toBe(20 - store.counters.notifications)
     expect(open({ position: { epoch: 7, seq: 0 } }).texts()).toEqual([lossNotice])
   })
 
-  it('and who comes back for what is kept no more is told so in its place, once it has been, no more', () => {
+  it("a client that resumes before dropped messages gets a loss notice until it has passed them", () => {
     const { put, open, at } = queues({ queueLengthMax: 2 })
     put('1', '2', '3', '4', '5')
     const back = open(at(1))
-    expect(back.now().heard.map(({ seq, message }) => [seq, message])).toEqual([
+    expect(back.now().received.map(({ seq, message }) => [seq, message])).toEqual([
       [3, lossNotice],
       [4, '4'],
       [5, '5'],
@@ -168,19 +168,19 @@ describe('mail is bounded', () => {
     expect(open(at(5)).texts()).toEqual(['6'])
   })
 
-  it('and a loss is told when nothing else is left, to so many sessions', () => {
-    const { mailboxes, put, open, at, clock } = queues({ lossesMax: 1 })
+  it("a loss is reported even for an empty queue, for up to lossesMax sessions", () => {
+    const { store, put, open, at, clock } = queues({ lossesMax: 1 })
     put('1')
     clock.advance(302_000)
-    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0 })
+    expect(store.counters).toMatchObject({ queues: 0, notifications: 0 })
     expect(open(at(0)).texts()).toEqual([lossNotice])
-    mailboxes.put('other' as SessionId, onNotification('1'))
+    store.put('other' as SessionId, notification('1'))
     clock.advance(302_000)
     expect(open(at(0)).texts()).toEqual([])
   })
 
-  it('in time, and nothing is left of a session that has ended, or after the stop', () => {
-    const { mailboxes, put, open, clock } = queues()
+  it("messages expire, and nothing remains after a session ends or the node stops", () => {
+    const { store, put, open, clock } = queues()
     put('1')
     clock.advance(200_000)
     put('2')
@@ -188,19 +188,21 @@ describe('mail is bounded', () => {
     const reading = open()
     expect(reading.texts()).toEqual(['2'])
     clock.advance(200_000)
-    expect(mailboxes.counters.notifications).toBe(0)
+    expect(store.counters.notifications).toBe(0)
     put('3')
-    mailboxes.sessionsEnded([session])
-    expect(mailboxes.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0 })
+    store.sessionsEnded([session])
+    expect(store.counters).toMatchObject({ queues: 0, notifications: 0, bytes: 0 })
     reading.now().close()
     put('4')
-    mailboxes.stop()
+    store.stop()
     expect(clock.timers).toBe(0)
-    expect(mailboxes.counters.queues).toBe(0)
+    expect(store.counters.queues).toBe(0)
   })
 })
 
-/** Nodes with boxes and mailrooms; what one says to another waits in order until it is carried, or is lost with the link. */
+/**
+ * Nodes with queues and routers. Messages between them wait in order until `carry`, and are lost if the link closes.
+ */
 class Nodes {
   readonly #nodes = new Map<NodeId, ReturnType<Nodes['make']>>()
   readonly #links = new Map<string, (() => void)[]>()
@@ -211,7 +213,7 @@ class Nodes {
   }
 
   make(self: NodeId, epoch: number) {
-    const mailboxes = new NotificationQueues({ epoch, clock: new ManualClock() })
+    const store = new NotificationQueues({ epoch, clock: new ManualClock() })
     const opened = new Map<string, CloseQueue>()
     const to = (node: NodeId, act: (other: ReturnType<Nodes['make']>) => void): void => {
       this.#links.get(`${self} ${node}`)?.push(() => act(this.at(node)))
@@ -222,7 +224,7 @@ class Nodes {
     }
     const notifications: NotificationRouter = new NotificationRouter({
       self,
-      notificationQueues: mailboxes,
+      notificationQueues: store,
       links: {
         nodes: () => [...this.#nodes.keys()].filter((node) => this.#links.has(`${self} ${node}`)),
         open: (node, reading, opening) => to(node, (other) => other.serve(self, reading, opening)),
@@ -231,7 +233,7 @@ class Nodes {
     })
     const serve = (peer: NodeId, number: number, opening: QueueOpening): void => {
       close(`${peer} ${number}`)
-      const box = mailboxes.open(opening, {
+      const queue = store.open(opening, {
         at: (position) => to(peer, (other) => other.notifications.opened(self, number, position)),
         onNotification: (each) => {
           to(peer, (other) => other.notifications.onNotification(self, number, { epoch, notification: each }))
@@ -239,12 +241,12 @@ class Nodes {
         },
         displaced: () => to(peer, (other) => other.notifications.displaced(number)),
       })
-      opened.set(`${peer} ${number}`, box)
+      opened.set(`${peer} ${number}`, queue)
     }
     const unlinked = (peer: NodeId): void => {
       for (const key of opened.keys()) if (key.startsWith(`${peer} `)) close(key)
     }
-    return { mailboxes, notifications, serve, close, unlinked, epoch }
+    return { store, notifications, serve, close, unlinked, epoch }
   }
 
   at(id: string): ReturnType<Nodes['make']> {
@@ -266,7 +268,7 @@ class Nodes {
     this.at(b).unlinked(a as NodeId)
   }
 
-  /** Until nothing waits any more. */
+  /** Delivers messages until none is waiting. */
   async carry(): Promise<void> {
     for (;;) {
       await Promise.resolve()
@@ -277,10 +279,10 @@ class Nodes {
   }
 }
 
-/** A stream of the session at a node; `has`: what a client would send as Last-Event-ID after each thing it was told. */
+/** A stream of the session on a node. `has` holds the client's Last-Event-ID positions after each event. */
 function listen(nodes: Nodes, at: string, from: ReadonlyMap<NodeId, QueuePosition> = new Map()) {
   const stream = {
-    heard: [] as { node: NodeId; text: string; seq: number }[],
+    received: [] as { node: NodeId; text: string; seq: number }[],
     has: [new Map(from)],
     displaced: 0,
     stop: (): void => undefined,
@@ -291,57 +293,57 @@ function listen(nodes: Nodes, at: string, from: ReadonlyMap<NodeId, QueuePositio
   stream.stop = nodes.at(at).notifications.read(session, from, {
     at: (node, position) => {
       note(node, position)
-      stream.heard.push({ node, text: '', seq: position.seq })
+      stream.received.push({ node, text: '', seq: position.seq })
     },
     onNotification: (node, epoch, { seq, message }) => {
       note(node, { epoch, seq })
-      stream.heard.push({ node, text: message, seq })
+      stream.received.push({ node, text: message, seq })
     },
     displaced: () => (stream.displaced += 1),
   })
   return stream
 }
 const textsOf = (stream: ReturnType<typeof listen>): string[] =>
-  stream.heard.filter(({ text }) => text !== '').map(({ text }) => text)
+  stream.received.filter(({ text }) => text !== '').map(({ text }) => text)
 
-describe('the mailroom', () => {
-  it('reads the boxes of this node and of all others', async () => {
+describe("the notification router", () => {
+  it("reads the local queue and those of all peers", async () => {
     const nodes = new Nodes('a', 'b', 'c')
-    nodes.at('b').mailboxes.put(session, onNotification('1'))
+    nodes.at('b').store.put(session, notification('1'))
     const stream = listen(nodes, 'a')
-    expect(stream.heard).toEqual([])
+    expect(stream.received).toEqual([])
     await nodes.carry()
     for (const [at, text] of [
       ['a', '2'],
       ['c', '3'],
     ] as const)
-      nodes.at(at).mailboxes.put(session, onNotification(text))
-    nodes.at('c').mailboxes.put('another' as SessionId, onNotification('0'))
+      nodes.at(at).store.put(session, notification(text))
+    nodes.at('c').store.put('another' as SessionId, notification('0'))
     await nodes.carry()
     expect(textsOf(stream).toSorted()).toEqual(['1', '2', '3'])
     stream.stop()
     await nodes.carry()
-    nodes.at('c').mailboxes.put(session, onNotification('4'))
+    nodes.at('c').store.put(session, notification('4'))
     await nodes.carry()
     expect(textsOf(stream).length).toBe(3)
     for (const id of ['a', 'b', 'c']) expect(nodes.at(id).notifications.size).toBe(0)
   })
 
-  it('goes on where it stood when a link comes back, and reads a node that comes later', async () => {
+  it("continues from its position after a link reconnects", async () => {
     const nodes = new Nodes('a', 'b')
     const stream = listen(nodes, 'a')
     await nodes.carry()
-    nodes.at('b').mailboxes.put(session, onNotification('1'))
+    nodes.at('b').store.put(session, notification('1'))
     await nodes.carry()
-    nodes.at('b').mailboxes.put(session, onNotification('2'))
+    nodes.at('b').store.put(session, notification('2'))
     nodes.unlink('a', 'b')
-    nodes.at('b').mailboxes.put(session, onNotification('3'))
+    nodes.at('b').store.put(session, notification('3'))
     nodes.link('a', 'b')
     await nodes.carry()
     expect(textsOf(stream)).toEqual(['1', '2', '3'])
   })
 
-  it.each(['a', 'b'])('a later stream at node %s displaces one at node a, wherever the mail is', async (at) => {
+  it.each(['a', 'b'])("a later stream on node %s displaces one on node a for all queues", async (at) => {
     const nodes = new Nodes('a', 'b', 'c')
     const first = listen(nodes, 'a')
     await nodes.carry()
@@ -352,13 +354,13 @@ describe('the mailroom', () => {
       ['b', '2'],
       ['c', '3'],
     ] as const)
-      nodes.at(node).mailboxes.put(session, onNotification(text))
+      nodes.at(node).store.put(session, notification(text))
     await nodes.carry()
     expect([first.displaced, second.displaced]).toEqual([1, 0])
     expect([textsOf(first), textsOf(second).toSorted()]).toEqual([[], ['1', '2', '3']])
   })
 
-  it('a stale stream does not take the mail back from a later one when its link returns', async () => {
+  it("a stale stream does not displace a later one when its link reconnects", async () => {
     const nodes = new Nodes('a', 'b', 'c')
     nodes.unlink('a', 'c')
     const stale = listen(nodes, 'a')
@@ -371,12 +373,12 @@ describe('the mailroom', () => {
     expect([stale.displaced, later.displaced]).toEqual([1, 0])
   })
 
-  it('a client that went away without having got a mail that was sent to it gets it, with the last event id that it has', async () => {
+  it("redelivers a notification that was sent but is not covered by the client's event id", async () => {
     const nodes = new Nodes('a', 'b', 'c')
     const first = listen(nodes, 'a')
     await nodes.carry()
     const has = first.has.at(-1)
-    nodes.at('b').mailboxes.put(session, onNotification('1'))
+    nodes.at('b').store.put(session, notification('1'))
     await nodes.carry()
     expect(textsOf(first)).toEqual(['1'])
     const second = listen(nodes, 'c', has)
@@ -384,9 +386,9 @@ describe('the mailroom', () => {
     expect(textsOf(second)).toEqual(['1'])
   })
 
-  it('that came to a stream whose link broke is kept until the client is known to have it', async () => {
+  it("retains a notification across a link failure until the client acknowledges it", async () => {
     const nodes = new Nodes('a', 'b')
-    nodes.at('b').mailboxes.put(session, onNotification('1'))
+    nodes.at('b').store.put(session, notification('1'))
     const first = listen(nodes, 'a')
     await nodes.carry()
     const has = first.has[1]
@@ -412,7 +414,7 @@ describe('the mailroom', () => {
     fc.record({ kind: fc.constant('flap' as const), a: which, b: which }),
   )
 
-  it('a client that comes and goes between nodes hears every mail of each node once, in order', async () => {
+  it("a client that moves between nodes receives each node's notifications exactly once, in order", async () => {
     const ids = ['a', 'b', 'c']
     const id = (at: number): string => ids[at] ?? 'a'
     await fc.assert(
@@ -421,21 +423,21 @@ describe('the mailroom', () => {
         const has = new Map(ids.map((each) => [each, [] as string[]]))
         let sent = 0
         let stream = listen(nodes, 'a')
-        // The client has what it was told, but for what got lost on its way; its last event id says up to where.
+        // The client has everything sent except the last `lost` events, and its event id reflects that.
         const move = (to: string, lost: number): void => {
-          // It has the first event at least: who has none begins anew.
-          const got = Math.max(1, stream.heard.length - lost)
-          for (const { node, text } of stream.heard.slice(0, got)) if (text !== '') has.get(node)?.push(text)
+          // It has at least the first event. A client without any would start afresh.
+          const got = Math.max(1, stream.received.length - lost)
+          for (const { node, text } of stream.received.slice(0, got)) if (text !== '') has.get(node)?.push(text)
           stream.stop()
           stream = listen(nodes, to, stream.has[got])
         }
         for (const each of steps) {
           if (each.kind === 'put') {
             sent += 1
-            nodes.at(id(each.at)).mailboxes.put(session, onNotification(`${id(each.at)} ${sent}`))
+            nodes.at(id(each.at)).store.put(session, notification(`${id(each.at)} ${sent}`))
           }
           if (each.kind === 'move') {
-            // Of a stream that was told nothing yet the client has no event id that says more than the one before.
+            // Let the stream report its positions, or the client would have no newer event id.
             await nodes.carry()
             move(id(each.to), each.lost)
           }

@@ -1,6 +1,6 @@
 import type { Flow } from '../../../src/mcp/calls/call.ts'
 
-/** A flow that only says what became of it. */
+/** A flow that only records whether it is held. */
 export class RecordedFlow implements Flow {
   isHeld = false
 

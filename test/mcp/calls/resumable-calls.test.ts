@@ -24,13 +24,13 @@ type Work = {
   cancelled: Signal
 }
 
-/** A node whose upstreams do what the test says, by call id. */
+/** A node whose upstreams the test controls by call id. */
 function node(limits: Partial<ResumableCallsLimits> = {}) {
   const clock = new ManualClock()
   const works = new Map<string, Work>()
   const unattended = { now: 0 }
   const flow = new RecordedFlow()
-  const kept = new ResumableCalls({
+  const resumableCalls = new ResumableCalls({
     node: 'n1' as NodeId,
     upstreams: {
       call: (call, listener, cancelled) =>
@@ -52,18 +52,18 @@ function node(limits: Partial<ResumableCallsLimits> = {}) {
   const start = (overrides: Partial<Call> = {}): Client => {
     const id = (overrides.id ?? 'c1') as CallId
     const call = { id, server: 'files' as ServerName, method: 'tools/call', params: asJsonText('{}'), timeoutMs: null }
-    return new Client((client) => kept.call({ ...call, origin, ...overrides }, client))
+    return new Client((client) => resumableCalls.call({ ...call, origin, ...overrides }, client))
   }
   const resume = (after: number, overrides: { id?: string; session?: string } = {}): Client => {
     const ref = { id: (overrides.id ?? 'c1') as CallId, session: (overrides.session ?? session) as SessionId, after }
-    return new Client((client) => kept.resume(ref, client))
+    return new Client((client) => resumableCalls.resume(ref, client))
   }
-  return { kept, clock, works, work, start, resume, unattended, flow }
+  return { resumableCalls, clock, works, work, start, resume, unattended, flow }
 }
 
-/** Whoever waits: what it heard, and how it ended; null: it waits still. */
+/** A caller that records its events and its outcome, which is null while it waits. */
 class Client {
-  readonly heard: CallEvent[] = []
+  readonly received: CallEvent[] = []
   readonly #cancelled = new AbortController()
   readonly #left = new AbortController()
   readonly cancelled = this.#cancelled.signal
@@ -79,7 +79,7 @@ class Client {
 
   onEvent(event: CallEvent, flow: Flow): void {
     if (this.outcome !== null) throw new Error('nothing is heard after the outcome')
-    this.heard.push(event)
+    this.received.push(event)
     this.flow = flow
   }
 
@@ -92,14 +92,14 @@ class Client {
   }
 
   get texts(): string[] {
-    return this.heard.map(({ seq, message }) => `${seq} ${message}`)
+    return this.received.map(({ seq, message }) => `${seq} ${message}`)
   }
 }
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
-describe('a call with an origin', () => {
-  it('tells its events in order, numbered from 1, before its outcome, and nothing that comes after it', async () => {
+describe("a resumable call", () => {
+  it("delivers its events in order, numbered from 1, before the outcome, and none after it", async () => {
     const { start, work, resume } = node()
     const client = start()
     work().onEvent('"a"')
@@ -109,25 +109,25 @@ describe('a call with an origin', () => {
     work().onEvent('"late"')
     const again = resume(0)
     expect(await again.ended).toEqual(done)
-    const heard = ['1 "a"', '2 "b"']
-    expect([client.texts, again.texts]).toEqual([heard, heard])
+    const received = ['1 "a"', '2 "b"']
+    expect([client.texts, again.texts]).toEqual([received, received])
   })
 
-  it('without events that ends soon leaves nothing behind, and no timer', async () => {
-    const { kept, clock, start, work, resume } = node()
+  it("leaves no state or timer behind if it ends quickly without events", async () => {
+    const { resumableCalls, clock, start, work, resume } = node()
     const client = start()
     work().end(done)
     await client.ended
-    expect(kept.counters).toMatchObject({ inFlight: 0, ended: 0, bytes: 0, unattended: 0 })
+    expect(resumableCalls.counters).toMatchObject({ inFlight: 0, ended: 0, bytes: 0, unattended: 0 })
     expect(clock.timers).toBe(0)
     expect(await resume(0).ended).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
   })
 
   it.each<[string, Partial<CallOrigin>, (given: ReturnType<typeof node>) => void]>([
-    ['that is to be kept', { isKept: true }, () => undefined],
+    ['marked as resumable', { isKept: true }, () => undefined],
     ['with an event', {}, ({ work }) => work().onEvent('"a"')],
     ['that took a second', {}, ({ clock }) => clock.advance(1000)],
-  ])('%s is kept with its outcome for five minutes', async (_, given, during) => {
+  ])("%s is retained with its outcome for five minutes", async (_, given, during) => {
     const at = node()
     const client = at.start({ origin: { ...origin, ...given } })
     during(at)
@@ -139,11 +139,11 @@ describe('a call with an origin', () => {
     expect(await at.resume(0).ended).toEqual(done)
     at.clock.advance(keptMs + 1000)
     expect(await at.resume(0).ended).toMatchObject({ kind: 'unknown' })
-    expect(at.kept.counters).toMatchObject({ ended: 0, bytes: 0 })
+    expect(at.resumableCalls.counters).toMatchObject({ ended: 0, bytes: 0 })
     expect(at.clock.timers).toBe(0)
   })
 
-  it('that did no work is not kept while its caller goes elsewhere with it', async () => {
+  it("is not retained if it did no work and its caller is attached", async () => {
     const { start, work, resume } = node()
     const client = start({ origin: { ...origin, isKept: true } })
     work().end(rejected)
@@ -151,8 +151,8 @@ describe('a call with an origin', () => {
     expect((await resume(0).ended).kind).toBe('unknown')
   })
 
-  it('goes on without its caller, and tells who resumes it what that one has missed, and then what comes', async () => {
-    const { start, work, resume, unattended, kept } = node()
+  it("continues without its caller, and replays missed events on resume before new ones", async () => {
+    const { start, work, resume, unattended, resumableCalls } = node()
     const first = start()
     work().onEvent('"a"')
     work().onEvent('"b"')
@@ -167,10 +167,10 @@ describe('a call with an origin', () => {
     expect(await second.ended).toEqual(done)
     expect(second.texts).toEqual(['2 "b"', '3 "c"', '4 "d"'])
     expect(first.texts).toEqual(['1 "a"', '2 "b"'])
-    expect(kept.counters).toMatchObject({ resumed: 1, givenUp: 0, eventsLost: 0 })
+    expect(resumableCalls.counters).toMatchObject({ resumed: 1, givenUp: 0, eventsLost: 0 })
   })
 
-  it('that ended meanwhile tells what was missed and its outcome, as often as it is asked', async () => {
+  it("replays missed events and the outcome on every resume after it has ended", async () => {
     const { start, work, resume } = node()
     const first = start()
     first.leave()
@@ -184,7 +184,7 @@ describe('a call with an origin', () => {
     }
   })
 
-  it('is taken over from a caller that has not noticed that it is gone: that one learns so, and hears no more', async () => {
+  it("detaches the previous caller, with the outcome left, when another resumes it", async () => {
     const { start, work, resume } = node()
     const first = start()
     work().onEvent('"a"')
@@ -199,7 +199,7 @@ describe('a call with an origin', () => {
     expect(work().cancelled.aborted).toBe(true)
   })
 
-  it('is held by the caller that it has, and by none that has gone', async () => {
+  it("can be paused only by its current caller", async () => {
     const { start, work, resume, flow } = node()
     const first = start()
     work().onEvent('"a"')
@@ -216,22 +216,22 @@ describe('a call with an origin', () => {
     expect(flow.isHeld).toBe(false)
   })
 
-  it('that has ended keeps nothing of what performed it, which may be much', async () => {
-    const { start, work, kept, flow } = node()
+  it("drops its reference to the upstream flow when it ends", async () => {
+    const { start, work, resumableCalls, flow } = node()
     const client = start()
     work().onEvent('"a"')
     work().end(done)
     await client.ended
-    const heard: boolean[] = []
+    const received: boolean[] = []
     const onEvent = (_: CallEvent, own: Flow): void => {
       own.hold()
-      heard.push(flow.isHeld)
+      received.push(flow.isHeld)
     }
-    await kept.resume({ id: 'c1' as CallId, session, after: 0 }, { onEvent, cancelled: client.cancelled, left: null })
-    expect(heard).toEqual([false])
+    await resumableCalls.resume({ id: 'c1' as CallId, session, after: 0 }, { onEvent, cancelled: client.cancelled, left: null })
+    expect(received).toEqual([false])
   })
 
-  it('is not given to another session', async () => {
+  it("cannot be resumed by another session", async () => {
     const { start, resume, work } = node()
     const client = start()
     work().onEvent('"a"')
@@ -239,8 +239,8 @@ describe('a call with an origin', () => {
     expect(client.outcome).toBe(null)
   })
 
-  it('goes on to its end however long its caller is away, and is kept from then on as others are', async () => {
-    const { start, work, clock, resume, kept } = node()
+  it("runs to completion however long its caller is away, and is then retained as usual", async () => {
+    const { start, work, clock, resume, resumableCalls } = node()
     start().leave()
     clock.advance(24 * 60 * 60_000)
     expect([work().cancelled.aborted, clock.timers]).toEqual([false, 0])
@@ -249,24 +249,24 @@ describe('a call with an origin', () => {
     clock.advance(keptMs - 1)
     expect(await resume(0).ended).toEqual(done)
     clock.advance(keptMs + 1000)
-    expect(kept.counters).toMatchObject({ givenUp: 0, inFlight: 0, unattended: 0, ended: 0, bytes: 0 })
+    expect(resumableCalls.counters).toMatchObject({ givenUp: 0, inFlight: 0, unattended: 0, ended: 0, bytes: 0 })
   })
 
-  it('is cancelled when its session leaves too many others after it', async () => {
-    const { start, work, kept, unattended } = node({ sessionUnattendedMax: 2 })
+  it("is cancelled when its session leaves too many later calls", async () => {
+    const { start, work, resumableCalls, unattended } = node({ sessionUnattendedMax: 2 })
     const of = (session: string): Partial<Call> => ({ origin: { ...origin, session: session as SessionId } })
     start({ id: 'c0' as CallId, ...of('s2') }).leave()
     const all = ['c1', 'c2', 'c3'] as CallId[]
     for (const id of all) start({ id }).leave()
     expect(['c0', ...all].map((id) => work(id).cancelled.aborted)).toEqual([false, true, false, false])
-    expect(kept.counters).toMatchObject({ givenUp: 1, inFlight: 3, unattended: 3 })
+    expect(resumableCalls.counters).toMatchObject({ givenUp: 1, inFlight: 3, unattended: 3 })
     expect(unattended.now).toBe(3)
   })
 
-  it('without an origin is performed and its events are numbered, and nothing of it is kept', async () => {
-    const { start, work, kept, resume } = node()
+  it("without an origin gets numbered events but is not retained", async () => {
+    const { start, work, resumableCalls, resume } = node()
     const client = start({ origin: null })
-    expect(kept.counters.inFlight).toBe(0)
+    expect(resumableCalls.counters.inFlight).toBe(0)
     work().onEvent('"a"')
     work().onEvent('"b"')
     client.leave()
@@ -276,53 +276,53 @@ describe('a call with an origin', () => {
     expect((await resume(0).ended).kind).toBe('unknown')
   })
 
-  it('that fails by accident is its caller’s to report', async () => {
+  it("rejects its caller on an internal error", async () => {
     const clock = new ManualClock()
-    const upstreams = { call: () => Promise.reject(new Error('by accident')) }
-    const kept = new ResumableCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
+    const upstreams = { call: () => Promise.reject(new Error('a bug')) }
+    const resumableCalls = new ResumableCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
     const call = { id: 'c1' as CallId, server: 'files' as ServerName, method: 'x', params: asJsonText('{}') }
     const caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
-    await expect(kept.call({ ...call, timeoutMs: null, origin }, caller)).rejects.toThrowError('by accident')
-    expect(kept.counters.inFlight).toBe(0)
+    await expect(resumableCalls.call({ ...call, timeoutMs: null, origin }, caller)).rejects.toThrowError('a bug')
+    expect(resumableCalls.counters.inFlight).toBe(0)
   })
 })
 
 describe('a cancellation by request id', () => {
-  it('ends the calls of that session with that id, and no other', async () => {
-    const { kept, start, work } = node()
+  it("cancels only the calls with that session and id", async () => {
+    const { resumableCalls, start, work } = node()
     const request = (id: string, given: Partial<CallOrigin>): Client =>
       start({ id: id as CallId, origin: { ...origin, ...given } })
-    const meant = request('c1', {})
+    const target = request('c1', {})
     request('c2', { requestId: asJsonText('"1"') })
     request('c3', { session: 's2' as SessionId })
-    kept.cancelRequest(session, asJsonText('1'), asJsonText('{}'))
-    expect(await meant.ended).toEqual({ kind: 'cancelled' })
+    resumableCalls.cancelRequest(session, asJsonText('1'), asJsonText('{}'))
+    expect(await target.ended).toEqual({ kind: 'cancelled' })
     expect(['c1', 'c2', 'c3'].map((id) => work(id).cancelled.aborted)).toEqual([true, false, false])
   })
 })
 
 describe('the end of a session', () => {
-  it('cancels its calls, tells who waits for them, and forgets what is kept of it', async () => {
-    const { kept, start, work, resume } = node()
+  it("cancels its calls, reports an unknown outcome to their callers and drops its retained calls", async () => {
+    const { resumableCalls, start, work, resume } = node()
     const running = start()
-    const heard = start({ id: 'c4' as CallId })
+    const received = start({ id: 'c4' as CallId })
     work('c4').onEvent('"a"')
     const ended = start({ id: 'c2' as CallId })
     work('c2').onEvent('"a"')
     work('c2').end(done)
     await ended.ended
     const other = start({ id: 'c3' as CallId, origin: { ...origin, session: 's2' as SessionId } })
-    kept.sessionsEnded([session])
-    for (const client of [running, heard])
+    resumableCalls.sessionsEnded([session])
+    for (const client of [running, received])
       expect(await client.ended).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
     expect(['c1', 'c4', 'c3'].map((id) => work(id).cancelled.aborted)).toEqual([true, true, false])
     expect((await resume(0, { id: 'c2' }).ended).kind).toBe('unknown')
     expect(other.outcome).toBe(null)
-    expect(kept.counters).toMatchObject({ inFlight: 1, ended: 0, bytes: 0 })
+    expect(resumableCalls.counters).toMatchObject({ inFlight: 1, ended: 0, bytes: 0 })
   })
 })
 
-describe('what is kept is bounded', () => {
+describe("retention limits", () => {
   const endAll = async (at: ReturnType<typeof node>, ids: readonly string[], text: string): Promise<void> => {
     for (const id of ids) {
       const client = at.start({ id: id as CallId })
@@ -332,7 +332,7 @@ describe('what is kept is bounded', () => {
     }
   }
 
-  it('in number: the one that was used least recently is forgotten', async () => {
+  it("the count limit evicts the least recently used call", async () => {
     const at = node({ endedMax: 2 })
     await endAll(at, ['c1', 'c2'], '"a"')
     await at.resume(0, { id: 'c1' }).ended
@@ -341,44 +341,44 @@ describe('what is kept is bounded', () => {
     expect(kinds).toEqual(['result', 'unknown', 'result'])
   })
 
-  it('in bytes: ended calls go first, then the oldest events of the call that grows', async () => {
+  it("the byte limit evicts ended calls first, then the oldest events of the growing call", async () => {
     const at = node({ bytesMax: 10_000, callBytesMax: 100_000 })
     await endAll(at, ['c1', 'c2'], `"${'x'.repeat(3000)}"`)
     at.start({ id: 'c3' as CallId }).leave()
     for (let n = 0; n < 6; n += 1) at.work('c3').onEvent(`"${'y'.repeat(3000)}"`)
-    expect(at.kept.counters.ended).toBe(0)
-    expect(at.kept.counters.bytes).toBeLessThanOrEqual(10_000)
+    expect(at.resumableCalls.counters.ended).toBe(0)
+    expect(at.resumableCalls.counters.bytes).toBeLessThanOrEqual(10_000)
     const back = at.resume(0, { id: 'c3' })
-    expect(back.heard.map(({ seq }) => seq)).toEqual([3, 4, 5, 6])
-    expect(back.heard[0]?.message).toBe(lossNotice)
-    expect(at.kept.counters.eventsLost).toBe(3)
+    expect(back.received.map(({ seq }) => seq)).toEqual([3, 4, 5, 6])
+    expect(back.received[0]?.message).toBe(lossNotice)
+    expect(at.resumableCalls.counters.eventsLost).toBe(3)
     at.work('c3').end(done)
     expect(await back.ended).toEqual(done)
   })
 
-  it('in bytes of one call, while its caller still hears all', () => {
+  it("the per-call byte limit does not affect an attached caller", () => {
     const at = node({ callBytesMax: 1000 })
     const client = at.start()
     for (let n = 0; n < 100; n += 1) at.work().onEvent(`"${'x'.repeat(98)}"`)
-    expect(client.heard.length).toBe(100)
-    expect(at.kept.counters.bytes).toBeLessThanOrEqual(1000)
+    expect(client.received.length).toBe(100)
+    expect(at.resumableCalls.counters.bytes).toBeLessThanOrEqual(1000)
     const back = at.resume(100 - 5)
-    expect(back.heard.map(({ seq }) => seq)).toEqual([96, 97, 98, 99, 100])
-    expect(at.kept.counters.eventsLost).toBe(0)
+    expect(back.received.map(({ seq }) => seq)).toEqual([96, 97, 98, 99, 100])
+    expect(at.resumableCalls.counters.eventsLost).toBe(0)
   })
 
-  it('and nothing of it is left after the stop', async () => {
+  it("nothing is retained after stop", async () => {
     const at = node()
     await endAll(at, ['c1'], '"a"')
     at.start({ id: 'c2' as CallId }).leave()
-    at.kept.stop()
+    at.resumableCalls.stop()
     expect(at.work('c2').cancelled.aborted).toBe(true)
-    expect(at.kept.counters).toMatchObject({ ended: 0, bytes: 0, unattended: 0 })
+    expect(at.resumableCalls.counters).toMatchObject({ ended: 0, bytes: 0, unattended: 0 })
     expect(at.clock.timers).toBe(0)
   })
 })
 
-describe('whatever happens between a server and a client that comes and goes', () => {
+describe("any sequence of events, disconnects and resumes", () => {
   type Step = { kind: 'event' } | { kind: 'leave' } | { kind: 'resume'; lost: number } | { kind: 'pass'; ms: number }
   const step: fc.Arbitrary<Step> = fc.oneof(
     { weight: 4, arbitrary: fc.constant({ kind: 'event' as const }) },
@@ -387,20 +387,20 @@ describe('whatever happens between a server and a client that comes and goes', (
     fc.record({ kind: fc.constant('pass' as const), ms: fc.nat(10_000) }),
   )
 
-  it('the client hears every event once, in order, and then the outcome', async () => {
+  it("delivers every event exactly once, in order, and then the outcome", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 40 }), fc.nat(40), fc.boolean(), async (steps, endAt, isKept) => {
-        const { start, resume, work, clock, kept } = node()
+        const { start, resume, work, clock, resumableCalls } = node()
         const first = start({ origin: { ...origin, isKept } })
         let client = first
-        // What the client has: of what the node said to it, the last few may have been lost on their way.
+        // The events that the client has. The last few that the node sent may have been lost in transit.
         let has: number[] = []
         let sent = 0
         const receive = (lost: number): void => {
-          const upTo = Math.max(0, client.heard.length - lost)
-          has = [...has, ...client.heard.slice(0, upTo).map(({ seq }) => seq)]
+          const upTo = Math.max(0, client.received.length - lost)
+          has = [...has, ...client.received.slice(0, upTo).map(({ seq }) => seq)]
         }
-        const sendControl = (each: Step): void => {
+        const apply = (each: Step): void => {
           if (each.kind === 'event') work().onEvent(`${(sent += 1)}`)
           if (each.kind === 'leave') client.leave()
           if (each.kind === 'pass') clock.advance(each.ms)
@@ -409,18 +409,18 @@ describe('whatever happens between a server and a client that comes and goes', (
           client = resume(has.at(-1) ?? 0)
         }
         const end = Math.min(endAt, steps.length)
-        for (const each of steps.slice(0, end)) sendControl(each)
-        // A client comes back only for what has given it an id.
+        for (const each of steps.slice(0, end)) apply(each)
+        // A client can resume only if it has received an event id.
         if (sent === 0 && !isKept) work().onEvent(`${(sent += 1)}`)
         work().end(done)
         await settled()
-        for (const each of steps.slice(end)) if (each.kind === 'leave' || each.kind === 'resume') sendControl(each)
+        for (const each of steps.slice(end)) if (each.kind === 'leave' || each.kind === 'resume') apply(each)
         receive(0)
         client = resume(has.at(-1) ?? 0)
         expect(await client.ended).toEqual(done)
         receive(0)
         expect(has).toEqual(Array.from({ length: sent }, (_, at) => at + 1))
-        expect(kept.counters).toMatchObject({ inFlight: 0, unattended: 0 })
+        expect(resumableCalls.counters).toMatchObject({ inFlight: 0, unattended: 0 })
       }),
       { numRuns: 300 },
     )

@@ -17,8 +17,8 @@ afterEach(stopNodes)
 const accepted: HandoffResponse = { status: 202, retryAfterS: null, body: null }
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString()
 
-/** What the node takes is answered with its own number. */
-function takes(node: RigNode): string[] {
+/** Accepts handoffs and echoes each message in its response. */
+function echoHandoffs(node: RigNode): string[] {
   const taken: string[] = []
   node.lane.handoffs.onHandoff(async (of, message) => {
     expect(of).toBe(session)
@@ -35,10 +35,10 @@ function codeOf(promise: Promise<HandoffResponse>): Promise<string> {
   )
 }
 
-describe('a message that is handed over', () => {
-  it('comes as the bytes that it is, in order, and each has its own answer', async () => {
+describe("a handoff", () => {
+  it("arrives unchanged and in order, and gets its own response", async () => {
     const [a, b] = await pair()
-    const taken = takes(b)
+    const taken = echoHandoffs(b)
     const texts = Array.from({ length: 50 }, (_, at) => `${at}`)
     const answers = await Promise.all(texts.map((each) => a.lane.handoffs.handOff(b.node, session, Buffer.from(each))))
     expect(taken).toEqual(texts)
@@ -49,16 +49,16 @@ describe('a message that is handed over', () => {
     ['anonymous', undefined],
     ['authenticated', { principal: { name: 'agent' } }],
   ])('waits for a link that is still opening: %s', async (_, context) => {
-    const handingOf = ({ lane }) => withAuthenticatedHandoffs(lane.handoffs, lane.rpc)
+    const handoffsOf = ({ lane }) => withAuthenticatedHandoffs(lane.handoffs, lane.rpc)
     const a = await startNode('a', { limits: { linkWaitMs: () => 30_000 } })
     const b = await startNode('b')
-    handingOf(b).onHandoff(async () => accepted)
-    const answer = codeOf(handingOf(a).handOff(b.node, session, Buffer.from('1'), context))
+    handoffsOf(b).onHandoff(async () => accepted)
+    const answer = codeOf(handoffsOf(a).handOff(b.node, session, Buffer.from('1'), context))
     a.transport.dial(b.address, 'calls')
     expect(await answer).toBe('202')
   })
 
-  it('is refused where no way leads to the node, and where the node takes none', async () => {
+  it("is refused if the node is unreachable or has no handler, or the message is too large", async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     const handOff = (node: NodeId, bytes: number): Promise<string> =>
       codeOf(a.lane.handoffs.handOff(node, session, Buffer.alloc(bytes)))
@@ -72,7 +72,7 @@ describe('a message that is handed over', () => {
   })
 
   it.each(['its node dies', 'this node stops'])(
-    'is of unknown outcome when %s before it is answered',
+    "has an unknown outcome when %s before the response",
     async (which) => {
       const [a, b] = await pair()
       const taken = deferred<void>()
@@ -89,7 +89,7 @@ describe('a message that is handed over', () => {
     },
   )
 
-  it('has no answer to a message that an earlier process of this node handed over', async () => {
+  it("does not receive the response meant for an earlier generation of this node", async () => {
     const b = await startNode('b')
     const held: ((answer: HandoffResponse) => void)[] = []
     b.lane.handoffs.onHandoff(() => new Promise((answer) => held.push(answer)))
@@ -108,7 +108,7 @@ describe('a message that is handed over', () => {
     expect(await answer).toBe('202')
   })
 
-  it('is answered by the node that was asked only', async () => {
+  it("accepts a response only from its target node", async () => {
     const b = await startNode('b')
     const c = await startNode('c')
     const a = await startNode('a', { join: [b.address, c.address] })

@@ -26,9 +26,9 @@ import { RecordedFlow } from '../calls/recorded-flow.ts'
 import { helloOf, recordingLog, testSecret } from '../../net/transport/rig.ts'
 import { waitFor } from '../../wait.ts'
 
-/** Nodes that are linked by real sockets, and carry calls, mail and clients' words for a test. */
+/** Test nodes linked by real sockets, which carry calls, notifications and control messages. */
 export type RigNode = Awaited<ReturnType<typeof startNode>>
-/** A call, or the resumption of one, that a node performs until the test ends it. */
+/** A call or resumption that a node serves until the test ends it. */
 type Serving = {
   readonly call: Call
   readonly ref: CallRef | null
@@ -44,7 +44,7 @@ export async function stopNodes(): Promise<void> {
   running = []
 }
 
-/** Its calls stay open until the test ends them, unless it serves otherwise. */
+/** Unless `serve` is given, the node's calls stay open until the test ends them. */
 export async function startNode(
   id: string,
   options: {
@@ -83,7 +83,7 @@ export async function startNode(
     livenessMs: 2000,
     ...options.transport,
   })
-  /** While it is shut the send buffer takes nothing; `isClosing`: links close, and nobody has been told yet. */
+  /** `isShut`: the send buffer accepts nothing. `isClosing`: links are closing, but that has not been reported yet. */
   const valve = { isShut: false, isClosing: false }
   const lane = new CallsLane({
     node: hello.node,
@@ -105,7 +105,7 @@ export async function startNode(
     ...options.limits,
   })
   const links = new PeerLinks({ transport, calls: lane, join: options.join ?? [], log })
-  const said = {
+  const linkEvents = {
     opened: [] as PeerHello[],
     closed: [] as NodeId[],
     incompatible: [] as NodeId[],
@@ -113,10 +113,10 @@ export async function startNode(
   }
   const bound = await links.open({
     gossip: { opened: () => undefined, closed: () => undefined, frame: () => undefined, gone: () => undefined },
-    opened: (peer) => said.opened.push(peer),
-    closed: (node) => said.closed.push(node),
-    incompatible: (peer) => said.incompatible.push(peer),
-    failed: (error) => said.failed.push(error),
+    opened: (peer) => linkEvents.opened.push(peer),
+    closed: (node) => linkEvents.closed.push(node),
+    incompatible: (peer) => linkEvents.incompatible.push(peer),
+    failed: (error) => linkEvents.failed.push(error),
   })
   running.push(links)
   const address = `127.0.0.1:${bound.port}`
@@ -130,7 +130,7 @@ export async function startNode(
     serving,
     control,
     notificationQueues,
-    said,
+    linkEvents,
     logged,
   }
 }
@@ -160,9 +160,9 @@ export async function pair(
   return [a, b]
 }
 
-/** Whoever waits, and what comes. */
-export class Asker implements Caller {
-  readonly came: string[] = []
+/** A caller that records its events and its outcome. */
+export class RecordingCaller implements Caller {
+  readonly received: string[] = []
   readonly seqs: number[] = []
   readonly promise: Promise<Outcome>
   readonly #cancelled = new AbortController()
@@ -172,14 +172,14 @@ export class Asker implements Caller {
   outcome: Outcome | null = null
   flow: Flow | null = null
 
-  constructor(begin: (asker: Asker) => Promise<Outcome>) {
+  constructor(begin: (caller: RecordingCaller) => Promise<Outcome>) {
     this.promise = begin(this).then((outcome) => (this.outcome = outcome))
   }
 
   onEvent({ seq, message }: CallEvent, flow: Flow): void {
     this.flow = flow
     this.seqs.push(seq)
-    this.came.push(message)
+    this.received.push(message)
   }
 
   cancel(): void {
@@ -191,14 +191,14 @@ export class Asker implements Caller {
   }
 }
 
-export type Asked = Asker & { readonly call: Call }
+export type ForwardedCall = RecordingCaller & { readonly call: Call }
 
-export function ask(from: RigNode, to: RigNode, call = makeCall()): Asked {
-  return Object.assign(new Asker((asker) => from.lane.calls.call(to.node, call, asker)), { call })
+export function forward(from: RigNode, to: RigNode, call = makeCall()): ForwardedCall {
+  return Object.assign(new RecordingCaller((caller) => from.lane.calls.call(to.node, call, caller)), { call })
 }
 
-export function resume(from: RigNode, to: RigNode, id: CallId, after = 0): Asker {
-  return new Asker((asker) => from.lane.calls.resume(to.node, { id, session, after }, asker))
+export function resume(from: RigNode, to: RigNode, id: CallId, after = 0): RecordingCaller {
+  return new RecordingCaller((caller) => from.lane.calls.resume(to.node, { id, session, after }, caller))
 }
 
 export const result = (text: string): Outcome => ({ kind: 'result', result: asJsonText(text) })

@@ -17,14 +17,14 @@ function put(node: RigNode, ...texts: string[]): void {
   for (const text of texts) node.notificationQueues.put(session, { server, message: asJsonText(text) })
 }
 
-/** A stream of the session at the node. `has`: the positions that its event id would say now. */
+/** A stream of the session on the node. `has` holds the positions of its current event id. */
 function listen(node: RigNode, from: ReadonlyMap<NodeId, QueuePosition> = new Map()) {
-  const stream = { came: [] as string[], has: new Map(from), displaced: 0, stop: (): void => undefined }
+  const stream = { received: [] as string[], has: new Map(from), displaced: 0, stop: (): void => undefined }
   stream.stop = node.lane.notifications.read(session, from, {
     at: (of, position) => void stream.has.set(of, position),
     onNotification(of, epoch, { seq, message }) {
       stream.has.set(of, { epoch, seq })
-      stream.came.push(`${of} ${message}`)
+      stream.received.push(`${of} ${message}`)
     },
     displaced: () => (stream.displaced += 1),
   })
@@ -41,96 +41,96 @@ async function three(): Promise<[RigNode, RigNode, RigNode]> {
   return [a, b, c]
 }
 
-describe('mail', () => {
-  it('of all nodes comes to the node that has the stream, and goes on at another when that one dies', async () => {
+describe("notifications between nodes", () => {
+  it("reach the stream's node from all nodes, and continue on another when it dies", async () => {
     const [a, b, c] = await three()
     put(b, '1', '2')
     const first = listen(a)
-    await waitFor('all boxes', () => first.has.size === 3 && first.came.length === 2)
+    await waitFor('all queues', () => first.has.size === 3 && first.received.length === 2)
     put(b, '3')
     put(c, '1')
-    await waitFor('the mail', () => first.came.length === 4)
+    await waitFor('the notifications', () => first.received.length === 4)
     const has = new Map(first.has).set(b.node, { epoch: 1, seq: 2 })
     await a.links.close()
     put(b, '4')
     const second = listen(c, has)
     put(b, '5')
-    await waitFor('the mail that was missed', () => second.came.length === 3)
-    expect(first.came.filter((text) => text.startsWith('b'))).toEqual(numbered('b', 1, 3))
-    expect(second.came).toEqual(numbered('b', 3, 5))
+    await waitFor('the missed notifications', () => second.received.length === 3)
+    expect(first.received.filter((text) => text.startsWith('b'))).toEqual(numbered('b', 1, 3))
+    expect(second.received).toEqual(numbered('b', 3, 5))
     expect(second.displaced).toBe(0)
   })
 
-  it('goes on where it stood when a link comes back', async () => {
+  it("continue from their position after a link reconnects", async () => {
     const [a, b] = await pair()
     const stream = listen(a)
     put(b, '1')
-    await waitFor('the first', () => stream.came.length === 1)
+    await waitFor('the first', () => stream.received.length === 1)
     b.transport.disconnect(a.node)
     put(b, '2', '3')
-    await waitFor('the others', () => stream.came.length === 3)
+    await waitFor('the others', () => stream.received.length === 3)
     put(b, '4')
-    await waitFor('the last', () => stream.came.length === 4)
-    expect(stream.came).toEqual(numbered('b', 1, 4))
+    await waitFor('the last', () => stream.received.length === 4)
+    expect(stream.received).toEqual(numbered('b', 1, 4))
   })
 
-  it('comes to the latest stream only, and the one before learns so', async () => {
+  it("reach only the latest stream, and the previous one is told that it was displaced", async () => {
     const [a, b, c] = await three()
     const first = listen(a)
-    await waitFor('all boxes', () => first.has.size === 3)
+    await waitFor('all queues', () => first.has.size === 3)
     const second = listen(c)
     await waitFor('the displacement', () => first.displaced === 1)
-    await waitFor('all boxes', () => second.has.size === 3)
+    await waitFor('all queues', () => second.has.size === 3)
     put(a, '1')
     put(b, '1')
-    await waitFor('the mail', () => second.came.length === 2)
-    expect([first.came, second.displaced]).toEqual([[], 0])
+    await waitFor('the notifications', () => second.received.length === 2)
+    expect([first.received, second.displaced]).toEqual([[], 0])
     second.stop()
-    // Though it may be handed to the stream that was stopped, which b does not know yet.
+    // Node b may still send this to the stopped stream, because it does not know yet.
     put(b, '2')
     const third = listen(a)
-    await waitFor('what nobody has read', () => third.came.length === 1)
-    expect(third.came).toEqual(['b 2'])
+    await waitFor('what nobody has read', () => third.received.length === 1)
+    expect(third.received).toEqual(['b 2'])
     for (const node of [a, b, c]) expect(node.lane.notifications.size).toBe(node === a ? 1 : 0)
   })
 
-  it('that comes when the stream’s node is gone is read by nobody, and so by who begins anew at another', async () => {
+  it("stay unread while the stream's node is gone, and reach a fresh stream on another", async () => {
     const [a, b, c] = await three()
     const first = listen(a)
-    await waitFor('all boxes', () => first.has.size === 3)
+    await waitFor('all queues', () => first.has.size === 3)
     await a.links.close()
-    await waitFor('the end of the links', () => b.said.closed.length === 1 && c.said.closed.length === 1)
+    await waitFor('the end of the links', () => b.linkEvents.closed.length === 1 && c.linkEvents.closed.length === 1)
     expect([b, c].map((node) => node.notificationQueues.counters.queues)).toEqual([0, 0])
     put(b, '1')
     const second = listen(c)
-    await waitFor('the mail', () => second.came.length === 1)
-    expect(second.came).toEqual(['b 1'])
+    await waitFor('the notifications', () => second.received.length === 1)
+    expect(second.received).toEqual(['b 1'])
   })
 
-  it('that comes faster than a node takes it is fetched by that node, and nothing is missed', async () => {
+  it("are fetched again by a slow node, so that none is missed", async () => {
     const [a, b] = await pair({ outboxBytesMax: 40_000 })
     const stream = listen(a)
-    await waitFor('both boxes', () => stream.has.size === 2)
+    await waitFor('both queues', () => stream.has.size === 2)
     b.valve.isShut = true
     for (let n = 1; n <= 100; n += 1) put(b, `"${String(n).padEnd(1000, 'x')}"`)
     expect(b.lane.counters.peersBehind).toBe(1)
     b.valve.isShut = false
-    await waitFor('all', () => stream.came.length === 100)
-    expect(stream.came.map((text) => Number.parseInt(text.slice(3), 10))).toEqual(
+    await waitFor('all', () => stream.received.length === 100)
+    expect(stream.received.map((text) => Number.parseInt(text.slice(3), 10))).toEqual(
       Array.from({ length: 100 }, (_, at) => at + 1),
     )
   })
 
-  it('that is larger than a frame is counted, and its place says that it was lost', async () => {
+  it("are counted and replaced with a loss notice if they exceed a frame", async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     const stream = listen(a)
     put(b, `"${'x'.repeat(5000)}"`, '2')
-    await waitFor('both', () => stream.came.length === 2)
-    expect(stream.came).toEqual([`b ${lossNotice}`, 'b 2'])
+    await waitFor('both', () => stream.received.length === 2)
+    expect(stream.received).toEqual([`b ${lossNotice}`, 'b 2'])
     expect(b.lane.counters.notificationsDropped).toBe(1)
   })
 
-  it('whose frames make no sense is counted, and the link stays', async () => {
+  it("count malformed frames without closing the link", async () => {
     const [a, b] = await pair()
     const { type, payload } = encodeQueueMessage({ kind: 'mail-displaced', reading: 77 })
     b.transport.send(a.node, 'calls', type, payload)
@@ -141,15 +141,15 @@ describe('mail', () => {
   })
 })
 
-describe('what clients say', () => {
-  const question = `q.b.1.1.${'x'.repeat(16)}` as ServerRequestId
+describe("control messages between nodes", () => {
+  const serverRequestId = `q.b.1.1.${'x'.repeat(16)}` as ServerRequestId
 
-  it('arrives as it was said, in order', async () => {
+  it("arrive unchanged and in order", async () => {
     const [a, b] = await pair()
     const control = [
-      { kind: 'answer', serverRequestId: question, result: asJsonText('{ "n": 12345678901234567890 }') },
-      { kind: 'refusal', serverRequestId: question, error: asJsonText('{"code":-1}') },
-      { kind: 'progress', serverRequestId: question, params: asJsonText('{"progress":1}') },
+      { kind: 'answer', serverRequestId, result: asJsonText('{ "n": 12345678901234567890 }') },
+      { kind: 'refusal', serverRequestId, error: asJsonText('{"code":-1}') },
+      { kind: 'progress', serverRequestId, params: asJsonText('{"progress":1}') },
       { kind: 'cancel', requestId: asJsonText('"1"'), params: asJsonText('{}') },
       { kind: 'notification', server, method: 'notifications/roots/list_changed', params: asJsonText('{}') },
     ] as const
@@ -158,21 +158,21 @@ describe('what clients say', () => {
     expect(b.control).toEqual(control.map((message) => ({ session, message })))
   })
 
-  it('while the link is broken arrives when it is there again, once and in order', async () => {
+  it("sent during an outage arrive once and in order after the reconnect", async () => {
     const [a, b] = await pair()
     a.transport.disconnect(b.node)
     expect(a.links.reachable(b.node)).toBe(false)
-    const says = (n: number): void =>
+    const respond = (n: number): void =>
       a.lane.control.sendControl(b.node, session, {
         kind: 'answer',
-        serverRequestId: question,
+        serverRequestId,
         result: asJsonText(String(n)),
       })
-    says(1)
+    respond(1)
     a.lane.control.broadcastControl(session, { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') })
-    says(3)
+    respond(3)
     await linked(a, b)
-    says(4)
+    respond(4)
     await waitFor('all', () => b.control.length >= 4)
     expect(b.control.map(({ message }) => ('result' in message ? message.result : message.kind))).toEqual([
       '1',
@@ -183,24 +183,24 @@ describe('what clients say', () => {
     expect(a.lane.counters.controlMessagesDropped).toBe(0)
   })
 
-  it('while the link closes waits for the next one too', async () => {
+  it("sent while the link is closing wait for the next link", async () => {
     const [a, b] = await pair()
     const cancel = { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') } as const
     a.valve.isClosing = true
     a.lane.control.broadcastControl(session, cancel)
     a.transport.disconnect(b.node)
     a.valve.isClosing = false
-    await waitFor('the word', () => b.control.length > 0)
+    await waitFor('the control message', () => b.control.length > 0)
     expect([b.control, a.lane.counters.controlMessagesDropped]).toEqual([[{ session, message: cancel }], 0])
   })
 
-  it('to all nodes while one is away is not for the process that takes its place', async () => {
+  it("broadcast during an outage do not reach the next generation of the node", async () => {
     const [a, b, c] = await three()
     const notification = (method: string) =>
       a.lane.control.broadcastControl(session, { kind: 'notification', server: null, method, params: null })
     const port = Number(b.address.split(':').at(-1))
     await b.links.close()
-    await waitFor('the end of the link', () => a.said.closed.length === 1)
+    await waitFor('the end of the link', () => a.linkEvents.closed.length === 1)
     notification('for the one before')
     const next = await startNode('b', {
       hello: { generation: 2, boot: 'another' },
@@ -208,17 +208,17 @@ describe('what clients say', () => {
     })
     await linked(a, next)
     notification('for all')
-    await waitFor('the words', () => next.control.length > 0 && c.control.length === 2)
+    await waitFor('the control messages', () => next.control.length > 0 && c.control.length === 2)
     expect(next.control).toMatchObject([{ message: { method: 'for all' } }])
     expect(a.lane.counters.controlMessagesDropped).toBe(1)
   })
 
-  it('and can not be sent is counted, and logged once a second', async () => {
+  it("that cannot be sent are counted, and logged once a second", async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
-    for (let said = 0; said < 2; said += 1)
+    for (let sent = 0; sent < 2; sent += 1)
       a.lane.control.sendControl(b.node, session, {
         kind: 'answer',
-        serverRequestId: question,
+        serverRequestId,
         result: asJsonText(`"${'x'.repeat(5000)}"`),
       })
     expect(a.lane.counters.controlMessagesDropped).toBe(2)

@@ -9,7 +9,7 @@ import { encodeCallMessage } from '../../../src/mcp/forwarding/call-codec.ts'
 import { frameTypes } from '../../../src/net/wire/frame-types.ts'
 import { pack } from '../../../src/net/wire/pack.ts'
 import { waitFor } from '../../wait.ts'
-import { ask, linked, makeCall, pair, progress, result, startNode, stopNodes } from './lane-rig.ts'
+import { forward, linked, makeCall, pair, progress, result, startNode, stopNodes } from './lane-rig.ts'
 
 afterEach(stopNodes)
 
@@ -20,24 +20,24 @@ function errorFields(outcome: Outcome): unknown {
   return { code, message, retry, retryAfterMs, details }
 }
 
-const nobody: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
+const idleCaller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 const serving = (call: () => Promise<Outcome>): { call: () => Promise<Outcome> } => ({ call })
 
-describe('a call to another node', () => {
-  it('arrives as it was made, and its hundred events come back in order before the result', async () => {
+describe("a forwarded call", () => {
+  it("arrives unchanged, and its hundred events return in order before the result", async () => {
     const [a, b] = await pair()
     const call: Call = {
       ...makeCall(),
       params: asJsonText('{ "n": 12345678901234567890, "text": "é\\u0000" }'),
       timeoutMs: 1500,
     }
-    const asked = ask(a, b, call)
+    const forwarded = forward(a, b, call)
     const [served] = await waitFor('the call', () => b.serving.length === 1 && b.serving)
     expect(served?.call).toEqual(call)
     for (let n = 0; n < 100; n += 1) served?.onEvent(progress(n + 1))
     served?.end(result('{ "content": [] }'))
-    expect(await asked.promise).toEqual(result('{ "content": [] }'))
-    expect(asked.came).toEqual(Array.from({ length: 100 }, (_, n) => `{"progress":${n + 1}}`))
+    expect(await forwarded.promise).toEqual(result('{ "content": [] }'))
+    expect(forwarded.received).toEqual(Array.from({ length: 100 }, (_, n) => `{"progress":${n + 1}}`))
   })
 
   it.each<[string, Outcome]>([
@@ -62,43 +62,43 @@ describe('a call to another node', () => {
       {},
       serving(() => Promise.resolve(outcome)),
     )
-    const came = await ask(a, b).promise
-    expect(came).toEqual(outcome)
-    expect(errorFields(came)).toEqual(errorFields(outcome))
+    const received = await forward(a, b).promise
+    expect(received).toEqual(outcome)
+    expect(errorFields(received)).toEqual(errorFields(outcome))
   })
 
-  it('carries nothing after its result', async () => {
+  it("delivers nothing after its result", async () => {
     const [a, b] = await pair()
-    const first = ask(a, b)
+    const first = forward(a, b)
     const [served] = await waitFor('the call', () => b.serving.length === 1 && b.serving)
     served?.end(result('1'))
     await first.promise
     served?.onEvent(progress(1))
     served?.end(result('2'))
-    const second = ask(a, b)
+    const second = forward(a, b)
     await waitFor('the second call', () => b.serving.length === 2)
     b.serving[1]?.end(result('3'))
     expect(await second.promise).toEqual(result('3'))
-    expect(first.came).toEqual([])
+    expect(first.received).toEqual([])
     expect(a.lane.counters.framesIgnored).toBe(0)
   })
 
-  it('goes to the one node that is meant, among three', async () => {
+  it("goes only to its target among three nodes", async () => {
     const b = await startNode('b', { serve: serving(() => Promise.resolve(result('"b"'))) })
     const c = await startNode('c', { serve: serving(() => Promise.resolve(result('"c"'))), join: [b.address] })
     const a = await startNode('a', { join: [b.address, c.address] })
     await linked(a, b, c)
-    expect(await Promise.all([ask(a, b), ask(a, c), ask(c, b)].map((asked) => asked.promise))).toEqual(
+    expect(await Promise.all([forward(a, b), forward(a, c), forward(c, b)].map((forwarded) => forwarded.promise))).toEqual(
       ['"b"', '"c"', '"b"'].map(result),
     )
   })
 
-  it('is masked when serving it fails by accident, and the log has the cause', async () => {
+  it("hides the cause of an internal error from the caller and logs it", async () => {
     const [a, b] = await pair(
       {},
       serving(() => Promise.reject(new Error('the inner cause'))),
     )
-    const outcome = await ask(a, b).promise
+    const outcome = await forward(a, b).promise
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'internal', retry: 'outcome-unknown' } })
     expect(JSON.stringify(outcome)).not.toContain('inner cause')
     expect(b.logged.find((each) => each.event === 'call-serve-failed')?.fields['error']).toMatchObject({
@@ -108,29 +108,29 @@ describe('a call to another node', () => {
 })
 
 describe('a cancellation', () => {
-  it('reaches the right call on the right node, and no other', async () => {
+  it("reaches only the right call on the right node", async () => {
     const b = await startNode('b')
     const c = await startNode('c')
     const a = await startNode('a', { join: [b.address, c.address] })
     await waitFor('both links', () => a.links.reachable(b.node) && a.links.reachable(c.node))
-    const asked = [ask(a, b), ask(a, b), ask(a, c)] as const
+    const forwarded = [forward(a, b), forward(a, b), forward(a, c)] as const
     await waitFor('the calls', () => b.serving.length === 2 && c.serving.length === 1)
-    asked[0].cancel()
-    expect(await asked[0].promise).toEqual({ kind: 'cancelled' })
+    forwarded[0].cancel()
+    expect(await forwarded[0].promise).toEqual({ kind: 'cancelled' })
     await waitFor('the cancellation', () => b.serving[0]?.caller.cancelled.aborted)
     b.serving[0]?.end({ kind: 'cancelled' })
     b.serving[1]?.end(result('1'))
     c.serving[0]?.end(result('2'))
-    expect([await asked[1].promise, await asked[2].promise]).toEqual([result('1'), result('2')])
+    expect([await forwarded[1].promise, await forwarded[2].promise]).toEqual([result('1'), result('2')])
     expect([b.serving[1]?.caller.cancelled.aborted, c.serving[0]?.caller.cancelled.aborted]).toEqual([false, false])
   })
 
   it('before the call sends nothing', async () => {
     const [a, b] = await pair()
     const framesIn = b.transport.counters.framesIn
-    const outcome = await a.lane.calls.call(b.node, makeCall(), { ...nobody, cancelled: AbortSignal.abort() })
+    const outcome = await a.lane.calls.call(b.node, makeCall(), { ...idleCaller, cancelled: AbortSignal.abort() })
     expect(outcome).toEqual({ kind: 'cancelled' })
-    const next = ask(a, b)
+    const next = forward(a, b)
     await waitFor('the next call', () => b.serving.length === 1)
     expect(b.transport.counters.framesIn).toBe(framesIn + 1)
     b.serving[0]?.end(result('1'))
@@ -142,26 +142,26 @@ describe('a cancellation', () => {
       {},
       serving(() => Promise.resolve(result('1'))),
     )
-    const asked = ask(a, b)
-    await asked.promise
+    const forwarded = forward(a, b)
+    await forwarded.promise
     const framesIn = b.transport.counters.framesIn
-    asked.cancel()
-    await ask(a, b).promise
+    forwarded.cancel()
+    await forward(a, b).promise
     expect(b.transport.counters.framesIn).toBe(framesIn + 1)
   })
 })
 
-describe('calls that the node which performs them gives up', () => {
-  it('are ended here and told as of unknown outcome there, and the link stands', async () => {
+describe("calls that the executing node abandons", () => {
+  it("are cancelled there and reported as unknown, and the link stays open", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
     const why = new OperatingError('outcome-unknown', 'node b was drained')
     b.lane.abandonServed(why)
-    expect(await asked.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
+    expect(await forwarded.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
     expect(b.serving[0]?.caller.cancelled.aborted).toBe(true)
     b.serving[0]?.end(result('"late"'))
-    const next = ask(a, b)
+    const next = forward(a, b)
     await waitFor('another call', () => b.serving.length === 2)
     b.serving[1]?.end(result('"done"'))
     expect(await next.promise).toEqual(result('"done"'))
@@ -169,46 +169,46 @@ describe('calls that the node which performs them gives up', () => {
   })
 })
 
-describe('a link that breaks', () => {
-  it('makes the outcome of its calls unknown at once, and aborts what it carried', async () => {
+describe("a broken link", () => {
+  it("ends its calls as unknown immediately and cancels them on the executing node", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
     await a.links.close()
-    expect(await asked.promise).toMatchObject({
+    expect(await forwarded.promise).toMatchObject({
       kind: 'unknown',
       error: { code: 'outcome-unknown', retry: 'outcome-unknown' },
     })
-    await waitFor('the abortion', () => b.serving[0]?.caller.cancelled.aborted)
+    await waitFor('the cancellation', () => b.serving[0]?.caller.cancelled.aborted)
     b.serving[0]?.onEvent(progress(1))
     b.serving[0]?.end(result('1'))
     await nextTurn()
-    expect(asked.came).toEqual([])
-    expect(b.said.closed).toEqual(['a'])
+    expect(forwarded.received).toEqual([])
+    expect(b.linkEvents.closed).toEqual(['a'])
   })
 
-  it('is noticed by the asking side when the serving node goes', async () => {
+  it("is noticed by the calling node when the executing node stops", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
     await b.links.close()
-    expect(await asked.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
-    await waitFor('the report', () => a.said.closed.length === 1)
-    const late = await ask(a, b).promise
+    expect(await forwarded.promise).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
+    await waitFor('the report', () => a.linkEvents.closed.length === 1)
+    const late = await forward(a, b).promise
     expect(late).toMatchObject({ kind: 'not-sent', error: { code: 'server-unavailable', retry: 'elsewhere' } })
   })
 
-  it('does not carry the end of an old call into the next link', async () => {
+  it("does not deliver an old call's outcome over the next link", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
     await a.links.close()
-    await asked.promise
+    await forwarded.promise
     const again = await startNode('a', { join: [b.address], hello: { generation: 2 } })
     await linked(again, b)
     const framesIn = again.transport.counters.framesIn
     b.serving[0]?.end(result('1'))
-    const next = ask(again, b)
+    const next = forward(again, b)
     await waitFor('the next call', () => b.serving.length === 2)
     b.serving[1]?.end(result('2'))
     expect(await next.promise).toEqual(result('2'))
@@ -216,50 +216,50 @@ describe('a link that breaks', () => {
   })
 })
 
-describe('the limits', () => {
-  it('of calls under way: the asking side does not send more, the serving side refuses more', async () => {
+describe("limits", () => {
+  it("calls in flight are limited on both the calling and the executing node", async () => {
     const b = await startNode('b', { limits: { callsPerPeerMax: 2 } })
     const a = await startNode('a', { join: [b.address], limits: { callsPerPeerMax: 3 } })
     await linked(a, b)
-    const asked = [ask(a, b), ask(a, b)]
+    const forwarded = [forward(a, b), forward(a, b)]
     await waitFor('the calls', () => b.serving.length === 2)
-    expect(await ask(a, b).promise).toMatchObject({
+    expect(await forward(a, b).promise).toMatchObject({
       kind: 'rejected',
       error: { code: 'overloaded', retry: 'elsewhere' },
     })
-    const reverse = [ask(b, a), ask(b, a)]
-    expect(await ask(b, a).promise).toMatchObject({ kind: 'not-sent', error: { code: 'overloaded' } })
+    const reverse = [forward(b, a), forward(b, a)]
+    expect(await forward(b, a).promise).toMatchObject({ kind: 'not-sent', error: { code: 'overloaded' } })
     await waitFor('the reverse calls', () => a.serving.length === 2)
     for (const served of [...a.serving, ...b.serving]) served.end(result('1'))
-    await Promise.all([...asked, ...reverse].map((each) => each.promise))
-    const more = ask(a, b)
+    await Promise.all([...forwarded, ...reverse].map((each) => each.promise))
+    const more = forward(a, b)
     await waitFor('one more call', () => b.serving.length === 3)
     b.serving[2]?.end(result('2'))
     expect(await more.promise).toEqual(result('2'))
   })
 
-  it('of the bytes that calls under way came in: the asking side sends no more, the serving side refuses more', async () => {
+  it("the bytes of calls in flight are limited on both the calling and the executing node", async () => {
     const b = await startNode('b', { limits: { callBytesPerPeerMax: 2000 } })
     const a = await startNode('a', { join: [b.address], limits: { callBytesPerPeerMax: 3000 } })
     await linked(a, b)
     const large = (): Call => makeCall({ text: 'x'.repeat(900) })
-    const asked = [ask(a, b, large()), ask(a, b, large())]
+    const forwarded = [forward(a, b, large()), forward(a, b, large())]
     await waitFor('the calls', () => b.serving.length === 2)
-    const third = await ask(a, b, large()).promise
+    const third = await forward(a, b, large()).promise
     expect(third).toMatchObject({ kind: 'rejected', error: { code: 'overloaded', retry: 'elsewhere' } })
     expect(third.kind === 'rejected' && third.error.message).toContain('2000 bytes of calls')
-    const reverse = [ask(b, a, large()), ask(b, a, large())]
-    const unsent = await ask(b, a, large()).promise
+    const reverse = [forward(b, a, large()), forward(b, a, large())]
+    const unsent = await forward(b, a, large()).promise
     expect(unsent).toMatchObject({ kind: 'not-sent', error: { code: 'overloaded', retry: 'elsewhere' } })
     await waitFor('the reverse calls', () => a.serving.length === 2)
     for (const served of [...a.serving, ...b.serving]) served.end(result('1'))
-    await Promise.all([...asked, ...reverse].map((each) => each.promise))
-    // Alone it may be larger than all together.
-    const alone = ask(a, b, makeCall({ text: 'x'.repeat(2500) }))
+    await Promise.all([...forwarded, ...reverse].map((each) => each.promise))
+    // A lone call may exceed the total limit.
+    const alone = forward(a, b, makeCall({ text: 'x'.repeat(2500) }))
     await waitFor('the large call', () => b.serving.length === 3)
     b.serving[2]?.end(result('2'))
     expect(await alone.promise).toEqual(result('2'))
-    const again = [ask(a, b, large()), ask(a, b, large())]
+    const again = [forward(a, b, large()), forward(a, b, large())]
     await waitFor('both again', () => b.serving.length === 5)
     for (const served of b.serving.slice(3)) served.end(result('3'))
     for (const { promise } of again) expect(await promise).toEqual(result('3'))
@@ -267,58 +267,58 @@ describe('the limits', () => {
 
   const small = { limits: { frameBytesMax: 4096, sendBufferBytesMax: 1024 }, outboxBytesMax: 8192 }
 
-  it('of a frame: a call that is larger is not sent, and the message names the limit', async () => {
+  it("a call larger than a frame is not sent, and the error names the limit", async () => {
     const [a, b] = await pair(small)
-    const outcome = await ask(a, b, makeCall({ text: 'x'.repeat(5000) })).promise
+    const outcome = await forward(a, b, makeCall({ text: 'x'.repeat(5000) })).promise
     expect(outcome).toMatchObject({ kind: 'not-sent', error: { code: 'too-large' } })
     expect(outcome.kind === 'not-sent' && outcome.error.message).toContain('4084')
     expect(b.serving).toEqual([])
   })
 
-  it('of a frame: a result that is larger is unknown, and the message names the limit', async () => {
+  it("a result larger than a frame becomes unknown, and the error names the limit", async () => {
     const [a, b] = await pair(
       small,
       serving(() => Promise.resolve(result(`"${'x'.repeat(5000)}"`))),
     )
-    const outcome = await ask(a, b).promise
+    const outcome = await forward(a, b).promise
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
     expect(outcome.kind === 'unknown' && outcome.error.message).toContain('4084')
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it('of a frame: an event that is larger is counted, and its place says that it was lost', async () => {
+  it("an event larger than a frame is counted and replaced with a loss notice", async () => {
     const [a, b] = await pair(small)
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     const served = await waitFor('the call', () => b.serving[0])
     served.onEvent({ seq: 1, message: asJsonText(`"${'x'.repeat(5000)}"`) })
     served.end(result('1'))
-    expect(await asked.promise).toEqual(result('1'))
-    expect(asked.came).toEqual([lossNotice])
+    expect(await forwarded.promise).toEqual(result('1'))
+    expect(forwarded.received).toEqual([lossNotice])
     expect(b.lane.counters.eventsDropped).toBe(1)
   })
 
-  it('of the send buffer: results wait in order, events of a call that nobody can resume are dropped beyond the limit and counted', async () => {
+  it("with a full send buffer, results queue in order and events of non-resumable calls are dropped and counted", async () => {
     const [a, b] = await pair({
       limits: { frameBytesMax: 1024 * 1024, sendBufferBytesMax: 64 * 1024 },
       outboxBytesMax: 40 * 1024 * 1024,
     })
-    const asked = [ask(a, b), ask(a, b)]
+    const forwarded = [forward(a, b), forward(a, b)]
     await waitFor('the calls', () => b.serving.length === 2)
     const big: CallEvent = { seq: 1, message: asJsonText(`"${'x'.repeat(500_000)}"`) }
     for (let n = 0; n < 200; n += 1) b.serving[0]?.onEvent(big)
     b.serving[0]?.onEvent(progress(1))
     b.serving[0]?.end(result('1'))
     b.serving[1]?.end(result(`"${'y'.repeat(500_000)}"`))
-    expect(await asked[0]?.promise).toEqual(result('1'))
-    expect((await asked[1]?.promise)?.kind).toBe('result')
+    expect(await forwarded[0]?.promise).toEqual(result('1'))
+    expect((await forwarded[1]?.promise)?.kind).toBe('result')
     expect(b.lane.counters.eventsDropped).toBeGreaterThan(0)
-    expect(asked[0]?.came.length).toBe(201 - b.lane.counters.eventsDropped)
-    expect(asked[0]?.came.at(-1)).toBe('{"progress":1}')
+    expect(forwarded[0]?.received.length).toBe(201 - b.lane.counters.eventsDropped)
+    expect(forwarded[0]?.received.at(-1)).toBe('{"progress":1}')
   })
 })
 
-describe('frames that make no sense', () => {
-  it('of unknown calls are ignored and counted', async () => {
+describe("unexpected frames", () => {
+  it("frames for unknown calls are ignored and counted", async () => {
     const [a, b] = await pair()
     const id = 'x.1.1' as CallId
     for (const message of [
@@ -334,7 +334,7 @@ describe('frames that make no sense', () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it('are counted, and logged once a second, and the link stays', async () => {
+  it("malformed frames are counted and logged once a second, and the link stays open", async () => {
     const [a, b] = await pair()
     b.transport.send(a.node, 'calls', 64, Uint8Array.of(1, 2, 3))
     b.transport.send(a.node, 'calls', 200, Uint8Array.of(0x90))
@@ -343,12 +343,12 @@ describe('frames that make no sense', () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it('end the call that they are of, at once, as unknown', async () => {
+  it("a malformed outcome ends its call as unknown immediately", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
-    b.transport.send(a.node, 'calls', frameTypes['call-end'], pack([asked.call.id, 'of a later version', 7]))
-    const outcome = await asked.promise
+    b.transport.send(a.node, 'calls', frameTypes['call-end'], pack([forwarded.call.id, 'of a later version', 7]))
+    const outcome = await forwarded.promise
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
     expect(outcome.kind === 'unknown' && outcome.error.message).toContain('cannot decode the response from node b')
     expect(a.lane.counters.framesMalformed).toBe(1)
@@ -356,46 +356,46 @@ describe('frames that make no sense', () => {
     await waitFor('the late answer', () => a.lane.counters.framesIgnored === 1)
   })
 
-  it('of a call that can not be read refuse it at once, but never one that is under way', async () => {
+  it("a malformed start is refused immediately, unless that call is in flight", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
     b.transport.send(a.node, 'calls', frameTypes['call-start'], pack(['b.1.1', 'files', 7]))
-    a.transport.send(b.node, 'calls', frameTypes['call-start'], pack([asked.call.id, 'files', 7]))
+    a.transport.send(b.node, 'calls', frameTypes['call-start'], pack([forwarded.call.id, 'files', 7]))
     await waitFor('the counts', () => a.lane.counters.framesMalformed + b.lane.counters.framesMalformed === 2)
-    // Nobody waits for the one that was sent past the calls.
+    // Nobody waits for the injected call, so its refusal is ignored.
     await waitFor('the refusal', () => b.lane.counters.framesIgnored === 1)
     b.serving[0]?.end(result('1'))
-    expect(await asked.promise).toEqual(result('1'))
+    expect(await forwarded.promise).toEqual(result('1'))
   })
 
-  it('of a call that is under way already start it no second time', async () => {
+  it("a repeated start does not run the call twice", async () => {
     const [a, b] = await pair()
-    const asked = ask(a, b)
+    const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
-    expect(await ask(a, b, asked.call).promise).toMatchObject({ kind: 'not-sent', error: { code: 'internal' } })
-    const { type, payload } = encodeCallMessage({ kind: 'call-start', call: asked.call })
+    expect(await forward(a, b, forwarded.call).promise).toMatchObject({ kind: 'not-sent', error: { code: 'internal' } })
+    const { type, payload } = encodeCallMessage({ kind: 'call-start', call: forwarded.call })
     a.transport.send(b.node, 'calls', type, payload)
     await waitFor('the count', () => b.lane.counters.framesIgnored === 1)
     b.serving[0]?.end(result('1'))
-    expect(await asked.promise).toEqual(result('1'))
+    expect(await forwarded.promise).toEqual(result('1'))
     expect(b.serving.length).toBe(1)
   })
 })
 
-describe('the links', () => {
-  it('tell who came with which addresses, and who left', async () => {
+describe("peer links", () => {
+  it("report connects with the peer's addresses, and disconnects", async () => {
     const addresses = { http: '127.0.0.1:1', peer: '127.0.0.1:2', raft: '127.0.0.1:4444' }
     const b = await startNode('b', { hello: { addresses } })
     const a = await startNode('a', { join: [b.address] })
     await linked(a, b)
-    expect(a.said.opened.map((hello) => [hello.node, hello.addresses.raft])).toEqual([['b', '127.0.0.1:4444']])
+    expect(a.linkEvents.opened.map((hello) => [hello.node, hello.addresses.raft])).toEqual([['b', '127.0.0.1:4444']])
     await b.links.close()
-    await waitFor('the report', () => a.said.closed.length === 1)
+    await waitFor('the report', () => a.linkEvents.closed.length === 1)
     expect(a.links.reachable(b.node)).toBe(false)
   })
 
-  it('follow the member directory, and keep what the configuration names', async () => {
+  it("follow the member directory and keep the configured addresses", async () => {
     const [b, c] = [await startNode('b'), await startNode('c')]
     const a = await startNode('a', { join: [b.address] })
     a.links.setDirectory([a.address, b.address, c.address])
@@ -404,17 +404,17 @@ describe('the links', () => {
     a.links.setDirectory([])
     await c.links.close()
     await b.links.close()
-    await waitFor('both to be gone', () => a.said.closed.length === 2)
-    expect(a.said.opened.length).toBe(2)
-    expect(a.said.failed).toEqual([])
+    await waitFor('both to be gone', () => a.linkEvents.closed.length === 2)
+    expect(a.linkEvents.opened.length).toBe(2)
+    expect(a.linkEvents.failed).toEqual([])
   })
 
-  it('say what to do about a refusal, and that a duplicate must not go on', async () => {
+  it("log advice for a refusal and fail a duplicate node", async () => {
     const a = await startNode('a')
     const twin = await startNode('a', { join: [a.address], hello: { generation: 5 } })
-    await waitFor('the failure', () => twin.said.failed.length === 1)
-    expect(twin.said.failed[0]?.code).toBe('duplicate-node')
-    expect(a.said.failed).toEqual([])
+    await waitFor('the failure', () => twin.linkEvents.failed.length === 1)
+    expect(twin.linkEvents.failed[0]?.code).toBe('duplicate-node')
+    expect(a.linkEvents.failed).toEqual([])
     const line = twin.logged.find((each) => each.event === 'peer-refused')
     expect(line?.fields).toMatchObject({ code: 'duplicate-node', advice: expect.stringContaining('node.id') })
   })

@@ -15,14 +15,14 @@ function make() {
     waiting,
     dropped,
     wait: (ms: number) => (now += ms),
-    /** Numbered by their type. */
+    /** The frame type serves as the message number. */
     add: (node: NodeId, type: number, bytes = 1) => waiting.add(node, { type, payload: new Uint8Array(bytes) }),
     returned: (node: NodeId, generation = 1) => waiting.returned(node, generation).map(({ type }) => type),
   }
 }
 
-describe('words that wait for a link', () => {
-  it('are for the process that was there, in order and once; before there was any, for the first', () => {
+describe("pending control messages", () => {
+  it("go once and in order to the generation that was connected, or to the first if none was", () => {
     const { waiting, add, returned, dropped } = make()
     add(b, 1)
     expect(returned(b, 7)).toEqual([1])
@@ -35,7 +35,7 @@ describe('words that wait for a link', () => {
     expect([returned(c, 2), dropped]).toEqual([[], ['c 4']])
   })
 
-  it('are dropped after a minute, when the node is not waited for any more', () => {
+  it("are dropped after a minute", () => {
     const { waiting, add, returned, dropped, wait } = make()
     waiting.lost(b, 1)
     add(b, 1)
@@ -46,7 +46,7 @@ describe('words that wait for a link', () => {
     expect([waiting.nodes(), returned(b), dropped]).toEqual([[], [2], ['b 1']])
   })
 
-  it('are bounded in number and bytes: the oldest is dropped', () => {
+  it("are limited in count and bytes, and the oldest is dropped", () => {
     const { add, returned, dropped } = make()
     for (let type = 0; type < 1025; type += 1) add(b, type)
     expect(dropped).toEqual(['b 0'])

@@ -17,16 +17,16 @@ const draining = {
   error: { code: -31_001, data: { code: 'draining', retry: 'elsewhere', retryAfterMs: 1000 } },
 }
 
-describe('a node that drains', () => {
+describe("a draining node", () => {
   it.each<[Accepts, string, number, number]>([
     ['everything', 'initialize', 200, 200],
     ['known-sessions', 'initialize', 503, 200],
     ['endings', 'initialize', 503, 503],
     ['nothing', 'initialize', 503, 503],
-  ])('and takes %s answers initialize and a call of a session', async (accepts, _, opening, calling) => {
-    const { url, take } = await startGateway({ perform: echo })
+  ])("that accepts %s admits or refuses initialize and calls accordingly", async (accepts, _, opening, calling) => {
+    const { url, setAccepts } = await startGateway({ perform: echo })
     const session = await openSession(url)
-    take(accepts)
+    setAccepts(accepts)
     const opened = await fetch(url, { method: 'POST', headers: mcpHeaders, body: initializeText() })
     const called = await session.post(call)
     expect([opened.status, called.status]).toEqual([opening, calling])
@@ -36,12 +36,12 @@ describe('a node that drains', () => {
     }
   })
 
-  it('lets a call be cancelled and a session be ended to the last', async () => {
-    const { url, take, calls } = await startGateway()
+  it("still accepts cancellations and session deletes in its last phase", async () => {
+    const { url, setAccepts, calls } = await startGateway()
     const session = await openSession(url)
     const called = session.post(call)
     await waitFor('the call', () => calls.length === 1)
-    take('endings')
+    setAccepts('endings')
     const cancel = '{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7}}'
     expect((await session.post(cancel)).status).toBe(202)
     await called
@@ -51,7 +51,7 @@ describe('a node that drains', () => {
     expect(ended.status).toBe(204)
   })
 
-  it('answers what is in work as of unknown outcome when its sessions are abandoned, and serves them on after it', async () => {
+  it("ends calls in flight as unknown when it abandons its sessions, which stay usable", async () => {
     const { url, gateway, calls } = await startGateway()
     const session = await openSession(url)
     const called = session.post(call)

@@ -26,38 +26,38 @@ import type { NodeId, SessionId } from '../../../src/model/ids.ts'
 import { RecordedFlow } from '../calls/recorded-flow.ts'
 import { countingClock } from '../../counting-clock.ts'
 import { offer, replica } from '../routing/replicas.ts'
-import { HandingInMemory, MailInMemory, SessionsInMemory } from './ports-in-memory.ts'
+import { HandoffsInMemory, NotificationsInMemory, SessionsInMemory } from './ports-in-memory.ts'
 
-/** A gateway behind a node's HTTP listener on loopback; what lies behind the calls port is in the test's hands. */
+/** A gateway behind an HTTP listener on loopback. The test controls the outcome of its calls. */
 export type UnderTest = {
   readonly gateway: Gateway
   /** `http://127.0.0.1:PORT` */
   readonly origin: string
   readonly url: string
-  /** Every call that reached the port, in order. */
+  /** Every call that the gateway made, in order. */
   readonly calls: PerformedCall[]
-  /** Every call that a client came back for, in order. */
+  /** Every call that a client resumed, in order. */
   readonly resumed: ResumedCall[]
-  readonly control: { readonly session: SessionId; readonly word: ControlMessage }[]
+  readonly control: { readonly session: SessionId; readonly message: ControlMessage }[]
   readonly sessions: SessionsInMemory
-  readonly notification: MailInMemory
+  readonly inbox: NotificationsInMemory
   readonly logged: { readonly level: string; readonly event: string; readonly fields: LogFields | undefined }[]
   readonly timers: ReadonlySet<object>
   readonly catalogListeners: ReadonlySet<() => void>
   readonly show: (replicas: readonly Replica[]) => void
-  /** From now on. */
-  readonly take: (what: Accepts) => void
+  /** Sets what the node accepts from now on. */
+  readonly setAccepts: (what: Accepts) => void
 }
 
 export type PerformedCall = {
   readonly call: Call
   readonly caller: Caller
   readonly flow: RecordedFlow
-  /** Its cancellation. */
+  /** The call's cancellation signal. */
   readonly signal: Signal
-  /** The next event. */
+  /** Emits the call's next event. */
   readonly onEvent: (message: string) => void
-  readonly notify: (notification: { readonly method: string; readonly params: JsonText }) => void
+  readonly notify: (inbox: { readonly method: string; readonly params: JsonText }) => void
   readonly end: (outcome: Outcome) => void
 }
 
@@ -86,7 +86,7 @@ export const sqlReplica = replica({
 
 type Performer = (performed: PerformedCall) => void
 
-/** Ends a call at once with its own params as structured content. */
+/** Ends a call immediately with its params as structured content. */
 export const echo: Performer = ({ call, end }) =>
   end({ kind: 'result', result: asJsonText(`{"content":[],"structuredContent":${call.params}}`) })
 
@@ -94,12 +94,12 @@ export type GatewayUnderTestOptions = {
   readonly limits?: Partial<GatewayLimits>
   readonly perform?: Performer
   readonly resume?: (resumed: ResumedCall) => void
-  /** What lies behind does not end its calls when they are cancelled. */
-  readonly deaf?: true
+  /** Calls do not end when they are cancelled. */
+  readonly ignoresCancellation?: true
   readonly replicas?: readonly Replica[]
-  /** Those of another gateway, to be another node of its cluster. */
+  /** Pass another gateway's sessions to act as a second node of its cluster. */
   readonly sessions?: SessionsInMemory
-  readonly notification?: MailInMemory
+  readonly inbox?: NotificationsInMemory
   readonly notifications?: NotificationSource
   readonly handoffs?: Handoffs
   readonly during?: GatewayOptions['during']
@@ -108,8 +108,8 @@ export type GatewayUnderTestOptions = {
 
 const allowedOrigins = ['https://console.example']
 
-/** Where all calls are performed, unless a test says otherwise. */
-export const performer = 'n2' as NodeId
+/** The node that executes all calls, unless a test says otherwise. */
+export const executingNode = 'n2' as NodeId
 
 export async function startGateway(options: GatewayUnderTestOptions = {}): Promise<UnderTest> {
   const calls: PerformedCall[] = []
@@ -128,9 +128,9 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
   let catalog = buildCatalog(options.replicas ?? [filesReplica, sqlReplica])
 
   const sessions = options.sessions ?? new SessionsInMemory()
-  const notification = options.notification ?? new MailInMemory()
+  const inbox = options.inbox ?? new NotificationsInMemory()
   const resumed: ResumedCall[] = []
-  const control: { session: SessionId; word: ControlMessage }[] = []
+  const control: { session: SessionId; message: ControlMessage }[] = []
 
   const begin = (caller: Caller, seq: number): { outcome: Promise<Outcome>; made: Omit<PerformedCall, 'call'> } => {
     const ended = deferred<Outcome>()
@@ -147,13 +147,13 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
       end: (outcome: Outcome) => ended.resolve(outcome),
     }
     const endAs = (kind: 'cancelled' | 'left') => () => ended.resolve({ kind })
-    if (!options.deaf) caller.cancelled.addEventListener('abort', endAs('cancelled'), { once: true })
+    if (!options.ignoresCancellation) caller.cancelled.addEventListener('abort', endAs('cancelled'), { once: true })
     if (caller.left?.aborted === true) endAs('left')()
     else caller.left?.addEventListener('abort', endAs('left'), { once: true })
     return { outcome: ended.promise, made }
   }
   const call = (given: Call, caller: Caller): Promise<Outcome> => {
-    caller.routed?.(performer)
+    caller.routed?.(executingNode)
     const { outcome, made } = begin(caller, 0)
     const performed = { call: given, ...made }
     calls.push(performed)
@@ -171,10 +171,10 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     {
       node: (options.node ?? 'n1') as NodeId,
       sessions,
-      notifications: options.notifications ?? notification,
+      notifications: options.notifications ?? inbox,
       during: options.during ?? ((work) => work()),
-      handoffs: options.handoffs ?? new HandingInMemory('n1' as NodeId, new Map()),
-      control: { sendControl: (session, word) => void control.push({ session, word }) },
+      handoffs: options.handoffs ?? new HandoffsInMemory('n1' as NodeId, new Map()),
+      control: { sendControl: (session, message) => void control.push({ session, message }) },
       resume,
       catalog: () => catalog,
       onCatalogChanged(listener) {
@@ -208,11 +208,11 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     resumed,
     control,
     sessions,
-    notification,
+    inbox,
     logged,
     timers,
     catalogListeners,
-    take(what) {
+    setAccepts(what) {
       taken.now = what
     },
     show(replicas) {
@@ -223,10 +223,10 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
   }
 }
 
-/** A session driven by hand: what goes over the wire is what the test writes. */
+/** A session without an SDK, so that the test controls every byte. */
 export type RawSession = {
   readonly id: string
-  /** POSTs this very text. */
+  /** POSTs the text unchanged. */
   post(body: string, options?: { headers?: Record<string, string>; signal?: AbortSignal }): Promise<Response>
   listen(options?: { signal?: AbortSignal; from?: string }): Promise<Response>
 }
@@ -248,7 +248,7 @@ export async function openSession(url: string, protocolVersion = '2025-11-25'): 
   return sessionAt(url, opened.headers.get('mcp-session-id') ?? '')
 }
 
-/** A session that is known already, perhaps at another node. */
+/** Uses an existing session, possibly through another node. */
 export function sessionAt(url: string, id: string): RawSession {
   return {
     id,
@@ -271,7 +271,7 @@ export function sessionAt(url: string, id: string): RawSession {
   }
 }
 
-/** A tools/call as text; `id` and `args` are JSON text, so that tests choose their bytes. */
+/** The text of a `tools/call`. `id` and `args` are JSON text, so that tests choose their bytes. */
 export function toolCall(options: { id: string; tool: string; args?: string; meta?: string }): string {
   const meta = options.meta === undefined ? '' : `,"_meta":${options.meta}`
   return `{"jsonrpc":"2.0","id":${options.id},"method":"tools/call","params":{"name":"${options.tool}","arguments":${options.args ?? '{}'}${meta}}}`
@@ -281,12 +281,12 @@ export function request(id: string, method: string, params = '{}'): string {
   return `{"jsonrpc":"2.0","id":${id},"method":"${method}","params":${params}}`
 }
 
-/** The messages of an event stream's text. */
+/** The messages in the text of an event stream. */
 export function eventsOf(text: string): unknown[] {
   return idEventsOf(text).flatMap(({ message }) => (message === undefined ? [] : [message]))
 }
 
-/** Its events with their ids; `message`: undefined in one that carries none. */
+/** The events with their ids. `message` is undefined for an event without one. */
 export function idEventsOf(text: string): { id: string | undefined; message: unknown }[] {
   const events: { id: string | undefined; message: unknown }[] = []
   const parser = createParser({
@@ -299,7 +299,7 @@ export function idEventsOf(text: string): { id: string | undefined; message: unk
   return events
 }
 
-/** A stream that is read bit by bit. */
+/** An event stream that is read incrementally. */
 export class OpenStream {
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>
   text = ''
@@ -309,7 +309,7 @@ export class OpenStream {
     this.#reader = response.body.getReader()
   }
 
-  /** Reads on until the condition holds, or the stream ends. */
+  /** Reads until the condition holds or the stream ends. */
   async until(condition: (text: string) => boolean): Promise<string> {
     const decoder = new TextDecoder()
     while (!condition(this.text)) {

@@ -33,7 +33,7 @@ const [alpha, beta] = [taskful('alpha'), taskful('beta')]
 const empty = { kind: 'result', result: asJsonText('{}') } as const
 
 describe('a list', () => {
-  it('is as new as any other node can have told of, where that can be found out soon', async () => {
+  it("is served after the node has caught up, or from local state if it cannot", async () => {
     const { url, sessions, show } = await startGateway({ replicas: [filesReplica], limits: { catchUpMs: 50 } })
     const session = await openSession(url)
     const list = async (): Promise<string> => (await session.post(request('1', 'tools/list'))).text()
@@ -51,7 +51,7 @@ describe('a list', () => {
 
 async function startWith(
   results: Readonly<Record<string, string>> = {},
-): Promise<UnderTest & { readonly asked: () => readonly (readonly [string, string, string])[] }> {
+): Promise<UnderTest & { readonly received: () => readonly (readonly [string, string, string])[] }> {
   const under = await startGateway({
     replicas: [alpha, beta, filesReplica, sqlReplica],
     perform: ({ call, end }) => {
@@ -59,17 +59,17 @@ async function startWith(
       end(result === undefined ? empty : { kind: 'result', result: asJsonText(result) })
     },
   })
-  const asked = () => under.calls.map(({ call }) => [call.server, call.method, call.params] as const)
-  return { ...under, asked }
+  const received = () => under.calls.map(({ call }) => [call.server, call.method, call.params] as const)
+  return { ...under, received }
 }
 
-async function ask(under: UnderTest, body: string, path = ''): Promise<unknown> {
+async function send(under: UnderTest, body: string, path = ''): Promise<unknown> {
   const session = await openSession(`${under.url}${path}`)
   return (await session.post(body)).json()
 }
 
 describe('initialize', () => {
-  it('answers on /mcp/{server} with that server’s own words, and that its lists are told of', async () => {
+  it("on /mcp/{server} returns that server's result, with listChanged set", async () => {
     const { url } = await startWith()
     const response = await fetch(`${url}/alpha`, { method: 'POST', headers: mcpHeaders, body: initializeText() })
     const text = await response.text()
@@ -89,7 +89,7 @@ describe('initialize', () => {
     })
   })
 
-  it('answers on /mcp and for a group with what any of the servers can', async () => {
+  it("on /mcp and for a group returns the union of the servers' capabilities", async () => {
     const { url } = await startWith()
     for (const path of ['', '/group/work']) {
       const response = await fetch(`${url}${path}`, { method: 'POST', headers: mcpHeaders, body: initializeText() })
@@ -111,7 +111,7 @@ describe('initialize', () => {
     expect(nobody.status).toBe(404)
   })
 
-  it('keeps the client’s words about itself byte for byte', async () => {
+  it("stores the client's info and capabilities byte for byte", async () => {
     const { url, sessions } = await startWith()
     const params = '{"protocolVersion":"2025-06-18","clientInfo":{"name":"a", "n":1.0},"capabilities":{"roots":{ }}}'
     await fetch(url, { method: 'POST', headers: mcpHeaders, body: request('0', 'initialize', params) })
@@ -126,8 +126,8 @@ describe('initialize', () => {
   })
 })
 
-describe('a client whose icons are images', () => {
-  it('is taken, and said to have none where they are longer than what is kept of a session', async () => {
+describe("a client with inline icons", () => {
+  it("is accepted, and loses the icons if they exceed the record's limit", async () => {
     const { url, sessions } = await startWith()
     const infoWith = (icons: string): string => `{"name":"a", "icons":${icons},"version":"1"}`
     const image = (length: number): string => `[{"src":"data:image/png;base64,${'A'.repeat(length)}"}]`
@@ -139,7 +139,7 @@ describe('a client whose icons are images', () => {
   })
 })
 
-describe('where several servers stand on one URL', () => {
+describe("an endpoint with several servers", () => {
   it.each([
     [
       'completion/complete',
@@ -165,10 +165,10 @@ describe('where several servers stand on one URL', () => {
     ['tasks/result', '{"taskId":"beta:1"}', 'beta', '{"taskId":"1"}'],
     ['tasks/cancel', '{"taskId":"beta:"}', 'beta', '{"taskId":""}'],
     ['tools/call', '{"name":"alpha__run","task":{"ttl":5}}', 'alpha', '{"name":"run","task":{"ttl":5}}'],
-  ])('%s of %s goes to %s', async (method, params, server, own) => {
+  ])("%s with %s goes to %s", async (method, params, server, own) => {
     const under = await startWith()
-    expect(await ask(under, request('1', method, params))).toEqual({ jsonrpc: '2.0', id: 1, result: {} })
-    expect(under.asked()).toEqual([[server, method, own]])
+    expect(await send(under, request('1', method, params))).toEqual({ jsonrpc: '2.0', id: 1, result: {} })
+    expect(under.received()).toEqual([[server, method, own]])
   })
 
   it.each([
@@ -185,26 +185,26 @@ describe('where several servers stand on one URL', () => {
     ['resources/unsubscribe', '{"uri":"no:x"}', -32_002, 'Resource not found'],
     ['server/discover', '{}', -32_601, 'Method not found'],
     ['constructor', '{}', -32_601, 'Method not found'],
-  ])('%s of %s is refused with %d', async (method, params, code, message) => {
+  ])("%s with %s is refused with %d", async (method, params, code, message) => {
     const under = await startWith()
-    expect(await ask(under, request('1', method, params))).toMatchObject({ id: 1, error: { code, message } })
+    expect(await send(under, request('1', method, params))).toMatchObject({ id: 1, error: { code, message } })
     expect(under.calls).toEqual([])
   })
 
-  it('what nobody can do is no method: levels and tasks without a server that has them', async () => {
+  it("logging and task methods are not found if no server supports them", async () => {
     const under = await startGateway()
     for (const method of ['logging/setLevel', 'tasks/list'])
-      expect(await ask(under, request('1', method, '{"level":"info"}'))).toMatchObject({ error: { code: -32_601 } })
+      expect(await send(under, request('1', method, '{"level":"info"}'))).toMatchObject({ error: { code: -32_601 } })
   })
 
-  it('ids of tasks in results are the cluster’s', async () => {
+  it("task ids in results are prefixed with the server", async () => {
     const under = await startWith({ alpha: '{"taskId":"1","status":"working"}' })
-    expect(await ask(under, request('1', 'tasks/get', '{"taskId":"alpha:1"}'))).toMatchObject({
+    expect(await send(under, request('1', 'tasks/get', '{"taskId":"alpha:1"}'))).toMatchObject({
       result: { taskId: 'alpha:1' },
     })
   })
 
-  it('a group’s URL reaches no task of a server that is not in the group', async () => {
+  it("a group endpoint cannot reach the tasks of a server outside the group", async () => {
     const under = await startWith()
     const work = await openSession(`${under.url}/group/work`)
     for (const method of ['tasks/get', 'tasks/result', 'tasks/cancel'])
@@ -213,10 +213,10 @@ describe('where several servers stand on one URL', () => {
       })
     expect(under.calls).toEqual([])
     await work.post(request('2', 'tasks/get', '{"taskId":"alpha:1"}'))
-    expect(under.asked()).toEqual([['alpha', 'tasks/get', '{"taskId":"1"}']])
+    expect(under.received()).toEqual([['alpha', 'tasks/get', '{"taskId":"1"}']])
   })
 
-  it('tasks are listed server by server, each page as its server gives it', async () => {
+  it("tasks are listed server by server, in each server's own pages", async () => {
     const under = await startWith({
       'alpha {}': '{"tasks":[{"taskId":"1"}],"nextCursor":"two"}',
       'alpha {"cursor":"two"}': '{"tasks":[{"taskId":"2"}]}',
@@ -236,20 +236,20 @@ describe('where several servers stand on one URL', () => {
     expect(seen).toEqual(['alpha:1', 'alpha:2', 'beta:1'])
   })
 
-  it('a page that begins with another server is asked for with every other byte as the client sent it', async () => {
+  it("moving to the next server's tasks keeps every other byte of the params", async () => {
     const under = await startWith({ 'alpha {}': '{"tasks":[{"taskId":"1"}]}' })
     const session = await openSession(under.url)
     const first = (await (await session.post(request('1', 'tasks/list'))).json()) as { result: { nextCursor: string } }
     const deep = `${'['.repeat(20_000)}12345678901234567890${']'.repeat(20_000)}`
     await session.post(request('2', 'tasks/list', `{"cursor":"${first.result.nextCursor}","_meta":{"x":${deep}}}`))
-    expect(under.asked().at(-1)).toEqual(['beta', 'tasks/list', `{"_meta":{"x":${deep}}}`])
+    expect(under.received().at(-1)).toEqual(['beta', 'tasks/list', `{"_meta":{"x":${deep}}}`])
   })
 
   it.each<[string, Outcome]>([
     ['has no tasks', { kind: 'result', result: asJsonText('{"tasks":[]}') }],
     ['answers with something else', { kind: 'result', result: asJsonText('[{"tasks":[{"taskId":"6"}]}]') }],
     ['does not answer', { kind: 'not-sent', error: new OperatingError('server-unavailable', 'alpha is away') }],
-  ])('a server that %s is passed over in their list', async (_what, outcome) => {
+  ])("a server that %s is skipped in the task list", async (_what, outcome) => {
     const under = await startGateway({
       replicas: [alpha, beta],
       perform: ({ call, end }) =>
@@ -257,11 +257,11 @@ describe('where several servers stand on one URL', () => {
           ? end(outcome)
           : end({ kind: 'result', result: asJsonText('{"tasks":[{"taskId":"7"}]}') }),
     })
-    expect(await ask(under, request('1', 'tasks/list'))).toMatchObject({ result: { tasks: [{ taskId: 'beta:7' }] } })
+    expect(await send(under, request('1', 'tasks/list'))).toMatchObject({ result: { tasks: [{ taskId: 'beta:7' }] } })
   })
 })
 
-describe('on the address of one server', () => {
+describe("a single-server endpoint", () => {
   it.each([
     ['tasks/list', '{"cursor":"own"}'],
     ['tasks/get', '{"taskId":"other:1"}'],
@@ -269,15 +269,15 @@ describe('on the address of one server', () => {
     ['logging/setLevel', '{"level":"loud"}'],
     ['vendor/own', '{"any":1.0}'],
     ['tools/call', '{"name":"unlisted"}'],
-  ])('%s of %s goes there as it is', async (method, params) => {
+  ])("passes %s with %s through unchanged", async (method, params) => {
     const under = await startWith()
-    expect(await ask(under, request('"x"', method, params), '/alpha')).toEqual({ jsonrpc: '2.0', id: 'x', result: {} })
-    expect(under.asked()).toEqual([['alpha', method, params]])
+    expect(await send(under, request('"x"', method, params), '/alpha')).toEqual({ jsonrpc: '2.0', id: 'x', result: {} })
+    expect(under.received()).toEqual([['alpha', method, params]])
   })
 })
 
-describe('what a client sets', () => {
-  it('is in its record when it is answered', async () => {
+describe("a session setting", () => {
+  it("is in the session record by the time it is answered", async () => {
     const under = await startWith()
     const session = await openSession(`${under.url}/alpha`)
     const record = () => under.sessions.find(session.id as SessionId)
@@ -292,7 +292,7 @@ describe('what a client sets', () => {
     expect(record()?.subscriptions).toEqual([{ server: 'alpha', uri: 'alpha:///b' }])
   })
 
-  it('is not, when its server refuses it', async () => {
+  it("is not recorded if the server refuses it", async () => {
     const error = { kind: 'error', error: asJsonText('{"code":-32601,"message":"no"}') } as const
     const under = await startGateway({ replicas: [alpha], perform: ({ end }) => end(error) })
     const session = await openSession(`${under.url}/alpha`)
@@ -307,7 +307,7 @@ describe('what a client sets', () => {
   it.each([
     ['no-quorum', -31_002, 'after'],
     ['outcome-unknown', -31_003, 'outcome-unknown'],
-  ] as const)('is answered with an error when the record says %s', async (code, rpc, retry) => {
+  ] as const)("gets an error if writing the record fails with %s", async (code, rpc, retry) => {
     const under = await startWith()
     const [one, all] = [await openSession(`${under.url}/alpha`), await openSession(under.url)]
     under.sessions.failure = new OperatingError(code, 'it is not written', { retry })
@@ -323,7 +323,7 @@ describe('what a client sets', () => {
       })
   })
 
-  it('for all servers is told to each before its next call, and at once to those that were called', async () => {
+  it("for all servers reaches those already called immediately, and the others before their next call", async () => {
     const under = await startWith()
     const session = await openSession(under.url)
     const run = (server: string, id: string) =>
@@ -336,8 +336,8 @@ describe('what a client sets', () => {
     await run('alpha', '4')
     await set('debug')
     await session.post(request('5', 'tools/call', '{"name":"files__read"}'))
-    const said = under.asked().map(([server, method, params]) => [server, method === 'tools/call' ? 'call' : params])
-    expect(said).toEqual([
+    const sent = under.received().map(([server, method, params]) => [server, method === 'tools/call' ? 'call' : params])
+    expect(sent).toEqual([
       ['alpha', 'call'],
       ['alpha', '{"level":"error"}'],
       ['beta', '{"level":"error"}'],
@@ -350,7 +350,7 @@ describe('what a client sets', () => {
     ])
   })
 
-  it('is not followed by a call that its client has cancelled meanwhile', async () => {
+  it("sent ahead of a call stops that call if the client cancels in the meantime", async () => {
     const under = await startGateway({ replicas: [alpha] })
     const session = await openSession(under.url)
     await session.post(request('1', 'logging/setLevel', '{"level":"error"}'))
@@ -362,7 +362,7 @@ describe('what a client sets', () => {
     expect([level.call.method, under.calls.length]).toEqual(['logging/setLevel', 1])
   })
 
-  it('is not followed by a call that its client has cancelled on another node', async () => {
+  it("sent ahead of a call stops that call if the client cancels through another node", async () => {
     const under = await startGateway({ replicas: [alpha], perform: ({ end }) => end({ kind: 'cancelled' }) })
     const session = await openSession(under.url)
     await session.post(request('1', 'logging/setLevel', '{"level":"error"}'))
@@ -370,7 +370,7 @@ describe('what a client sets', () => {
     expect(under.calls.map(({ call }) => call.method)).toEqual(['logging/setLevel'])
   })
 
-  it('is all that is kept of the request that set it, for servers that are called later', async () => {
+  it("is replayed to later servers without the request's other params", async () => {
     const under = await startGateway({ replicas: [alpha], perform: ({ end }) => end(empty) })
     const session = await openSession(under.url)
     await session.post(request('1', 'logging/setLevel', '{"level":"error","_meta":{"progressToken":1,"more":"of it"}}'))
@@ -381,7 +381,7 @@ describe('what a client sets', () => {
     ])
   })
 
-  it('for all servers is told to those that have an upstream of the session’s own, and waits for none that fails', async () => {
+  it("for all servers is sent to the pinned ones, and succeeds even if they fail", async () => {
     const under = await startGateway({
       replicas: [alpha, beta],
       perform: ({ end }) => end({ kind: 'not-sent', error: new OperatingError('server-unavailable', 'away') }),
@@ -401,7 +401,7 @@ describe('what a client sets', () => {
   })
 })
 
-describe('what a client says that is no request', () => {
+describe("client notifications and responses", () => {
   const related = (id: string): string => `"_meta":{"io.modelcontextprotocol/related-task":{"taskId":"${id}"}}`
 
   it.each<[string, string, object | null]>([
@@ -438,25 +438,25 @@ describe('what a client says that is no request', () => {
     ['that it is initialized', '{"jsonrpc":"2.0","method":"notifications/initialized"}', null],
     ['an answer to nothing', '{"jsonrpc":"2.0","id":7,"result":{}}', null],
     ['progress of nothing', '{"jsonrpc":"2.0","method":"notifications/progress","params":{"progressToken":7}}', null],
-  ])('%s', async (_, body, word) => {
+  ])('%s', async (_, body, message) => {
     const under = await startWith()
     const session = await openSession(under.url)
     expect((await session.post(body)).status).toBe(202)
-    expect(under.control).toEqual(word === null ? [] : [{ session: session.id, word }])
+    expect(under.control).toEqual(message === null ? [] : [{ session: session.id, message }])
   })
 
-  it('goes on as it is on the address of one server, and names it', async () => {
+  it("pass through unchanged on a single-server endpoint, addressed to that server", async () => {
     const under = await startWith()
     const session = await openSession(`${under.url}/alpha`)
     await session.post(`{"jsonrpc":"2.0","id":"q","result":{${related('alpha:1')}}}`)
     await session.post('{"jsonrpc":"2.0","method":"vendor/x","params":{"y":1.0}}')
-    expect(under.control.map(({ word }) => word)).toEqual([
+    expect(under.control.map(({ message }) => message)).toEqual([
       { kind: 'answer', serverRequestId: 'q', result: `{${related('alpha:1')}}` },
       { kind: 'notification', server: 'alpha', method: 'vendor/x', params: '{"y":1.0}' },
     ])
   })
 
-  it('a cancellation of what is under way here is no word for others', async () => {
+  it("a cancellation of a local request is not broadcast", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const answer = session.post(request('5', 'tools/call', '{"name":"files__wait"}'))

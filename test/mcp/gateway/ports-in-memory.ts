@@ -14,19 +14,19 @@ import { canBeAsked } from '../../../src/model/isolation.ts'
 import type { LogLevel } from '../../../src/model/log-level.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 
-/** The cluster's sessions in memory; several gateways may share them, as nodes of one cluster do. */
+/** In-memory session records. Several gateways can share them, like the nodes of a cluster. */
 export class SessionsInMemory implements ClusterSessions {
   readonly records = new Map<SessionId, SessionRecord>()
   readonly listeners = new Set<(ids: readonly SessionId[]) => void>()
   readonly touched: SessionId[] = []
-  /** Of the log: each change of sessions or of what a gateway shows takes one. */
+  /** The log revision. Opening a session or changing a gateway's catalog advances it. */
   revision = 0
-  /** Set: what a node that wants to catch up waits for. */
+  /** Replace it to control what `catchUp` does. */
   catchingUp: (withinMs?: number) => Promise<void> = () => Promise.resolve()
-  /** Set: every change, and every search, is refused with it. */
+  /** If set, every change and every `seek` fails with it. */
   failure: Error | null = null
   max = 1000
-  /** What only `seek` finds. */
+  /** Records that only `seek` finds. */
   readonly elsewhere = new Map<SessionId, SessionRecord>()
 
   get count(): number {
@@ -74,7 +74,7 @@ export class SessionsInMemory implements ClusterSessions {
     return this.end(id)
   }
 
-  /** As by expiry. */
+  /** Ends the session as if it had expired. */
   end(id: SessionId): boolean {
     if (!this.records.delete(id)) return false
     for (const listener of this.listeners) listener([id])
@@ -119,8 +119,8 @@ export class SessionsInMemory implements ClusterSessions {
   }
 }
 
-/** Mail that a test delivers by hand to whoever reads. */
-export class MailInMemory implements NotificationSource {
+/** A notification source whose messages the test delivers itself. */
+export class NotificationsInMemory implements NotificationSource {
   readonly readings: Reading[] = []
 
   read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void {
@@ -136,14 +136,14 @@ export class MailInMemory implements NotificationSource {
     }
   }
 
-  /** To the newest reading of all. */
+  /** Delivers to the most recent reader. */
   deliver(node: string, epoch: number, notification: QueuedNotification): void {
     this.readings.at(-1)?.reader.onNotification(node as NodeId, epoch, notification)
   }
 }
 
-/** Messages handed from gateway to gateway; `nodes`: those that can be reached, of all of them. */
-export class HandingInMemory implements Handoffs {
+/** Handoffs between gateways. `nodes` holds the reachable ones and is shared by all. */
+export class HandoffsInMemory implements Handoffs {
   readonly #self: NodeId
   readonly #nodes: Map<NodeId, HandoffHandler>
 
@@ -153,14 +153,14 @@ export class HandingInMemory implements Handoffs {
   }
 
   async handOff(node: NodeId, session: SessionId, message: Uint8Array): Promise<HandoffResponse> {
-    const take = this.#nodes.get(node)
-    if (take === undefined)
+    const handler = this.#nodes.get(node)
+    if (handler === undefined)
       throw new OperatingError('server-unavailable', `no way to ${node}`, { retry: 'after', retryAfterMs: 1000 })
-    return take(session, message)
+    return handler(session, message)
   }
 
-  onHandoff(take: HandoffHandler): () => void {
-    this.#nodes.set(this.#self, take)
+  onHandoff(handler: HandoffHandler): () => void {
+    this.#nodes.set(this.#self, handler)
     return () => void this.#nodes.delete(this.#self)
   }
 }

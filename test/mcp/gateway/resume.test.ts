@@ -12,7 +12,7 @@ import {
   idEventsOf,
   openSession,
   OpenStream,
-  performer,
+  executingNode,
   request,
   sessionAt,
   sqlReplica,
@@ -25,21 +25,21 @@ const withToken = '{"progressToken":"t"}'
 const done = { kind: 'result', result: asJsonText('{"content":[]}') } as const
 const note = (n: number): string => `{"jsonrpc":"2.0","method":"notifications/message","params":{"data":${n}}}`
 
-/** Two nodes of one cluster: n1, and n3 to which clients come when n1 is gone. */
+/** Two nodes of one cluster: n1, and n3, to which clients move. */
 async function startTwo(options: GatewayUnderTestOptions = {}): Promise<[UnderTest, UnderTest]> {
   const first = await startGateway(options)
-  const { sessions, notification } = first
-  return [first, await startGateway({ ...options, sessions, notification, node: 'n3' })]
+  const { sessions, inbox } = first
+  return [first, await startGateway({ ...options, sessions, inbox, node: 'n3' })]
 }
 
-/** Of which lists it was told. */
+/** The lists whose changes the stream announced. */
 function methodsOf(stream: OpenStream): string[] {
   const methods = stream.events.map(({ message }) => (message as { method?: string } | undefined)?.method)
   return methods.flatMap((method) => /^notifications\/(\w+)\/list_changed$/.exec(method ?? '')?.[1] ?? [])
 }
 
 describe('the stream of a call', () => {
-  it('begins with an id and goes on with one for each event, which say node, call and place', async () => {
+  it("starts with an id, and each event's id names the node, the call and the position", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '"a"', tool: 'files__wait', meta: withToken }))
@@ -50,13 +50,13 @@ describe('the stream of a call', () => {
     call.end(done)
     const events = idEventsOf(await response.text())
     expect(events.map(({ id }) => id?.split('~').slice(0, 4))).toEqual(
-      ['0', '1', '2', 'end'].map((seq) => ['c', performer, 'n1.1.1', seq]),
+      ['0', '1', '2', 'end'].map((seq) => ['c', executingNode, 'n1.1.1', seq]),
     )
     expect(events.map(({ message }) => message === undefined)).toEqual([true, false, false, false])
     expect(new Set(events.map(({ id }) => id)).size).toBe(events.length)
   })
 
-  it('begins with an id for a client of an older revision too, in an event that is no message and has data', async () => {
+  it("starts with an id in a position event for a client of an older revision", async () => {
     const under = await startGateway()
     const session = await openSession(under.url, '2025-06-18')
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -70,20 +70,20 @@ describe('the stream of a call', () => {
     expect(events.map(({ id }) => id?.split('~')[3])).toEqual(['0', '1', 'end'])
   })
 
-  it('names the node that a further try goes to', async () => {
+  it("names the node of a retry", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
     const call = await waitFor('the call', () => under.calls[0])
-    call.caller.routed?.(performer)
-    call.caller.routed?.('n9' as typeof performer)
+    call.caller.routed?.(executingNode)
+    call.caller.routed?.('n9' as typeof executingNode)
     call.end(done)
     const events = idEventsOf(await response.text())
     expect(events.map(({ id }) => id?.split('~')[1])).toEqual(['n2', 'n9', 'n9'])
   })
 
   it.each(['x'.repeat(600), '界'.repeat(300)])(
-    'has no ids for a request whose own id is too long to be in one',
+    "has no event ids if the request id is too long",
     async (id) => {
       const under = await startGateway()
       const session = await openSession(under.url)
@@ -96,8 +96,8 @@ describe('the stream of a call', () => {
   )
 })
 
-describe('a client that comes back to another node', () => {
-  it('gets what follows its last event and the answer, with the id of its request', async () => {
+describe("a client that resumes on another node", () => {
+  it("gets the events after its last one and the response, with its request id", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const answer = new OpenStream(await session.post(toolCall({ id: '"ä"', tool: 'files__wait', meta: withToken })))
@@ -109,7 +109,7 @@ describe('a client that comes back to another node', () => {
     await waitFor('it to be left', () => call.caller.left?.aborted)
     const rest = await sessionAt(second.url, session.id).listen({ from })
     const resumed = await waitFor('it to be resumed', () => second.resumed[0])
-    expect([resumed.node, resumed.ref]).toEqual([performer, { id: call.call.id, session: session.id, after: 1 }])
+    expect([resumed.node, resumed.ref]).toEqual([executingNode, { id: call.call.id, session: session.id, after: 1 }])
     resumed.onEvent(note(2))
     resumed.end(done)
     const events = idEventsOf(await rest.text())
@@ -121,7 +121,7 @@ describe('a client that comes back to another node', () => {
     expect(second.gateway.counters()).toMatchObject({ resumed: 1, activeCalls: 0 })
   })
 
-  it('gets all that was kept for it at once', async () => {
+  it("gets the whole retained backlog at once", async () => {
     const count = Math.floor(resumableCallsDefaults.callBytesMax / (note(1).length + 100))
     const [first, second] = await startTwo({
       resume({ onEvent }) {
@@ -131,17 +131,17 @@ describe('a client that comes back to another node', () => {
     const session = await openSession(first.url)
     const id = `"${session.id}"`
     const stream = new OpenStream(await session.post(toolCall({ id, tool: 'files__wait', meta: withToken })))
-    await stream.until((heard) => heard.includes('id: '))
+    await stream.until((text) => text.includes('id: '))
     const rest = await sessionAt(second.url, session.id).listen({ from: stream.events[0]?.id ?? '' })
     const missed = new OpenStream(rest)
-    await missed.until((heard) => heard.includes(`~${count}~files`) && heard.endsWith('\n\n'))
+    await missed.until((text) => text.includes(`~${count}~files`) && text.endsWith('\n\n'))
     second.resumed[0]?.end(done)
     await missed.until(() => false)
     expect(eventsOf(missed.text)).toHaveLength(count + 1)
     await stream.cancel()
   })
 
-  it('may come back again, as often as its stream breaks', async () => {
+  it("can resume again each time its stream breaks", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const answer = new OpenStream(await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken })))
@@ -161,7 +161,7 @@ describe('a client that comes back to another node', () => {
   })
 
   it.each(['unknown', 'not-sent', 'rejected'] as const)(
-    'is told that the outcome is unknown when the call’s node says %s',
+    "gets an unknown outcome if resuming ends as %s",
     async (kind) => {
       const [first, second] = await startTwo({
         resume: ({ end }) => end({ kind, error: new OperatingError('server-unavailable', 'node n2 is gone') }),
@@ -178,7 +178,7 @@ describe('a client that comes back to another node', () => {
     },
   )
 
-  it('has what it asked to be set, though it heard the answer there', async () => {
+  it("has its setting recorded although the response arrives there", async () => {
     const [under, other] = await startTwo({ resume: ({ end }) => end({ kind: 'result', result: asJsonText('{}') }) })
     const session = await openSession(under.url)
     const params = '{"uri":"file:///a","_meta":{"progressToken":1}}'
@@ -190,7 +190,7 @@ describe('a client that comes back to another node', () => {
     await waitFor('the record', () => under.sessions.all()[0]?.subscriptions.length === 1)
   })
 
-  it('may cancel there', async () => {
+  it("can cancel the call there", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken })))
@@ -204,7 +204,7 @@ describe('a client that comes back to another node', () => {
     await stream.cancel()
   })
 
-  it.each(['2025-06-18', '2025-11-25'])('that has cancelled (%s) gets no answer there either', async (version) => {
+  it.each(['2025-06-18', '2025-11-25'])("after cancelling (%s) gets no response there either", async (version) => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url, version)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -214,7 +214,7 @@ describe('a client that comes back to another node', () => {
     expect(second.resumed).toEqual([])
   })
 
-  it('that has the answer is told that there is nothing more to ask for', async () => {
+  it("after receiving the response gets 204", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -224,7 +224,7 @@ describe('a client that comes back to another node', () => {
     expect(second.resumed).toEqual([])
   })
 
-  it('gets names of the cluster in what follows, too', async () => {
+  it("gets prefixed task ids in the remaining messages", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const body = toolCall({ id: '1', tool: 'files__wait', args: '{}', meta: withToken }).replace(
@@ -240,7 +240,7 @@ describe('a client that comes back to another node', () => {
     await stream.cancel()
   })
 
-  it('is refused with an id that is none, a session that is not its own, and beyond its calls', async () => {
+  it("is refused for an invalid event id, an unknown session, or too many calls", async () => {
     const under = await startGateway({ limits: { sessionCallsMax: 1 } })
     const session = await openSession(under.url)
     expect((await session.listen({ from: '17' })).status).toBe(400)
@@ -253,8 +253,8 @@ describe('a client that comes back to another node', () => {
   })
 })
 
-describe('a node that stops', () => {
-  it('lets clients go that can come back for a call of another node, and answers the others', async () => {
+describe("a stopping node", () => {
+  it("tells clients to resume forwarded calls elsewhere", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -269,8 +269,8 @@ describe('a node that stops', () => {
     expect(eventsOf(await rest.text())).toHaveLength(1)
   })
 
-  it('answers a call that it performs itself', async () => {
-    const under = await startGateway({ node: performer })
+  it("answers a call that it executes itself with an error", async () => {
+    const under = await startGateway({ node: executingNode })
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
     await waitFor('the call', () => under.calls[0])
@@ -281,16 +281,16 @@ describe('a node that stops', () => {
 
 describe('the stream of a session', () => {
   const updated = '{"jsonrpc":"2.0","method":"notifications/resources/updated","params":{"uri":"file:///a"}}'
-  const onNotification = (seq: number) => ({ seq, server: 'files' as ServerName, message: asJsonText(updated) })
+  const notification = (seq: number) => ({ seq, server: 'files' as ServerName, message: asJsonText(updated) })
 
-  it('says with each event how far the client has come with each node, and goes on from there elsewhere', async () => {
+  it("carries the position in each node's queue in every event id, and resumes from it elsewhere", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
-    first.notification.deliver('n2', 5, onNotification(1))
-    first.notification.deliver('n3', 6, onNotification(9))
-    first.notification.deliver('n2', 5, onNotification(2))
+    first.inbox.deliver('n2', 5, notification(1))
+    first.inbox.deliver('n3', 6, notification(9))
+    first.inbox.deliver('n2', 5, notification(2))
     await stream.until((text) => text.split('updated').length === 4)
     const ids = stream.events.map(({ id }) => id?.split('~').slice(4).toSorted())
     expect(ids).toEqual([[], ['n2:5:1'], ['n2:5:1', 'n3:6:9'], ['n2:5:2', 'n3:6:9']])
@@ -298,25 +298,25 @@ describe('the stream of a session', () => {
       await sessionAt(second.url, session.id).listen({ from: stream.events.at(-1)?.id ?? '' }),
     )
     await again.until((text) => text.includes('id: '))
-    expect(Object.fromEntries(second.notification.readings.at(-1)?.positions ?? [])).toEqual({
+    expect(Object.fromEntries(second.inbox.readings.at(-1)?.positions ?? [])).toEqual({
       n2: { epoch: 5, seq: 2 },
       n3: { epoch: 6, seq: 9 },
     })
-    // The older one was displaced by the newer.
+    // The newer stream displaced the older one.
     expect(await stream.until(() => false)).toBe(stream.text)
     await again.cancel()
-    await waitFor('its end', () => second.notification.readings.every(({ isOpen }) => !isOpen))
+    await waitFor('its end', () => second.inbox.readings.every(({ isOpen }) => !isOpen))
   })
 
-  it('keeps the places of so many nodes, and forgets those heard of longest ago', async () => {
+  it("keeps at most positionsMax positions and drops the least recently updated", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
     const nodes = Array.from({ length: positionsMax + 1 }, (_, at) => `node${at}`)
-    for (const node of nodes.slice(0, -1)) under.notification.deliver(node, 1, onNotification(1))
-    under.notification.deliver('node0', 1, onNotification(2))
-    under.notification.deliver(nodes.at(-1) ?? '', 1, onNotification(1))
+    for (const node of nodes.slice(0, -1)) under.inbox.deliver(node, 1, notification(1))
+    under.inbox.deliver('node0', 1, notification(2))
+    under.inbox.deliver(nodes.at(-1) ?? '', 1, notification(1))
     await stream.until((text) => text.split('updated').length === positionsMax + 3)
     const known = stream.events
       .at(-1)
@@ -327,18 +327,18 @@ describe('the stream of a session', () => {
     await stream.cancel()
   })
 
-  it('says from where on mail comes, before any has come', async () => {
+  it("reports a queue's starting position before its first notification", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const stream = new OpenStream(await session.listen())
     await stream.until((text) => text.includes('id: '))
-    under.notification.readings[0]?.reader.at(performer, { epoch: 5, seq: 3 })
+    under.inbox.readings[0]?.reader.at(executingNode, { epoch: 5, seq: 3 })
     await stream.until((text) => text.includes('n2:5:3'))
     expect(stream.events.map(({ message }) => message)).toEqual([undefined, undefined])
     await stream.cancel()
   })
 
-  it('tells a client that comes back of the lists that have changed meanwhile, and of no other', async () => {
+  it("announces to a resuming client only the lists that changed in the meantime", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -362,14 +362,14 @@ describe('the stream of a session', () => {
     await same.cancel()
   })
 
-  it('tells a client that listens first on another node than it has asked for lists of what has changed since it began', async () => {
+  it("announces to a client's first stream the lists that changed since the session opened, on any node", async () => {
     const [first, second] = await startTwo()
     second.show([filesReplica])
     const [early, late] = [await openSession(first.url), await openSession(first.url)].map(({ id }) => id)
     const listen = async (id = ''): Promise<OpenStream> => new OpenStream(await sessionAt(second.url, id).listen())
     const unchanged = await listen(early)
     await unchanged.until((text) => text.includes('id: '))
-    // It may have asked for them in between.
+    // The client may have listed between these two changes.
     second.show([filesReplica, sqlReplica])
     second.show([filesReplica])
     await unchanged.until((text) => text.split('prompts/list_changed').length === 3)
@@ -380,7 +380,7 @@ describe('the stream of a session', () => {
       ['tools', 'prompts'],
     ])
     await changed.cancel()
-    // Now this node knows what it was told.
+    // This node now knows what the client has been told.
     const again = await listen(late)
     await again.until((text) => text.includes('id: '))
     second.show([filesReplica, sqlReplica])
@@ -389,7 +389,7 @@ describe('the stream of a session', () => {
     await Promise.all([unchanged.cancel(), again.cancel()])
   })
 
-  it('does not tell a change twice on a node that hears of it later than the one that told it', async () => {
+  it("does not announce a change again on a node that learns of it late", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -409,7 +409,7 @@ describe('the stream of a session', () => {
     await there.cancel()
   })
 
-  it('tells a client that comes back of a change also where the node can not find out whether it is behind', async () => {
+  it("announces a change to a resuming client even if the node cannot catch up", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -424,7 +424,7 @@ describe('the stream of a session', () => {
     await there.cancel()
   })
 
-  it('names tasks as the client knows them, on its own address as their server does', async () => {
+  it("prefixes task ids on a shared endpoint but not on the server's own", async () => {
     const under = await startGateway()
     const status = '{"jsonrpc":"2.0","method":"notifications/tasks/status","params":{"taskId":"1"}}'
     for (const [url, shown] of [
@@ -434,14 +434,14 @@ describe('the stream of a session', () => {
       const session = await openSession(url)
       const stream = new OpenStream(await session.listen())
       await stream.until((text) => text.includes('id: '))
-      under.notification.deliver('n2', 1, { seq: 1, server: 'files' as ServerName, message: asJsonText(status) })
+      under.inbox.deliver('n2', 1, { seq: 1, server: 'files' as ServerName, message: asJsonText(status) })
       await stream.until((text) => text.includes('taskId'))
       expect(stream.events.at(-1)?.message).toMatchObject({ params: { taskId: shown } })
       await stream.cancel()
     }
   })
 
-  it('ends with its session, wherever that was closed', async () => {
+  it("ends with its session, whichever node closed it", async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = await sessionAt(second.url, session.id).listen()
@@ -454,7 +454,7 @@ describe('the stream of a session', () => {
     expect(first.sessions.find(session.id as SessionId)).toBeUndefined()
   })
 
-  it('is one of so many on a node', async () => {
+  it("is limited by streamsMax", async () => {
     const under = await startGateway({ limits: { streamsMax: 1 } })
     const [one, two] = [await openSession(under.url), await openSession(under.url)]
     const stream = await one.listen()

@@ -8,7 +8,7 @@ import type { SessionId } from '../../../src/model/ids.ts'
 import { listingPageEntries } from '../../../src/mcp/routing/listing.ts'
 import { echo, eventsOf, filesReplica, openSession, sqlReplica, startGateway } from './gateway-under-test.ts'
 
-// The official SDK's client as the judge of what goes over the wire.
+// The official SDK client validates what goes over the wire.
 async function connectClient(url: string, changed: string[] = []): Promise<Client> {
   const onChanged = (list: string) => ({ autoRefresh: false, debounceMs: 0, onChanged: () => void changed.push(list) })
   const client = new Client(
@@ -22,7 +22,7 @@ async function connectClient(url: string, changed: string[] = []): Promise<Clien
 
 const reconnection = { initialReconnectionDelay: 10, maxReconnectionDelay: 10, reconnectionDelayGrowFactor: 1 }
 
-describe('the SDK’s client', () => {
+describe("the SDK client", () => {
   it('initializes, pings, lists and calls on /mcp', async () => {
     const under = await startGateway({ perform: echo })
     const client = await connectClient(under.url)
@@ -46,7 +46,7 @@ describe('the SDK’s client', () => {
     ])
   })
 
-  it('sees one server under its own names on /mcp/{server}', async () => {
+  it("sees a server's original names on /mcp/{server}", async () => {
     const under = await startGateway({ perform: echo })
     const client = await connectClient(`${under.url}/files`)
     expect(client.getServerCapabilities()).toEqual({ tools: { listChanged: true }, resources: { listChanged: true } })
@@ -98,7 +98,7 @@ describe('the SDK’s client', () => {
   })
 
   it.each(['2025-11-25', '2025-06-18', '2025-03-26'])(
-    'of revision %s that loses its stream before anything was said comes back for the answer, and complains of nothing else',
+    "of revision %s resumes a stream that broke before its first message, with no other error",
     async (version) => {
       const under = await startGateway({
         resume: ({ end }) => end({ kind: 'result', result: asJsonText('{"content":[]}') }),
@@ -129,7 +129,7 @@ describe('the SDK’s client', () => {
     },
   )
 
-  it('cancels its own call and no other, and can go on', async () => {
+  it("cancels only its own call and stays usable", async () => {
     const under = await startGateway()
     const [one, two] = [await connectClient(under.url), await connectClient(under.url)]
     const cancellation = new AbortController()
@@ -168,7 +168,7 @@ describe('the SDK’s client', () => {
 describe('list_changed', () => {
   const moreTools = { ...filesReplica, offer: offer({ ...filesReplica.offer, tools: tools('read') }) }
 
-  it('is told once for each list that really changed, to the sessions that see it', async () => {
+  it("is sent once per changed list, to the sessions that see it", async () => {
     const under = await startGateway()
     const [all, files, sql]: [string[], string[], string[]] = [[], [], []]
     await connectClient(under.url, all)
@@ -177,7 +177,7 @@ describe('list_changed', () => {
     await waitFor('the streams', () => under.gateway.counters().streams === 3)
     under.show([moreTools, sqlReplica])
     await waitFor('the change', () => all.length === 1 && files.length === 1)
-    // The same offer on one node more is no change for clients; a server that goes is one for all its lists.
+    // Another replica with the same listings changes nothing. Removing a server changes all of its lists.
     under.show([moreTools, sqlReplica, replica({ server: 'sql', node: 'n3', offer: sqlReplica.offer })])
     under.show([moreTools])
     await waitFor('the second change', () => all.length === 3 && sql.length === 2)
@@ -188,7 +188,7 @@ describe('list_changed', () => {
     ])
   })
 
-  it('is owed to a session that does not listen yet, also of a list that has changed back: it may have asked in between', async () => {
+  it("reaches a session that starts listening later, even for a list that changed back", async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     under.show([moreTools])

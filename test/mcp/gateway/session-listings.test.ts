@@ -34,7 +34,7 @@ const result =
   ({ end }: PerformedCall): void =>
     end({ kind: 'result', result: asJsonText(text) })
 
-it('a session with an upstream to itself is answered lists by that, byte for byte, and goes on with its cursors', async () => {
+it("a per-session connection answers lists byte for byte and receives its own cursors", async () => {
   const page = '{ "nextCursor":"a \\u00e9", "tools":[{"name":"conditional","x":1.0}],"_meta":{"é":-0.0} }'
   const test = await start({ perform: result(page) })
   const session = await open(test, '/mcp/many')
@@ -47,7 +47,7 @@ it('a session with an upstream to itself is answered lists by that, byte for byt
   expect(test.calls[0]?.call.origin?.session).toBe(session.id)
 })
 
-it('so is one whose client can not be asked, where each session has its own', async () => {
+it("with isolation session, it also answers a client that accepts no server requests", async () => {
   const each = replica({ server: 'each', node: 'n2', isolation: 'session', offer: offer({ tools: tools('a') }) })
   const test = await start({ replicas: [each], perform: result('{"tools":[7]}') })
   expect(await list(await open(test, '/mcp/each', {}))).toContain('{"tools":[7]}')
@@ -58,7 +58,7 @@ it.each([
   ['resources', 'resources/list'],
   ['resourceTemplates', 'resources/templates/list'],
   ['prompts', 'prompts/list'],
-])('its %s too', async (kind, method) => {
+])("a per-session connection answers for %s", async (kind, method) => {
   const test = await start({ perform: result(`{"${kind}":[7]}`) })
   const session = await open(test, '/mcp/many')
   expect(await (await session.post(request('7', method))).text()).toContain(`{"${kind}":[7]}`)
@@ -76,7 +76,7 @@ it.each([
 })
 
 it.each(['not-sent', 'rejected', 'unknown'] as const)(
-  'the catalog answers, and all of its pages, where it is %s to the upstream',
+  "the catalog answers with all its pages if the call ends as %s",
   async (kind) => {
     const error = new OperatingError('server-unavailable', 'gone')
     const test = await start({ perform: ({ end }) => end({ kind, error }) })
@@ -85,20 +85,20 @@ it.each(['not-sent', 'rejected', 'unknown'] as const)(
     expect(first.tools).toHaveLength(listingPageEntries)
     const rest = pageOf(await list(session, JSON.stringify({ cursor: first.nextCursor })))
     expect(rest.tools.map(({ name }) => name)).toEqual([names.at(-1)])
-    // Who gave the other cursor is asked alone.
+    // Only the server can continue its own cursor.
     expect(await list(session, '{"cursor":"own"}')).toContain('"error"')
     expect(test.calls).toHaveLength(2)
   },
 )
 
-it('the catalog answers where nothing is heard of the upstream in time, and the call is cancelled', async () => {
+it("the catalog answers if the server is too slow, and the call is cancelled", async () => {
   const test = await start({ limits: { sessionListMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(pageOf(await list(session)).tools).toHaveLength(listingPageEntries)
   expect(test.calls[0]?.signal.aborted).toBe(true)
 })
 
-it('a later page that does not come in time is told as one to ask for again', async () => {
+it("a later page that times out gets a retryable error", async () => {
   const test = await start({ limits: { sessionPageMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(JSON.parse(await list(session, '{"cursor":"own"}'))).toMatchObject({
@@ -111,20 +111,20 @@ it('a later page that does not come in time is told as one to ask for again', as
   expect(test.calls[0]?.signal.aborted).toBe(true)
 })
 
-it('the catalog answers where no further call is taken', async () => {
+it("the catalog answers when the session is at its call limit", async () => {
   const test = await start({ limits: { sessionCallsMax: 0 } })
   const session = await open(test, '/mcp/many')
   expect(pageOf(await list(session)).tools).toHaveLength(listingPageEntries)
 })
 
-it('an error of the server is its word', async () => {
+it("a server's error passes through unchanged", async () => {
   const error = asJsonText('{"code":-32601,"message":"no such method","data":{"x":1.0}}')
   const test = await start({ perform: ({ end }) => end({ kind: 'error', error }) })
   const session = await open(test, '/mcp/many')
   expect(await list(session)).toBe(`{"jsonrpc":"2.0","id":7,"error":${error}}`)
 })
 
-it("a cursor of the server's that looks like one of the catalog's is the server's all the same", async () => {
+it("a server cursor that looks like a catalog cursor still returns to the server", async () => {
   for (const cursor of ['catalog~dG9vbHM6MDp0b29sMA', 'own~catalog~x', 'own~']) {
     const test = await start({ perform: result(JSON.stringify({ tools: [], nextCursor: cursor })) })
     const session = await open(test, '/mcp/many')
@@ -134,7 +134,7 @@ it("a cursor of the server's that looks like one of the catalog's is the server'
   }
 })
 
-it('a list that its client does not want any more has no answer, and the server is told what the client said', async () => {
+it("a cancelled list request gets no response, and the server receives the client's params", async () => {
   const test = await start()
   const session = await open(test, '/mcp/many')
   const listed = list(session)
@@ -144,13 +144,13 @@ it('a list that its client does not want any more has no answer, and the server 
   expect(test.calls[0]?.signal.reason).toBe('{"requestId":7,"reason":"é"}')
 })
 
-it('nor has one that its client has cancelled on another node', async () => {
+it("a list request cancelled through another node gets no response", async () => {
   const test = await start({ perform: ({ end }) => end({ kind: 'cancelled' }) })
   const session = await open(test, '/mcp/many')
   expect(await list(session)).not.toContain('result')
 })
 
-it('the catalog answers with what it has by then', async () => {
+it("the fallback uses the current catalog", async () => {
   const test = await start()
   const session = await open(test, '/mcp/many')
   const listed = list(session)

@@ -22,23 +22,23 @@ import {
   type GatewayUnderTestOptions,
   type UnderTest,
 } from './gateway-under-test.ts'
-import { HandingInMemory, SessionsInMemory } from './ports-in-memory.ts'
+import { HandoffsInMemory, SessionsInMemory } from './ports-in-memory.ts'
 
-type TestNode = UnderTest & { notificationQueues: NotificationQueues; taking: Map<NodeId, HandoffHandler> }
+type TestNode = UnderTest & { notificationQueues: NotificationQueues; handoffHandlers: Map<NodeId, HandoffHandler> }
 
-/** Gateways of one cluster: its sessions are shared, its mail goes from any node to any other. */
+/** The gateways of one cluster. They share sessions, and notifications travel between any two. */
 async function startCluster(names: readonly string[], options: GatewayUnderTestOptions = {}): Promise<TestNode[]> {
   const sessions = new SessionsInMemory()
   const notificationQueues = new Map(
     names.map((name) => [name as NodeId, new NotificationQueues({ epoch: 1, clock: realClock })]),
   )
   sessions.onEnded((ids) => {
-    for (const box of notificationQueues.values()) box.sessionsEnded(ids)
+    for (const queues of notificationQueues.values()) queues.sessionsEnded(ids)
   })
   onTestFinished(() => {
-    for (const box of notificationQueues.values()) box.stop()
+    for (const queues of notificationQueues.values()) queues.stop()
   })
-  const taking = new Map<NodeId, HandoffHandler>()
+  const handoffHandlers = new Map<NodeId, HandoffHandler>()
   const nodes: TestNode[] = []
   for (const [self, own] of notificationQueues) {
     const closers = new Map<string, () => void>()
@@ -62,14 +62,14 @@ async function startCluster(names: readonly string[], options: GatewayUnderTestO
         close: (node, reading) => closers.get(`${node} ${reading}`)?.(),
       },
     })
-    const handoffs = new HandingInMemory(self, taking)
+    const handoffs = new HandoffsInMemory(self, handoffHandlers)
     const under = await startGateway({ ...options, node: self, sessions, notifications, handoffs })
-    nodes.push({ ...under, notificationQueues: own, taking })
+    nodes.push({ ...under, notificationQueues: own, handoffHandlers })
   }
   return nodes
 }
 
-/** The SDK's client of the old transport; `posts`: the node that takes its messages, whichever has the stream. */
+/** An SDK client on HTTP+SSE. `streams` holds its stream, and `posts` receives its messages. */
 async function connect(streams: UnderTest, posts: UnderTest = streams): Promise<Client> {
   const client = new Client({ name: 'old', version: '1' }, { capabilities: { roots: {} } })
   const transport = new SSEClientTransport(new URL(`${streams.origin}/sse`), {
@@ -83,7 +83,7 @@ async function connect(streams: UnderTest, posts: UnderTest = streams): Promise<
   return client
 }
 
-/** A stream of a client written by hand, and where its messages go. */
+/** Opens a stream without an SDK, and returns it with its message endpoint. */
 async function openStream({ origin }: UnderTest): Promise<{ stream: OpenStream; path: string; id: SessionId }> {
   const stream = new OpenStream(await fetch(`${origin}/sse`, { headers: { Accept: 'text/event-stream' } }))
   onTestFinished(() => stream.cancel())
@@ -100,7 +100,7 @@ function post({ origin }: UnderTest, path: string, body: string): Promise<Respon
 describe.each([
   ['the same node', ['n1']],
   ['another node', ['n1', 'n2']],
-])('a client of HTTP+SSE whose messages go to %s', (_, names) => {
+])("an HTTP+SSE client that posts to %s", (_, names) => {
   const start = async (options: GatewayUnderTestOptions = {}) => {
     const nodes = await startCluster(names, options)
     const [streams, posts] = [nodes[0], nodes.at(-1)]
@@ -108,7 +108,7 @@ describe.each([
     return { streams, posts }
   }
 
-  it('initializes, lists and calls, and hears progress before the answer', async () => {
+  it("initializes, lists and calls, and gets progress before the result", async () => {
     const { streams, posts } = await start()
     const client = await connect(streams, posts)
     expect(client.getServerVersion()).toEqual({ name: 'quorate', version: '0.0.1' })
@@ -127,7 +127,7 @@ describe.each([
     expect(streams.sessions.all()).toMatchObject([{ path: '/mcp', transport: 'sse', protocolVersion: '2025-11-25' }])
   })
 
-  it('has its own ids back byte for byte, in the order of the answers, without event ids', async () => {
+  it("gets its ids back byte for byte, in completion order, without event ids", async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     expect((await post(posts, path, initializeText())).status).toBe(202)
@@ -146,23 +146,23 @@ describe.each([
     expect(text).not.toMatch(/^id:/m)
   })
 
-  it('is asked by servers, and its answers and cancels go on as words', async () => {
+  it("receives server requests, and its responses and cancellations are passed on", async () => {
     const { streams, posts } = await start()
     const client = await connect(streams, posts)
     const aborted = new AbortController()
     const call = client.callTool({ name: 'files__wait' }, undefined, { signal: aborted.signal })
     const performed = await waitFor('the call', () => streams.calls[0])
-    const question = 'q.n1.1.1.x' as ServerRequestId
-    performed.onEvent(`{"jsonrpc":"2.0","id":"${question}","method":"ping"}`)
-    const word = await waitFor('the answer', () => streams.control[0]?.word)
-    expect(word).toEqual({ kind: 'answer', serverRequestId: question, result: '{}' })
+    const serverRequestId = 'q.n1.1.1.x' as ServerRequestId
+    performed.onEvent(`{"jsonrpc":"2.0","id":"${serverRequestId}","method":"ping"}`)
+    const message = await waitFor('the answer', () => streams.control[0]?.message)
+    expect(message).toEqual({ kind: 'answer', serverRequestId, result: '{}' })
     aborted.abort()
     await expect(call).rejects.toThrow('abort')
     await waitFor('the cancel', () => performed.signal.aborted)
   })
 
-  it('hears nothing more of a call that it has cancelled', async () => {
-    const { streams, posts } = await start({ deaf: true })
+  it("receives nothing more for a call that it cancelled", async () => {
+    const { streams, posts } = await start({ ignoresCancellation: true })
     const { stream, path } = await openStream(streams)
     await post(posts, path, initializeText())
     await post(posts, path, toolCall({ id: '1', tool: 'files__wait' }))
@@ -177,7 +177,7 @@ describe.each([
     expect(await stream.until((text) => text.includes('"id":2'))).not.toContain('late')
   })
 
-  it('hears of servers what concerns no call, with the names that it knows', async () => {
+  it("receives notifications outside calls, with translated names", async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -189,7 +189,7 @@ describe.each([
     expect(await stream.until((text) => text.includes('tools/list_changed'))).toContain('prompts/list_changed')
   })
 
-  it('hears of no change before the answer to initialize, and then of those that came after it', async () => {
+  it("is told only of list changes that follow the initialize response", async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     streams.show([filesReplica])
@@ -205,7 +205,7 @@ describe.each([
     ])
   })
 
-  it('has work under way until its call has ended, though no request of its is open', async () => {
+  it("counts as active work until its call ends, although no HTTP request is open", async () => {
     let active = 0
     const during: GatewayUnderTestOptions['during'] = async (work) => {
       active += 1
@@ -221,7 +221,7 @@ describe.each([
     await waitFor('the end', () => active === 0)
   })
 
-  it('ends its session, and what is in work for it, with its stream', async () => {
+  it("ends its session and its calls by closing its stream", async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -234,7 +234,7 @@ describe.each([
     expect(streams.gateway.counters().streams).toBe(0)
   })
 
-  it('is refused while the cluster can take no session, and begins when it can', async () => {
+  it("is refused while the cluster cannot open sessions, and succeeds afterwards", async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     streams.sessions.failure = new OperatingError('no-quorum', 'no majority answers')
@@ -246,7 +246,7 @@ describe.each([
     await stream.until((text) => text.includes('"serverInfo"'))
   })
 
-  it('has nothing in work after its stream has ended, though the cluster can not end its session now', async () => {
+  it("has its calls cancelled when its stream ends, even if the session cannot be closed yet", async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -281,7 +281,7 @@ describe.each([
     expect([sessions.all(), streams.notificationQueues.counters.queues]).toEqual([[], 0])
   })
 
-  it('is told that the outcome of its calls is unknown before its stream ends with its node', async () => {
+  it("gets unknown outcomes for its calls before a stopping node ends its stream", async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -293,7 +293,7 @@ describe.each([
     expect((await post(posts, path, request('2', 'ping'))).status).toBe(404)
   })
 
-  it('sees its stream end when its session is ended, behind the answers to its calls', async () => {
+  it("gets the responses to its calls before the end of its session closes the stream", async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -312,7 +312,7 @@ describe('the rules of HTTP+SSE', () => {
     return { under, ...opened }
   }
 
-  it('what the node of the stream can not be given is refused: to come again, or of unknown outcome', async () => {
+  it("a failed handoff gets 503 if it can be retried and 502 if its outcome is unknown", async () => {
     const [streams, posts] = (await startCluster(['n1', 'n2'])) as [TestNode, TestNode]
     const { path } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -321,18 +321,18 @@ describe('the rules of HTTP+SSE', () => {
       const { status, headers } = await post(posts, path, request('1', 'ping'))
       return [status, headers.get('retry-after')]
     }
-    posts.taking.set(n1, () => Promise.reject(new OperatingError('outcome-unknown', 'the link has gone')))
+    posts.handoffHandlers.set(n1, () => Promise.reject(new OperatingError('outcome-unknown', 'the link has gone')))
     expect(await posted()).toEqual([502, null])
-    posts.taking.delete(n1)
+    posts.handoffHandlers.delete(n1)
     expect(await posted()).toEqual([503, '1'])
   })
 
-  it('what another node hands over is held to the limits of bodies', async () => {
+  it("a handoff is subject to the body limits", async () => {
     const limits = { bodiesBytesMax: 1000, bodyBytesMax: 900 }
     const [streams] = (await startCluster(['n1', 'n2'], { limits })) as [TestNode]
     const { path, id } = await openStream(streams)
     await post(streams, path, initializeText())
-    const take = streams.taking.get('n1' as NodeId)
+    const take = streams.handoffHandlers.get('n1' as NodeId)
     const size = async (bytes: number): Promise<number | undefined> =>
       (await take?.(id, Buffer.from(toolCall({ id: '1', tool: 'files__wait' }).padEnd(bytes))))?.status
     expect(await size(901)).toBe(413)
@@ -343,7 +343,7 @@ describe('the rules of HTTP+SSE', () => {
     expect(await size(200)).toBe(202)
   })
 
-  it('nothing is taken before initialize', async () => {
+  it("no message is accepted before initialize", async () => {
     const [under] = (await startCluster(['n1'])) as [TestNode]
     const { path } = await openStream(under)
     expect((await post(under, path, request('1', 'ping'))).status).toBe(404)
@@ -351,14 +351,14 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, request('1', 'ping'))).status).toBe(202)
   })
 
-  it('a session may be idle for two minutes, whatever others may be, and less where they may', async () => {
+  it("the idle timeout is two minutes, or the general one if that is shorter", async () => {
     const { under } = await begun()
     expect(under.sessions.all()).toMatchObject([{ idleMs: 120_000 }])
     const other = await begun({ sessionIdleMs: 90_000 })
     expect(other.under.sessions.all()).toMatchObject([{ idleMs: 90_000 }])
   })
 
-  it('an open stream uses its session', async () => {
+  it("an open stream keeps its session alive", async () => {
     const { under, id } = await begun({ sseSessionIdleMs: 1000 })
     await waitFor('uses', () => under.sessions.touched.filter((touched) => touched === id).length > 3)
   })
@@ -396,7 +396,7 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, body)).status).toBe(status)
   })
 
-  it('a session of one transport is none of the other', async () => {
+  it("a session cannot be used through the other transport", async () => {
     const { under, id } = await begun()
     const headers = { 'Content-Type': 'application/json', Accept: 'application/json, text/event-stream' }
     const body = request('1', 'ping')
@@ -407,33 +407,33 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, body)).status).toBe(404)
   })
 
-  it('a foreign page is refused, a stream beyond the limit too, and all while the node drains', async () => {
+  it("refuses foreign origins, streams beyond the limit, and requests late in a drain", async () => {
     const { under, path } = await begun({ sseStreamsMax: 1 })
     const get = (headers: Record<string, string>) =>
       fetch(`${under.origin}/sse`, { headers: { Accept: 'text/event-stream', ...headers } })
     expect((await get({ Origin: 'https://evil.example' })).status).toBe(403)
     expect((await get({})).status).toBe(503)
-    under.take('known-sessions')
+    under.setAccepts('known-sessions')
     expect((await post(under, path, request('1', 'ping'))).status).toBe(202)
-    under.take('endings')
+    under.setAccepts('endings')
     expect((await post(under, path, request('1', 'ping'))).status).toBe(503)
   })
 
-  it('a stream whose client does not begin a session is ended, and nothing is left of it', async () => {
+  it("a stream that is never initialized is closed and leaves nothing behind", async () => {
     const [under] = (await startCluster(['n1'], { limits: { sessionIdleMs: 80 } })) as [TestNode]
     const { stream } = await openStream(under)
     await stream.until(() => false)
     expect([under.gateway.counters().streams, under.notificationQueues.counters.queues]).toEqual([0, 0])
   })
 
-  it('nothing is left of a stream that is closed before its session begins', async () => {
+  it("a stream closed before initialize leaves nothing behind", async () => {
     const [under] = (await startCluster(['n1'], { limits: { sessionIdleMs: 4000 } })) as [TestNode]
     const { stream } = await openStream(under)
     expect(under.gateway.counters().streams).toBe(1)
     await stream.cancel()
     await waitFor('the end', () => under.gateway.counters().streams === 0)
     expect(under.notificationQueues.counters.queues).toBe(0)
-    // What the sweep finds is only what is open.
+    // The sweep finds only the stream that is still open.
     const other = await openStream(under)
     await other.stream.until(() => false)
     expect(under.logged.filter(({ event }) => event === 'mcp-session-ended').map(({ fields }) => fields)).toEqual([

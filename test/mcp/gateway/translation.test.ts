@@ -14,7 +14,7 @@ import type { ServerName } from '../../../src/model/ids.ts'
 const files = 'files' as ServerName
 const related = (id: string): string => `"_meta":{"x":1.0,"io.modelcontextprotocol/related-task":{"taskId":"${id}"}}`
 
-describe('ids of tasks on the way to the client', () => {
+describe("task ids sent to the client", () => {
   it.each<[string, ResultKind, string, string]>([
     [
       'a task that was made',
@@ -69,7 +69,7 @@ describe('ids of tasks on the way to the client', () => {
   })
 })
 
-describe('ids of tasks on the way to the server', () => {
+describe("task ids sent to the server", () => {
   it.each([
     ['tasks/get', '{"taskId":"files:a:b","x":1}', '{"taskId":"a:b","x":1}'],
     ['tasks/result', '{"taskId":"sql:1"}', '{"taskId":"sql:1"}'],
@@ -79,7 +79,7 @@ describe('ids of tasks on the way to the server', () => {
     expect(paramsToServer(files, asJsonText(given), { method })).toBe(sent)
   })
 
-  it('in an answer, of a server’s task and not of the client’s', () => {
+  it("in a response lose the prefix of a server's task but not of the client's", () => {
     const isServer = (name: string): boolean => name === 'files'
     const answer = (id: string): string => `{"action":"accept","task":{"taskId":"files:1"},${related(id)}}`
     expect(answerToServer(asJsonText(answer('files:1')), isServer)).toBe(answer('1'))
@@ -88,7 +88,7 @@ describe('ids of tasks on the way to the server', () => {
 })
 
 describe('translation', () => {
-  it('leaves every text as it is that names no task', () => {
+  it("leaves text without task ids unchanged", () => {
     fc.assert(
       fc.property(fc.json(), (json) => {
         fc.pre(!json.includes('taskId'))
@@ -99,7 +99,7 @@ describe('translation', () => {
     )
   })
 
-  it('is undone on the way back, whatever the server’s own id is', () => {
+  it("round-trips any task id", () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (own) => {
         const shown = JSON.parse(resultToClient(files, 'task', toJsonText({ taskId: own }))) as { taskId: string }

@@ -10,7 +10,7 @@ const subscribing = '{"capabilities":{"resources":{"subscribe":true}}}'
 const reading = '{"capabilities":{"resources":{}}}'
 const server = (name: string, initialize: string, priority = 0): ReturnType<typeof replica> =>
   replica({ server: name, node: 'n2', priority, offer: offer({ initialize }) })
-/** To be asked in this order: main, alpha, beta. */
+/** The search order is main, alpha, beta. */
 const replicas = [
   server('beta', subscribing),
   server('alpha', reading),
@@ -19,19 +19,19 @@ const replicas = [
   replica({ server: 'unknown', node: 'n2', status: 'starting', priority: 9 }),
 ]
 
-type Says = (call: PerformedCall) => void
+type Behaviour = (call: PerformedCall) => void
 const error =
-  (code: number, message = 'no'): Says =>
+  (code: number, message = 'no'): Behaviour =>
   ({ end }) =>
     end({ kind: 'error', error: asJsonText(`{"code":${code},"message":"${message}", "data":{"x":1.0}}`) })
 const result =
-  (text: string): Says =>
+  (text: string): Behaviour =>
   ({ end }) =>
     end({ kind: 'result', result: asJsonText(text) })
-const silence: Says = () => undefined
+const silence: Behaviour = () => undefined
 
-function start(says: Readonly<Record<string, Says>>, options: GatewayUnderTestOptions = {}): Promise<UnderTest> {
-  return startGateway({ replicas, perform: (call) => says[call.call.server]?.(call), ...options })
+function start(behaviour: Readonly<Record<string, Behaviour>>, options: GatewayUnderTestOptions = {}): Promise<UnderTest> {
+  return startGateway({ replicas, perform: (call) => behaviour[call.call.server]?.(call), ...options })
 }
 
 async function read(under: UnderTest, method = 'resources/read'): Promise<string> {
@@ -39,31 +39,31 @@ async function read(under: UnderTest, method = 'resources/read'): Promise<string
   return (await session.post(request('7', method, '{"uri":"far:x"}'))).text()
 }
 
-const asked = ({ calls }: UnderTest): string[] => calls.map(({ call }) => call.server)
+const calledServers = ({ calls }: UnderTest): string[] => calls.map(({ call }) => call.server)
 const progress = (n: number): string =>
   `{"jsonrpc":"2.0","method":"notifications/progress","params":{"progressToken":"t","progress":${n}}}`
 const log = (text: string): string =>
   `{"jsonrpc":"2.0","method":"notifications\\/message","params":{"level":"info","data":"${text}"}}`
 const withToken = '{"uri":"far:x","_meta":{"progressToken":"t"}}'
 
-describe('a resource that no list names', () => {
+describe("an unlisted resource", () => {
   it.each([-32_002, -32_602, -32_603, -32_601, -32_001, 0])(
-    'is read from the first server that has it, by priority and name, where others answer %d',
+    "is read from the first server that has it, by priority and name, when others return %d",
     async (code) => {
       const under = await start({ main: error(code), alpha: result('{ "contents":[1.0]}') })
       expect(await read(under)).toBe('{"jsonrpc":"2.0","id":7,"result":{ "contents":[1.0]}}')
-      expect(asked(under)).toEqual(['main', 'alpha'])
+      expect(calledServers(under)).toEqual(['main', 'alpha'])
       expect(new Set(under.calls.map(({ call }) => call.id)).size).toBe(2)
     },
   )
 
-  it.each(['not-sent', 'rejected', 'unknown'] as const)('is read on where a call to a server is %s', async (kind) => {
+  it.each(['not-sent', 'rejected', 'unknown'] as const)("is read from the next server if a call ends as %s", async (kind) => {
     const away = new OperatingError('server-unavailable', 'server main is away')
     const under = await start({ main: ({ end }) => end({ kind, error: away }), alpha: result('{"contents":[1]}') })
     expect(await read(under)).toContain('"result":{"contents":[1]}')
   })
 
-  it('is read on where a server has nothing in it, whose word counts if nobody has more', async () => {
+  it("is read from the next server after empty contents, which are returned if no server has more", async () => {
     const nothing = result('{"contents":[ ],"x":1.0}')
     const other = await start({ main: nothing, alpha: result('{"contents":[{"uri":"far:x","text":""}]}') })
     expect(await read(other)).toContain('"text":""')
@@ -78,21 +78,21 @@ describe('a resource that no list names', () => {
       id: 7,
       error: { code: -32_002, message: 'Resource not found', data: { uri: 'far:x' } },
     })
-    expect(asked(under)).toEqual(['main', 'alpha', 'beta'])
+    expect(calledServers(under)).toEqual(['main', 'alpha', 'beta'])
   })
 
-  it('is not found where no server has resources', async () => {
+  it("is not found if no server has resources", async () => {
     const under = await start({}, { replicas: replicas.filter(({ server: name }) => name === 'deaf') })
     expect(await read(under)).toContain('"code":-32002')
     expect(under.calls).toEqual([])
   })
 
-  it('is the only server’s that has resources, whose error passes untouched', async () => {
+  it("goes to the only server with resources, whose error passes through unchanged", async () => {
     const under = await start({ alpha: error(-32_602) }, { replicas: [server('alpha', reading)] })
     expect(await read(under)).toBe('{"jsonrpc":"2.0","id":7,"error":{"code":-32602,"message":"no", "data":{"x":1.0}}}')
   })
 
-  it('that a server may have had passes on what that one said', async () => {
+  it("gets the first inconclusive error if no server returns it", async () => {
     const under = await start({ main: error(-32_002), alpha: error(-32_603, 'the disk is gone'), beta: error(0) })
     expect(await read(under)).toBe(
       '{"jsonrpc":"2.0","id":7,"error":{"code":-32603,"message":"the disk is gone", "data":{"x":1.0}}}',
@@ -108,19 +108,19 @@ describe('a resource that no list names', () => {
     })
   })
 
-  it('is that of a server which sends its client to a URL first', async () => {
+  it("belongs to a server that requires a URL elicitation", async () => {
     const under = await start({ main: error(-32_042), alpha: result('{}') })
     expect(await read(under)).toContain('"code":-32042')
-    expect(asked(under)).toEqual(['main'])
+    expect(calledServers(under)).toEqual(['main'])
   })
 
-  it('is sought on where a server takes long, which is given up when another has it', async () => {
+  it("is requested from the next server if one is slow, and the slow call is cancelled", async () => {
     const under = await start({ main: silence, alpha: result('{"contents":[7]}') }, { limits: { searchNextMs: 20 } })
     expect(await read(under)).toContain('"contents":[7]')
     expect(under.calls.map(({ signal }) => signal.aborted)).toEqual([true, false])
   })
 
-  it('is read from a server that takes long where no other has it', async () => {
+  it("is read from a slow server if no other has it", async () => {
     const under = await start(
       { main: silence, alpha: error(-32_002), beta: error(-32_002) },
       { limits: { searchNextMs: 20 } },
@@ -131,7 +131,7 @@ describe('a resource that no list names', () => {
     expect(await answer).toContain('"contents":[7]')
   })
 
-  it('is sought no longer than for a limited time, and from a limited number of servers', async () => {
+  it("is searched for a limited time and on a limited number of servers", async () => {
     const late = await start({}, { limits: { searchNextMs: 5, searchMs: 50 } })
     expect(JSON.parse(await read(late))).toMatchObject({
       error: { code: -31_003, message: 'timed out looking for a server that has the resource' },
@@ -139,10 +139,10 @@ describe('a resource that no list names', () => {
     expect(late.calls.map(({ signal }) => signal.aborted)).toEqual([true, true, true])
     const few = await start({ main: error(-32_002), alpha: error(-32_002) }, { limits: { searchServersMax: 2 } })
     expect(await read(few)).toContain('"code":-32002')
-    expect(asked(few)).toEqual(['main', 'alpha'])
+    expect(calledServers(few)).toEqual(['main', 'alpha'])
   })
 
-  it('is the first server’s that works on it, whose call alone the client hears of and can come back for', async () => {
+  it("belongs to the first server that reports progress, and the client sees only that call", async () => {
     const under = await start(
       {
         main({ onEvent }) {
@@ -177,16 +177,16 @@ describe('a resource that no list names', () => {
     expect(alpha?.signal.aborted).toBe(false)
   })
 
-  it('is that of a server which writes more about it than is held back', async () => {
+  it("belongs to a server whose log messages exceed the buffer", async () => {
     const under = await start({ main: ({ onEvent }) => onEvent(log('x'.repeat(65_536))) })
     const session = await openSession(under.url)
     const answer = new OpenStream(await session.post(request('7', 'resources/read', withToken)))
     await answer.until((text) => text.includes('xxx'))
-    expect(asked(under)).toEqual(['main'])
+    expect(calledServers(under)).toEqual(['main'])
     await answer.cancel()
   })
 
-  it('is sought no more when its client says so, and each server hears what it said', async () => {
+  it("stops being searched on cancellation, and each server receives the client's params", async () => {
     const under = await start({}, { limits: { searchNextMs: 5 } })
     const session = await openSession(under.url)
     const response = session.post(request('7', 'resources/read', '{"uri":"far:x"}'))
@@ -196,17 +196,17 @@ describe('a resource that no list names', () => {
     expect(under.calls.map(({ signal }) => signal.reason)).toEqual(Array(3).fill('{"requestId":7,"reason":"é"}'))
   })
 
-  it('is sought no more when its client goes away', async () => {
+  it("stops being searched when its client disconnects", async () => {
     const under = await start({})
     const session = await openSession(under.url)
     const gone = new AbortController()
     await session.post(request('7', 'resources/read', withToken), { signal: gone.signal })
     gone.abort()
     await waitFor('it to be over', () => under.gateway.counters().activeCalls === 0)
-    expect(asked(under)).toEqual(['main'])
+    expect(calledServers(under)).toEqual(['main'])
   })
 
-  it('is read by nobody any more when its client goes away before it is found', async () => {
+  it("has its calls cancelled if the client disconnects before it is found", async () => {
     const under = await start({}, { limits: { searchNextMs: 5 } })
     const session = await openSession(under.url)
     const gone = new AbortController()
@@ -228,42 +228,42 @@ describe('a resource that no list names', () => {
     await waitFor('those of the search to go', () => under.timers.size === before, 500)
   })
 
-  it('is sought no more when its client has cancelled it on another node', async () => {
+  it("stops being searched when it is cancelled through another node", async () => {
     const under = await start({ main: ({ end }) => end({ kind: 'cancelled' }) })
     expect(await read(under)).not.toContain('result')
-    expect(asked(under)).toEqual(['main'])
+    expect(calledServers(under)).toEqual(['main'])
   })
 })
 
-describe('a subscription to a resource that no list names', () => {
-  /** As most servers, it takes a subscription to whatever is named. */
+describe("a subscription to an unlisted resource", () => {
+  /** Like most servers, this one accepts a subscription to any URI. */
   const reads =
-    (says: Says): Says =>
+    (behaviour: Behaviour): Behaviour =>
     (call) =>
-      (call.call.method === 'resources/read' ? says : result('{}'))(call)
+      (call.call.method === 'resources/read' ? behaviour : result('{}'))(call)
 
-  it('is made with the first server that can read it, and is ended there whatever is listed by then', async () => {
+  it("goes to the first server that can read it, and is ended there even if the lists change", async () => {
     const [has, hasNothing] = [reads(result('{"contents":[7]}')), reads(error(-32_002))]
     const under = await start({ main: hasNothing, beta: has, alpha: has })
     const session = await openSession(under.url)
-    const sendControl = async (method: string): Promise<unknown> =>
+    const send = async (method: string): Promise<unknown> =>
       (await session.post(request('1', method, '{"uri":"far:x"}'))).json()
-    expect(await sendControl('resources/subscribe')).toMatchObject({ result: {} })
+    expect(await send('resources/subscribe')).toMatchObject({ result: {} })
     expect(under.calls.map(({ call }) => `${call.method} ${call.server}`)).toEqual([
       'resources/read main',
       'resources/read beta',
       'resources/subscribe beta',
     ])
     expect(under.sessions.all()[0]?.subscriptions).toEqual([{ server: 'beta', uri: 'far:x' }])
-    expect(await sendControl('resources/subscribe')).toMatchObject({ result: {} })
+    expect(await send('resources/subscribe')).toMatchObject({ result: {} })
     expect(under.calls.at(-1)?.call).toMatchObject({ server: 'beta', method: 'resources/subscribe' })
     under.show([...replicas, replica({ server: 'new', node: 'n2', offer: offer({ resources: '[{"uri":"far:x"}]' }) })])
-    expect(await sendControl('resources/unsubscribe')).toMatchObject({ result: {} })
+    expect(await send('resources/unsubscribe')).toMatchObject({ result: {} })
     expect(under.calls.at(-1)?.call).toMatchObject({ server: 'beta', method: 'resources/unsubscribe' })
     expect(under.sessions.all()[0]?.subscriptions).toEqual([])
   })
 
-  it('is made with one server only, however long that takes for it', async () => {
+  it("goes to only one server, however long that server takes", async () => {
     const under = await start(
       {
         main: (call) => (call.call.method === 'resources/read' ? result('{"contents":[7]}') : silence)(call),
@@ -274,7 +274,7 @@ describe('a subscription to a resource that no list names', () => {
     const before = under.timers.size
     const answer = read(under, 'resources/subscribe')
     await waitFor('main to be asked', () => under.calls.length === 2)
-    // Of the request itself: that it is answered as a stream after a while.
+    // The remaining timer is the one that turns the reply into a stream.
     await waitFor('the timers of the search to go', () => under.timers.size === before + 1)
     under.calls[1]?.end({ kind: 'result', result: asJsonText('{}') })
     expect(await answer).toContain('"result":{}')
@@ -284,13 +284,13 @@ describe('a subscription to a resource that no list names', () => {
     ])
   })
 
-  it('is not made when its client has cancelled it on another node', async () => {
+  it("is not made if it was cancelled through another node", async () => {
     const under = await start({ main: reads(({ end }) => end({ kind: 'cancelled' })) })
     expect(await read(under, 'resources/subscribe')).not.toContain('result')
     expect(under.calls.map(({ call }) => call.method)).toEqual(['resources/read'])
   })
 
-  it('is not made where no server has anything to read', async () => {
+  it("is not made if no server can read the resource", async () => {
     const under = await start({ main: reads(result('{"contents":[]}')), beta: reads(error(-32_602)) })
     expect(await read(under, 'resources/subscribe')).toContain('"code":-32002')
     expect(under.sessions.all()[0]?.subscriptions).toEqual([])

@@ -4,7 +4,7 @@ import type { Replica } from '../../../src/model/replica.ts'
 import type { NodeId, ServerName } from '../../../src/model/ids.ts'
 import type { Offer } from '../../../src/model/offer.ts'
 
-/** Replicas, offers and members for tests, with what a test does not care about filled in. */
+/** Builders of replicas, listings and members, with defaults for what a test does not care about. */
 export function replica(
   given: {
     server: string

@@ -34,7 +34,7 @@ export class ClientTasks {
   }
 
   /** Forwards a client's `notifications/tasks/status` to the connection that requested the task. */
-  tellStatus(session: SessionId, params: JsonText): void {
+  forwardStatus(session: SessionId, params: JsonText): void {
     const taskId = jsonScalarAt(params, 'taskId')
     const asked = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
     asked?.requester.notify(notificationText('notifications/tasks/status', params))

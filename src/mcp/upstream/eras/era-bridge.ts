@@ -83,7 +83,7 @@ export class EraBridge implements Upstreams {
   }
 
   async #legacyToModern(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
-    const { clients, seek, perform, questions, clock, server, version } = this.#options
+    const { clients, seek, perform, serverRequests, clock, server, version } = this.#options
     if (call.method.startsWith('tasks/')) return noTasks
     const session = call.origin && (clients.find(call.origin.session) ?? (await seek(call.origin.session)))
     if (session instanceof OperatingError) return { kind: 'rejected', error: session }
@@ -93,7 +93,7 @@ export class EraBridge implements Upstreams {
       capabilities: envelope.capabilities,
       listener,
       cancelled,
-      questions,
+      serverRequests,
       clock,
       timeoutMs: call.timeoutMs ?? server.timeoutMaxMs,
       send: (round) => this.#sendModern(round, envelope, (modern) => perform(modern, listener, cancelled)),
@@ -125,7 +125,7 @@ export class EraBridge implements Upstreams {
 
 export type BridgeOptions = Pick<
   ServerOptions,
-  'server' | 'node' | 'version' | 'clients' | 'questions' | 'clock' | 'log' | 'roots' | 'notifyStream'
+  'server' | 'node' | 'version' | 'clients' | 'serverRequests' | 'clock' | 'log' | 'roots' | 'notifyStream'
 > & {
   readonly links: EraLinks
   readonly isolation: () => Isolation

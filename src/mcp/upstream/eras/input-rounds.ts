@@ -31,7 +31,7 @@ export type InputRounds = {
   readonly capabilities: JsonText
   readonly listener: CallListener
   readonly cancelled: Signal
-  readonly questions: ServerRequests
+  readonly serverRequests: ServerRequests
   readonly clock: Clock
   /** For all rounds together. */
   readonly timeoutMs: number
@@ -96,7 +96,7 @@ async function askClient(
   requests: InputRequests,
   ms: number,
 ): Promise<Outcome> {
-  const { questions, listener, clock, cancelled } = rounds
+  const { serverRequests, listener, clock, cancelled } = rounds
   const responses = new Map<string, JsonText>()
   const done = deferred<Outcome>()
   const requester: Requester = {
@@ -118,10 +118,10 @@ async function askClient(
     let params = objectAt(input, 'params') ?? emptyObject
     if (jsonScalarAt(params, 'mode') === 'url') params = patched(params, { elicitationId: toJsonText(randomUUID()) })
     const [request] = readServerMessages(requestText(index, String(jsonScalarAt(input, 'method')), params))
-    if (request?.kind === 'request') questions.ask(request, { requester, on: null, session, calls: [], deliver })
+    if (request?.kind === 'request') serverRequests.ask(request, { requester, on: null, session, calls: [], deliver })
   }
   const outcome = await within(done.promise, { clock, ms, cancelled })
-  questions.lost(requester)
+  serverRequests.lost(requester)
   if (cancelled.aborted) return { kind: 'cancelled' }
   return outcome === 'late' ? failure(`the client did not provide input within ${rounds.timeoutMs} ms`) : outcome
 }

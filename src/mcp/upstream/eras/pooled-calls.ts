@@ -49,7 +49,7 @@ export class PooledCalls {
         this.#options.notifyStream?.(stream, message)
     else if (session.holder !== null) session.holder.onEvent(message, unpacedFlow)
     else if (typeof serverRequestId === 'string')
-      this.#options.questions.answer(id, serverRequestId as ServerRequestId, { error: noCaller })
+      this.#options.serverRequests.answer(id, serverRequestId as ServerRequestId, { error: noCaller })
     return true
   }
 
@@ -173,11 +173,11 @@ export class PooledCalls {
   }
 
   #end({ key, pool }: Profile): void {
-    const { clients, questions, sessionsEnded } = this.#options
+    const { clients, serverRequests, sessionsEnded } = this.#options
     const ids = new Set(pool.sessions.map(({ id }) => id))
     this.#profiles.delete(key)
     pool.close()
-    questions.sessionsEnded(ids)
+    serverRequests.sessionsEnded(ids)
     sessionsEnded(ids)
     for (const id of ids) {
       this.#sessions.delete(id)

@@ -112,7 +112,7 @@ export class SessionUpstream implements Audience {
     const stale = listsChangedBy(method)
     if (stale.length > 0) return this.#events.listsChanged(this, stale)
     if (method === 'notifications/cancelled')
-      return this.#options.questions.cancelled(connection.requester, notification, on)
+      return this.#options.serverRequests.cancelled(connection.requester, notification, on)
     const isOfNoCall = method === 'notifications/resources/updated' || method === 'notifications/tasks/status'
     const call = on ?? (isOfNoCall ? null : this.#likelyCall())
     if (call === null) this.#options.notifySession(this.session, text)
@@ -121,7 +121,7 @@ export class SessionUpstream implements Audience {
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
     const call = on ?? this.#likelyCall()
-    this.#options.questions.ask(request, {
+    this.#options.serverRequests.ask(request, {
       requester: connection.requester,
       on,
       session: this.session,
@@ -143,7 +143,7 @@ export class SessionUpstream implements Audience {
   }
 
   disconnected({ requester }: McpConnection): void {
-    this.#options.questions.lost(requester)
+    this.#options.serverRequests.lost(requester)
   }
 
   /** Without per-request streams, a server message is attributed to the most recent call. */

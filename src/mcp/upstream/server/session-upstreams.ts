@@ -43,7 +43,7 @@ export type SessionUpstreamsOptions = {
   readonly roots?: RootsSource | undefined
   readonly ping: PingSupport
   readonly clients: Clients
-  readonly questions: ServerRequests
+  readonly serverRequests: ServerRequests
   readonly mask: Mask
   readonly log: Log
   readonly clock: Clock

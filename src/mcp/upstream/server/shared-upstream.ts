@@ -35,7 +35,7 @@ import type { UpstreamStatus } from './upstream.ts'
  */
 export type SharedOptions = Omit<SupervisedOptions, 'audience' | 'ready' | 'lost' | 'refused'> & {
   readonly clients: Clients
-  readonly questions: ServerRequests
+  readonly serverRequests: ServerRequests
   notifySession(session: SessionId, message: JsonText): void
 }
 
@@ -158,7 +158,7 @@ export class SharedUpstream implements Audience {
     if (stale.length > 0) return this.#supervised.markStale(stale)
     switch (method) {
       case 'notifications/cancelled':
-        return this.#options.questions.cancelled(connection.requester, notification, on)
+        return this.#options.serverRequests.cancelled(connection.requester, notification, on)
       case 'notifications/resources/updated':
         return this.#resourceUpdated(notification)
       case 'notifications/elicitation/complete': {
@@ -183,9 +183,9 @@ export class SharedUpstream implements Audience {
   }
 
   asked(connection: McpConnection, request: ServerRequest, on: InFlightCall | null): void {
-    const { clients, questions } = this.#options
+    const { clients, serverRequests } = this.#options
     const near = on?.party.origin?.session
-    const session = questions.tasks.addressee(connection.requester, request, near)
+    const session = serverRequests.tasks.addressee(connection.requester, request, near)
     const client = session === undefined ? undefined : clients.find(session)
     if (session === undefined || client === undefined || !clients.asks(client)) {
       connection.refuse(request)
@@ -193,7 +193,7 @@ export class SharedUpstream implements Audience {
     }
     const call = session === near ? on : null
     this.#elicitations.asked(request, session)
-    questions.ask(request, {
+    serverRequests.ask(request, {
       requester: connection.requester,
       on,
       session,
@@ -214,7 +214,7 @@ export class SharedUpstream implements Audience {
   }
 
   disconnected({ requester }: McpConnection): void {
-    this.#options.questions.lost(requester)
+    this.#options.serverRequests.lost(requester)
   }
 
   #resourceUpdated(notification: ServerNotification): void {

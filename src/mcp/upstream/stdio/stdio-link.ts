@@ -23,7 +23,7 @@ export function stdioLinks(options: StdioOptions): LinkSource {
 }
 
 /** The start queue is shared by all servers on this node. */
-type StdioOptions = ChildOptions & { readonly turns: StartQueue; readonly sandboxHost?: SandboxHost | undefined }
+type StdioOptions = ChildOptions & { readonly startQueue: StartQueue; readonly sandboxHost?: SandboxHost | undefined }
 
 /** `id` is null for a notification or a response. */
 type Message = { readonly id: number | null; readonly text: string; readonly bytes: number }
@@ -35,7 +35,7 @@ class StdioLink implements Link {
   readonly #events: LinkEvents
   /** Null until the start queue spawns the process. */
   #child: Child | null = null
-  #takeBack: (() => void) | undefined
+  #cancelStart: (() => void) | undefined
   #queue: Message[] = []
   #queueBytes = 0
   /** True while the child has not started or is not reading. Nothing is written meanwhile. */
@@ -58,7 +58,7 @@ class StdioLink implements Link {
   }
 
   #enqueueStart(confinement: Confinement | undefined): void {
-    if (!this.#hasEnded) this.#takeBack = this.#options.turns.take(() => this.#start(confinement))
+    if (!this.#hasEnded) this.#cancelStart = this.#options.startQueue.take(() => this.#start(confinement))
   }
 
   #failStart(error: unknown): void {
@@ -183,7 +183,7 @@ class StdioLink implements Link {
     const graceMs = this.#hasEnded ? 0 : exitGraceMs
     this.#flush()
     this.#end('was stopped')
-    this.#takeBack?.()
+    this.#cancelStart?.()
     await this.#child?.end(graceMs)
   }
 

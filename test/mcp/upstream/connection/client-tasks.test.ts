@@ -31,7 +31,7 @@ function make() {
     /** How many words about it reach the connection. */
     toldOf: ({ told }: { readonly told: string[] }, session: SessionId, taskId: string): number => {
       const before = told.length
-      tasks.tellStatus(session, toJsonText({ taskId }))
+      tasks.forwardStatus(session, toJsonText({ taskId }))
       return told.length - before
     },
   }

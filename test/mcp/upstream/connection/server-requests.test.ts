@@ -58,14 +58,14 @@ describe('a question of a server to a client', () => {
     expect(first.text).toBe(
       `{"jsonrpc":"2.0","id":"${id}","method":"elicitation/create","params":{"message":"Who?","_meta":{"progressToken":"${id}","x":1}}}`,
     )
-    expect(test.upstreams.figures().questions).toBe(1)
+    expect(test.upstreams.figures().serverRequests).toBe(1)
     test.upstreams.sendControl(a, {
       kind: 'answer',
       serverRequestId: id,
       result: asJsonText('{"action":"accept","content":{"n":12345678901234567890}}'),
     })
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', result: { action: 'accept' } } })
-    expect(test.upstreams.figures().questions).toBe(0)
+    expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
   it('gets the error of the client as it is', async () => {
@@ -210,17 +210,17 @@ describe('a question of a server to a client', () => {
     await test.call(name, 'die', {}, { session: a })
     expect((await call).kind).toBe('unknown')
     expect(heard[1]).toMatchObject({ method: 'notifications/cancelled', params: { requestId: id } })
-    expect(test.upstreams.figures().questions).toBe(0)
+    expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
   it('is taken back when too many are open', async () => {
-    const { test, a } = await start({}, { questionsOpenMax: 2 })
+    const { test, a } = await start({}, { serverRequestsMax: 2 })
     const calls = [await asked(test, a), await asked(test, a), await asked(test, a)]
     const [first] = calls
     expect(await answered(first?.call ?? Promise.reject(new Error('no call')))).toMatchObject({
       answer: { error: { code: -32_603, message: '2 newer server-initiated requests are pending' } },
     })
-    expect(test.upstreams.figures().questions).toBe(2)
+    expect(test.upstreams.figures().serverRequests).toBe(2)
   })
 
   it('on a process that sessions share is refused, since nothing says whose it is', async () => {

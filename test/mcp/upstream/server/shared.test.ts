@@ -128,7 +128,7 @@ describe('a question on a connection that sessions share', () => {
     await waitFor('the answer', () => server.heard.some(({ message }) => message.id === 'first'))
     call.end()
     expect((await outcome).kind).toBe('result')
-    await waitFor('the end of the other', () => test.upstreams.figures().questions === 0)
+    await waitFor('the end of the other', () => test.upstreams.figures().serverRequests === 0)
     expect(test.mails.map(({ message }) => heardOf(message).method)).toEqual(['notifications/cancelled'])
   })
 
@@ -143,7 +143,7 @@ describe('a question on a connection that sessions share', () => {
     const before = dropped({ server, test })
     server.announce(cancel)
     await waitFor('what follows', () => dropped({ server, test }) > before + 1)
-    expect(test.upstreams.figures().questions).toBe(2)
+    expect(test.upstreams.figures().serverRequests).toBe(2)
     two.call.send(cancel)
     await waitFor('the cancel', () => two.heard.length === 2)
     server.announce(cancel)
