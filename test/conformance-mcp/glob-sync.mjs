@@ -1,6 +1,6 @@
 /**
- * Preloaded by `node --import`: the official conformance suites import `globSync` from `fs`, which Node has from version 22
- * only. Nothing that we run of them calls it; without the name their program does not even link.
+ * Preloaded with `node --import`. The official conformance suites import `globSync` from `fs`, which requires Node 22.
+ * The scenarios that we run never call it, but the import fails without it.
  */
 import { register } from 'node:module'
 

@@ -1,6 +1,6 @@
 /**
- * Runs an official conformance suite of the Model Context Protocol against a server's URL, in a process of its own, and
- * reads what its scenarios found. Nothing is fetched: the suites are development dependencies.
+ * Runs an official MCP conformance suite against a URL in a child process and collects its findings. The suites are
+ * development dependencies, so nothing is downloaded.
  */
 import { spawn } from 'node:child_process'
 import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises'
@@ -11,7 +11,7 @@ export type OfficialSuite = {
   readonly name: string
   readonly program: string
   readonly args: readonly string[]
-  /** How many scenarios there are for a server: fewer that ran prove nothing. */
+  /** Expected number of server scenarios, to detect a partial run. */
   readonly scenarios: number
 }
 
@@ -20,7 +20,7 @@ type Check = { readonly id: string; readonly status: string; readonly errorMessa
 export type SuiteFindings = {
   /** Names of the scenarios that ran. */
   readonly scenarios: readonly string[]
-  /** `scenario: check: status: reason` of whatever failed or was warned of. */
+  /** Failures and warnings, as `scenario: check: status: reason`. */
   readonly wrong: readonly string[]
   readonly passed: number
 }
@@ -64,7 +64,7 @@ export async function runOfficialSuite(suite: OfficialSuite, url: string): Promi
   }
 }
 
-/** Answers what it said. Its exit code tells no more than the findings do. */
+/** Returns the suite's output. The exit code adds nothing to the findings. */
 function run(args: readonly string[]): Promise<string> {
   const child = spawn(process.execPath, ['--import', shim, ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
   let said = ''

@@ -1,4 +1,4 @@
-/** What clients ask for and servers answer, call by call. */
+/** Fidelity scenarios for individual requests. */
 import { answer, ask, call, heard, log, progress, token } from './script.ts'
 import type { Scenario } from './script.ts'
 

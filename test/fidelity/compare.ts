@@ -1,10 +1,10 @@
-/** How two transcripts of the same scenario may differ, and how they may not. */
+/** Compares two transcripts of the same scenario. */
 import type { Line } from './scripted-client.ts'
 
 /**
- * What differs between a direct client's transcript and one through the cluster, as lines to read; none when nothing
- * does. Where both have streams, each stream has the same messages in the same order. Where one has a single wire for
- * everything, the messages are the same, and those of each stream of the other stand in its order on that wire.
+ * Returns the differences between a direct transcript and one through the cluster, as printable lines. If both have
+ * streams, each stream must have the same messages in the same order. If one uses a single channel, it must have the
+ * same messages and preserve the order of each stream of the other.
  */
 export function differences(direct: readonly Line[], through: readonly Line[]): string[] {
   const one = byStream(direct)
@@ -21,7 +21,7 @@ export function differences(direct: readonly Line[], through: readonly Line[]): 
   )
 }
 
-/** Whether the texts come in this order, with others between them. */
+/** Whether `texts` is a subsequence of `wire`. */
 function standsIn(wire: readonly string[], texts: readonly string[]): boolean {
   let next = 0
   for (const text of wire) if (text === texts[next]) next += 1

@@ -1,19 +1,19 @@
 /**
- * The words of scenarios: what a client asks the fixture `scripted` to do. Texts are raw JSON with odd spacing, order,
- * numbers, escapes and members, all of them legal.
+ * Building blocks for scripts that the `scripted` fixture executes. The texts are raw JSON with unusual but legal
+ * spacing, order, numbers, escapes and members.
  */
 import type { ScriptedClient } from './scripted-client.ts'
 
 export type Scenario = {
   readonly name: string
   readonly run: (open: Open) => Promise<void>
-  /** It needs streams of single requests between client, cluster and server. */
+  /** Requires per-request streams between client, cluster and server. */
   readonly overStreams?: true
-  /** It asks the client or keeps state by session, which a shared upstream does not do. */
+  /** Sends server requests or keeps per-session state, which a shared upstream cannot do. */
   readonly ownUpstream?: true
-  /** What it does to the server's lists is seen by all of the server's clients. */
+  /** Changes listings that all clients of the server see. */
   readonly sharedLists?: true
-  /** It needs a URL of the one server: methods and names that only that server knows. */
+  /** Requires the per-server endpoint, because it uses methods and names that only that server knows. */
   readonly oneServer?: true
 }
 
@@ -21,7 +21,7 @@ export type Open = (options?: { capabilities?: string; protocolVersion?: string 
 
 export type Step = Readonly<Record<string, unknown>>
 
-/** `with`: further members of the params, as text. */
+/** `with` holds additional members of the params, as JSON text. */
 export function script(steps: readonly Step[], options: { label?: string; with?: string } = {}): string {
   const label = options.label === undefined ? '' : `"label":"${options.label}" ,`
   const rest = options.with === undefined ? '' : `,${options.with}`

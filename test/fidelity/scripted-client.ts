@@ -1,7 +1,6 @@
 /**
- * A raw MCP client that does what a scenario says and keeps a transcript: every message that arrives, by stream, with its
- * text untouched but for what a hop has to replace: ids and progress tokens of the server's questions, told by the order
- * in which they come.
+ * A raw MCP client that runs a scenario and records every incoming message by stream. Texts are unmodified, except that
+ * the ids and progress tokens of server requests, which a proxy must replace, are numbered in order of arrival.
  */
 import { memberOf, membersOf } from '../fixtures/json-members.mjs'
 import { waitFor } from '../wait.ts'
@@ -10,25 +9,25 @@ import type { Heard, Wire } from './wires.ts'
 export type Line = { readonly stream: string; readonly text: string }
 
 export type Question = {
-  /** JSON text, as it came. */
+  /** JSON text, as received. */
   readonly id: string
   readonly method: string
   readonly params: string
-  /** JSON text; undefined: the server wants no progress. */
+  /** JSON text. Undefined if the server requested no progress. */
   readonly progressToken: string | undefined
 }
 
 export type ClientOptions = {
   readonly connect: (heard: Heard) => Wire
-  /** Stands in names of this run and is `RUN` in the transcript. */
+  /** Makes the names of this run unique. Replaced by `RUN` in the transcript. */
   readonly run: string
-  /** What the names of the one server are preceded by where many are one; '' elsewhere. */
+  /** The server's name prefix on an aggregated endpoint, otherwise ''. */
   readonly prefix: string
   readonly capabilities?: string
   readonly protocolVersion?: string
 }
 
-/** The last members of the answer, such as `"result":{}`; null: none. */
+/** Returns the response members, such as `"result":{}`, or null to send no response. */
 export type Answerer = (question: Question) => string | null | Promise<string | null>
 
 export const allCapabilities =
@@ -38,16 +37,16 @@ const answerMs = 15_000
 
 export class ScriptedClient {
   readonly transcript: Line[] = []
-  /** The text of initialize's result. */
+  /** The text of the initialize result. */
   self = ''
   answerer: Answerer = () => '"error":{"code":-32601,"message":"nobody answers"}'
   readonly #wire: Wire
   readonly #options: ClientOptions
-  /** By the JSON text of the id. */
+  /** Keyed by the JSON text of the id. */
   readonly #waiting = new Map<string, { readonly label: string; settle(): void }>()
   readonly #questions = new Map<string, string>()
   readonly #tokens = new Map<string, string>()
-  /** The answers of the present requests, whole, for what is not compared as a transcript. */
+  /** Full responses, for checks outside the transcript. */
   readonly #results = new Map<string, string>()
 
   private constructor(options: ClientOptions) {
@@ -78,13 +77,13 @@ export class ScriptedClient {
     return `${name}-${this.#options.run}`
   }
 
-  /** The name of a tool or prompt, or a task's id, as this client has to say it. */
+  /** Adds this endpoint's prefix to a tool name, prompt name or task id. */
   named(name: string, kind: 'name' | 'task' = 'name'): string {
     const { prefix } = this.#options
     return prefix === '' ? name : `${prefix}${kind === 'name' ? '__' : ':'}${name}`
   }
 
-  /** Settles when the answer has come, or can not come any more. */
+  /** Resolves when the response has arrived or can no longer arrive. */
   async request(id: string, method: string, params?: string, label = method): Promise<void> {
     const settled = new Promise<void>((resolve) => {
       this.#waiting.set(id, { label, settle: resolve })
@@ -94,13 +93,13 @@ export class ScriptedClient {
     await Promise.race([Promise.all([this.#wire.send(text, label), settled]), deadline(`the answer to ${label}`)])
   }
 
-  /** Does not want the answer any more: whatever comes of it stands in the transcript. */
+  /** Cancels a request. A late response still appears in the transcript. */
   async cancel(id: string, rest = ''): Promise<void> {
     this.#settle(id)
     await this.notify('notifications/cancelled', `{"requestId":${id}${rest}}`)
   }
 
-  /** The text of a request's result, or of its error; not for the transcript. */
+  /** Returns the text of a request's result or error. */
   async result(id: string, method: string, params?: string): Promise<string> {
     await this.request(id, method, params)
     const text = this.#results.get(id) ?? ''
@@ -115,7 +114,7 @@ export class ScriptedClient {
     return this.#wire.listen()
   }
 
-  /** Waits until so many lines of the transcript hold this text. */
+  /** Waits until `count` transcript lines contain `text`. */
   async saw(text: string, count = 1): Promise<void> {
     const seen = (): number => this.transcript.filter((line) => line.text.includes(text)).length
     await waitFor(
@@ -145,7 +144,7 @@ export class ScriptedClient {
     if (method === undefined && id !== undefined) this.#settle(id)
   }
 
-  /** `members` are told as they came but for the question's id and token. */
+  /** Normalizes the id and progress token in `members`, then responds to the server request. */
   #asked(id: string, members: Map<string, string>): void {
     const params = members.get('params') ?? '{}'
     const progressToken = memberOf(memberOf(params, '_meta') ?? '{}', 'progressToken')

@@ -1,4 +1,7 @@
-/** What a session is: questions to its client, words outside of calls, subscriptions, tasks, cancelled calls. */
+/**
+ * Fidelity scenarios for session state: server requests, notifications outside calls, subscriptions, tasks and
+ * cancellation.
+ */
 import { answer, ask, call, heard, log, progress, token } from './script.ts'
 import type { Scenario } from './script.ts'
 import type { Question } from './scripted-client.ts'
@@ -114,7 +117,7 @@ export const sessionScenarios: readonly Scenario[] = [
     ownUpstream: true,
     async run(open) {
       const client = await open()
-      // Before a session's first call to it a server of its own is not there to be told.
+      // A per-session upstream exists only after the session's first call.
       await call(client, '0', [heard])
       await client.notify('notifications/roots/list_changed')
       await client.notify('notifications/vendor/x', '{"b":1.0,"a":"\\u00e9"}')

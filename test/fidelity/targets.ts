@@ -1,4 +1,4 @@
-/** Runs a scenario at one place and gives the transcripts of its clients, in the order in which they came. */
+/** Runs a scenario against one target and returns its clients' transcripts in opening order. */
 import { ScriptedClient } from './scripted-client.ts'
 import type { Line } from './scripted-client.ts'
 import type { Scenario } from './script.ts'

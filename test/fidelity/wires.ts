@@ -1,6 +1,6 @@
 /**
- * How a scripted client reaches a server: Streamable HTTP, HTTP+SSE, or the stdin and stdout of a process. Raw, so that
- * every byte that arrives is heard, and with what a good client does by itself: it comes back for a stream that has ids.
+ * Raw transports for the scripted client: Streamable HTTP, HTTP+SSE and stdio. They preserve every byte. Like a real
+ * client, they resume streams that have event ids.
  */
 import { spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -9,20 +9,20 @@ import { Agent, request, type Dispatcher } from 'undici'
 import { memberOf } from '../fixtures/json-members.mjs'
 
 export type Heard = {
-  /** On which stream: that of the request with this label, `standalone`, or `wire` where all share one. */
+  /** `stream` is a request label, `standalone`, or `wire` on a single-channel transport. */
   message(stream: string, text: string): void
-  /** The stream of this request ended without its answer, and there is nothing to come back for. */
+  /** The request's stream ended without a response and cannot be resumed. */
   unanswered(stream: string): void
-  /** What was sent was refused; `label` of a request. */
+  /** The server rejected a message. `label` is set for requests. */
   refused(status: number, text: string, label?: string): void
-  /** Whether the request with this label still wants its answer. */
+  /** Whether the request with this label still awaits its response. */
   isWaiting(label: string): boolean
 }
 
 export type Wire = {
-  /** `label`: of a request; what arrives on its stream is told under it. */
+  /** For a request, `label` names the stream on which its messages are reported. */
   send(text: string, label?: string): Promise<void>
-  /** Opens the standalone stream, where there is one. */
+  /** Opens the standalone stream, if the transport has one. */
   listen(): Promise<void>
   close(): Promise<void>
 }
@@ -64,7 +64,7 @@ export class HttpWire implements Wire {
     if (response.statusCode !== 200) this.#heard.refused(response.statusCode, await response.body.text())
     else
       void this.#follow(response, 'standalone').catch((error: unknown) => {
-        // It is followed until the wire is closed, which breaks a request for the rest of it.
+        // Closing the transport aborts any resumption request.
         if (!this.#stop.signal.aborted) throw error
       })
   }
@@ -96,7 +96,7 @@ export class HttpWire implements Wire {
     })
   }
 
-  /** Until the request has its answer; the standalone stream has no end. */
+  /** Reads and resumes the stream until the response arrives, or indefinitely for the standalone stream. */
   async #follow(first: Dispatcher.ResponseData, stream: string): Promise<void> {
     let lastId: string | undefined
     let retryMs = reconnectMs
@@ -113,7 +113,7 @@ export class HttpWire implements Wire {
         for await (const chunk of response.body as AsyncIterable<Buffer>)
           parser.feed(decoder.decode(chunk, { stream: true }))
       } catch {
-        // A broken stream is one that has ended.
+        // A broken stream is treated as ended.
       }
       parser.reset()
       const goesOn = stream === 'standalone' || this.#heard.isWaiting(stream)
@@ -134,7 +134,7 @@ export class HttpWire implements Wire {
   }
 }
 
-/** HTTP+SSE of 2024-11-05: one stream for all that the server says. */
+/** The HTTP+SSE transport of 2024-11-05, with one stream for all server messages. */
 export class SseWire implements Wire {
   readonly #url: string
   readonly #heard: Heard

@@ -3,19 +3,19 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { answerInitialize, answerResult, listen, readMessage, sendEvent, type Message } from './raw-http-server.ts'
 
 /**
- * A Streamable HTTP server written out: with or without sessions, with a GET stream, and with everything that it was sent on
- * record. A `tools/call` stays open until the test ends it.
+ * A minimal Streamable HTTP server, with or without sessions, that has a GET stream and records what it receives. A
+ * `tools/call` stays open until the test ends it.
  */
 export type AskingServer = {
   readonly url: string
-  /** By the name of the tool, the newest of each. */
+  /** The latest call of each tool, by name. */
   readonly calls: ReadonlyMap<string, OpenCall>
-  /** What came but calls: method and what it names, with the session it came in. */
+  /** Every message other than a call: its method and subject, and its session. */
   readonly heard: readonly { readonly session: string | undefined; readonly what: string; readonly message: Message }[]
-  /** Says something on every GET stream. */
+  /** Sends a message on every GET stream. */
   announce(message: object): void
   forget(): void
-  /** Takes no new connection until the answer is called; those in use stay. */
+  /** Refuses new connections until the returned function is called. Existing ones stay open. */
   away(): () => void
   close(): Promise<void>
 }
@@ -23,17 +23,17 @@ export type AskingServer = {
 export type OpenCall = {
   readonly session: string | undefined
   readonly id: Message['id']
-  /** On the call's own stream. */
+  /** Sends a message on the call's stream. */
   send(message: object): void
   end(result?: object): void
-  /** With an error. */
+  /** Ends the call with an error. */
   fail(error: object): void
 }
 
 export async function startAskingServer(options: {
   hasSessions: boolean
   refusedLevel?: string
-  /** Before an unsubscription is answered. */
+  /** Awaited before an unsubscribe is answered. */
   unsubscribed?: Promise<void>
 }): Promise<AskingServer> {
   const sessions = new Set<string>()

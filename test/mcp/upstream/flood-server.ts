@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { answerInitialize, answerResult, listen, readMessage, sendEvent } from './raw-http-server.ts'
 
-/** What tool `flood` says before its answer: more than all buffers on the way hold. */
+/** The number of events that the `flood` tool sends before its result. They overflow every buffer on the way. */
 export const floodEvents = 500
 const text = 'x'.repeat(100_000)
 
@@ -10,14 +10,14 @@ export type Flood = {
   readonly url: string
   said: number
   response: ServerResponse | null
-  /** Nobody has read for a while. */
+  /** Whether nobody has read from the server for a while. */
   isStuck(): boolean
   close(): Promise<void>
 }
 
 /**
- * A server over HTTP whose tool `flood` speaks as fast as it is read, and is deaf to its cancellation meanwhile; its tool `other`
- * answers at once.
+ * An HTTP server whose `flood` tool sends as fast as it is read and handles no cancellation until it is done. Its
+ * `other` tool responds immediately.
  */
 export async function serveFlood(headers: Record<string, string> = {}): Promise<Flood> {
   let stuckAt = Infinity

@@ -6,7 +6,7 @@ import { Random } from '../../../src/std/random.ts'
 import { countingClock } from '../../counting-clock.ts'
 import { httpServer, recordedLog, type RecordedLog } from './upstreams-under-test.ts'
 
-/** One link to a server over HTTP, spoken to as an MCP connection does, without one. */
+/** Drives one HTTP link directly, in place of an MCP connection. */
 export type Answer =
   | { readonly kind: 'answer'; readonly message: Record<string, unknown> }
   | (LinkFailure & { readonly text: string })
@@ -14,17 +14,17 @@ export type Answer =
 export type LinkUnderTest = {
   readonly link: Link
   readonly log: RecordedLog
-  /** All that answers no request: what came, and on which request's stream. */
+  /** Every message that is not a response, with the request whose stream carried it. */
   readonly heard: { readonly message: Record<string, unknown>; readonly on: number | null }[]
   readonly ends: LinkEnd[]
   readonly missed: () => number
-  /** Ids of the requests made so far, from 1 on. */
+  /** Requests get consecutive ids, starting at 1. */
   request(method: string, params?: object): Promise<Answer>
   abandon(id: number): 'withdrawn' | 'sent'
-  /** initialize and what follows. */
+  /** Performs the handshake. */
   begin(): Promise<Answer>
   liveTimers(): number
-  /** Another link of the same source. */
+  /** Opens another link from the same source. */
   again(): LinkUnderTest
   close(): Promise<void>
 }

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
-/** Streamable HTTP servers written out by a test, for what the SDK's server would not do. */
+/** Helpers for hand-written Streamable HTTP servers, for behaviour that the SDK server cannot produce. */
 export type Message = {
   readonly id?: number | string
   readonly method?: string
@@ -12,7 +12,7 @@ export type Message = {
   }
 }
 
-/** `{}` for a request without body. */
+/** Returns `{}` for a request without a body. */
 export async function readMessage(request: IncomingMessage): Promise<Message> {
   let body = ''
   for await (const chunk of request) body += String(chunk)
@@ -31,13 +31,13 @@ export function answerResult(response: ServerResponse, id: Message['id'], result
   response.setHeader('content-type', 'application/json').end(JSON.stringify({ jsonrpc: '2.0', id, result }))
 }
 
-/** Begins an event stream, or goes on with it. */
+/** Starts an event stream or writes to it. */
 export function sendEvent(response: ServerResponse, message?: object): void {
   if (!response.headersSent) response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
   if (message !== undefined) response.write(`data: ${JSON.stringify({ jsonrpc: '2.0', ...message })}\n\n`)
 }
 
-/** `away`: takes no new connection until the answer is called; those in use stay. */
+/** `away` refuses new connections until its returned function is called. Existing ones stay open. */
 export async function listen(
   answer: (request: IncomingMessage, response: ServerResponse) => unknown,
   host = '127.0.0.1',

@@ -14,19 +14,19 @@ import type { CallId, NodeId, ServerName, SessionId } from '../../../src/model/i
 import { countingClock } from '../../counting-clock.ts'
 import { waitFor } from '../../wait.ts'
 
-/** Real upstreams in a folder of their own, with what they said and became on record. */
+/** Real upstreams in a temporary directory, with their notifications and statuses recorded. */
 export type UnderTest = {
   readonly upstreams: RunningUpstreams
   readonly dataDir: string
   readonly log: RecordedLog
-  /** Whom the upstreams know, as the replicated records would say it. */
+  /** Stands in for the replicated session records. */
   readonly sessions: Map<SessionId, ClientSession>
-  /** What the leader's clock shows, against this node's. */
+  /** Offset of the leader's clock from this node's. */
   readonly leader: { aheadMs: number }
-  /** What servers said to sessions outside of any call. */
+  /** Messages that servers sent to sessions outside a call. */
   readonly mails: readonly { session: SessionId; server: ServerName; message: JsonText }[]
   readonly statuses: readonly (UpstreamStatus & { server: string })[]
-  /** How many timers wait now. */
+  /** Number of pending timers. */
   liveTimers(): number
   ready(server: string): Promise<UpstreamStatus>
   call(server: string, tool: string, input?: object, options?: CallOptions): Promise<Outcome>
@@ -38,18 +38,17 @@ export type CallOptions = {
   readonly params?: string
   readonly timeoutMs?: number
   readonly meta?: object
-  /** What is heard before the outcome. */
+  /** Collects the messages that arrive before the outcome. */
   readonly heard?: Heard[]
-  /** Told with each of them: how to hold what follows. */
+  /** Called with the flow control handle of each message. */
   readonly flows?: (flow: Flow) => void
-  /** Whose call it is. */
   readonly session?: SessionId
-  /** And nobody waits for it. */
+  /** Runs the call with no caller attached. */
   readonly isLeft?: boolean
   readonly signal?: AbortSignal | undefined
 }
 
-/** A server's message to a client, parsed. */
+/** A parsed server-to-client message. */
 export type Heard = { id?: string; method: string; params?: Record<string, unknown>; text: string }
 
 export type RecordedLog = Log & { readonly lines: { event: string; fields: LogFields }[] }
@@ -180,7 +179,7 @@ export function heardOf(message: JsonText): Heard {
   return { ...(JSON.parse(message) as Omit<Heard, 'text'>), text: message }
 }
 
-/** A session whose client has the capabilities, known to the upstreams. */
+/** Registers a session with the upstreams. */
 export function addSession(
   { sessions }: UnderTest,
   id: string,
@@ -201,7 +200,7 @@ export function addSession(
   return id as SessionId
 }
 
-/** The parsed result of an outcome that must be one. */
+/** Parses the result. Throws for any other outcome. */
 export function resultOf(outcome: Outcome): {
   content: { text: string }[]
   structuredContent: Record<string, unknown>
@@ -233,7 +232,7 @@ export function recordedLog(): RecordedLog {
   return at({})
 }
 
-/** Alive and no zombie. */
+/** Whether the process exists and is not a zombie. */
 export function isAlive(pid: number): boolean {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, 'latin1')

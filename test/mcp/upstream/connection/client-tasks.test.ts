@@ -28,7 +28,7 @@ function make() {
       tasks.answered(id, { requester, session, serverToken }, toJsonText({ task: { taskId } }))
       return id
     },
-    /** How many words about it reach the connection. */
+    /** Sends a task status and returns how many messages reach the connection. */
     toldOf: ({ told }: { readonly told: string[] }, session: SessionId, taskId: string): number => {
       const before = told.length
       tasks.forwardStatus(session, toJsonText({ taskId }))
@@ -37,7 +37,7 @@ function make() {
   }
 }
 
-it('a task of a client is forgotten with its session, with the connection that asked for it, and after a while', () => {
+it("a client task is forgotten when its session or connection ends, and when it expires", () => {
   const { tasks, connect, begin, toldOf, wait } = make()
   const [one, two] = [connect(), connect()]
   const question = begin(one, a, '1')
@@ -52,7 +52,7 @@ it('a task of a client is forgotten with its session, with the connection that a
   expect(toldOf(two, b, '1')).toBe(0)
 })
 
-it('of more tasks of clients than may be remembered the oldest is forgotten; one without an id, or with a huge one, is none', () => {
+it("the oldest client task is evicted at the limit, and tasks with invalid or huge ids are not tracked", () => {
   const { tasks, connect, begin, toldOf } = make()
   const one = connect()
   const odd = [begin(one, a, 7), begin(one, a, 'x'.repeat(2000)), begin(one, a, 'y', toJsonText('t'.repeat(2000)))]
@@ -61,7 +61,7 @@ it('of more tasks of clients than may be remembered the oldest is forgotten; one
   expect(['1', '2', '3', '4'].map((id) => toldOf(one, a, id))).toEqual([0, 1, 1, 1])
 })
 
-it('a client that begins another task under an id that it has used is told of by the newer one', () => {
+it("a reused task id refers to the newer task", () => {
   const { connect, begin, toldOf } = make()
   const [one, two] = [connect(), connect()]
   begin(one, a, '1')

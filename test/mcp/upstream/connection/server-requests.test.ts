@@ -38,7 +38,7 @@ async function start(
   return { test, a: addSession(test, 'a', askable), b: addSession(test, 'b', askable) }
 }
 
-/** What a client is asked in a call, and the call. */
+/** Starts a call in which the server sends a request, and waits for that request. */
 async function asked(test: UnderTest, session: SessionId, input: object = question) {
   const heard: Heard[] = []
   const call = test.call(name, 'ask', input, { session, heard })
@@ -50,8 +50,8 @@ const answered = async (call: ReturnType<UnderTest['call']>) => resultOf(await c
 const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
   test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
 
-describe('a question of a server to a client', () => {
-  it('comes in the call, with an id of ours that names this node, and otherwise as the server wrote it', async () => {
+describe("a server-initiated request", () => {
+  it("arrives in the call with an id that names this node, and is otherwise unchanged", async () => {
     const { test, a } = await start()
     const { call, first, id } = await asked(test, a)
     expect(nodeOfServerRequest(id)).toBe(testNode)
@@ -68,7 +68,7 @@ describe('a question of a server to a client', () => {
     expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
-  it('gets the error of the client as it is', async () => {
+  it("gets the client's error unchanged", async () => {
     const { test, a } = await start()
     const { call, id } = await asked(test, a)
     const error = { code: -1, message: 'User rejected', data: { x: [1] } }
@@ -76,7 +76,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', error } })
   })
 
-  it('is answered by nobody but the session that was asked, and once', async () => {
+  it("can be answered only once, and only by the session that received it", async () => {
     const { test, a, b } = await start()
     const { call, id } = await asked(test, a)
     test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"b"}') })
@@ -90,7 +90,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toMatchObject({ answer: { result: { from: 'a' } } })
   })
 
-  it('that equals another of another session gets the answer of its own client', async () => {
+  it("gets its own client's response even if another session's request has the same server id", async () => {
     const { test, a, b } = await start()
     const [one, two] = [await asked(test, a), await asked(test, b)]
     expect(one.id).not.toBe(two.id)
@@ -100,7 +100,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(two.call)).toMatchObject({ answer: { id: 'ask-1', result: { from: 'b' } } })
   })
 
-  it("gets progress of the client's answer under its own token", async () => {
+  it("gets the client's progress with the server's original token", async () => {
     const { test, a } = await start()
     const { call, id } = await asked(test, a)
     const params = toJsonText({ progressToken: id, progress: 1, message: 'typing' })
@@ -109,7 +109,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toMatchObject({ progress: [{ progressToken: 7, progress: 1, message: 'typing' }] })
   })
 
-  it('that the server cancels is cancelled at the client, and an answer to it goes nowhere', async () => {
+  it("that the server cancels is cancelled at the client, and a late response is dropped", async () => {
     const { test, a } = await start()
     const heard: Heard[] = []
     const call = test.call(name, 'withdraw', {}, { session: a, heard })
@@ -127,7 +127,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toEqual({ answer: 'none' })
   })
 
-  it('that comes after its call is mail, and is answered all the same', async () => {
+  it("sent after its call is queued for the session and can still be answered", async () => {
     const { test, a } = await start()
     await test.call(name, 'later', { delayMs: 20 }, { session: a })
     const notifySession = await waitFor('the mail', () =>
@@ -146,9 +146,9 @@ describe('a question of a server to a client', () => {
     })
   })
 
-  it('gives its call the longest time that it may have, and then its own time again', async () => {
+  it("extends its call's deadline while it is pending", async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
-    // The first call opens the upstream.
+    // The first call opens the connection.
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const askedAt = performance.now()
     const { call, id } = await asked(test, a)
@@ -157,7 +157,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
-  it('gives it that also where a newer call is under way, which may have asked as well', async () => {
+  it("extends the deadline of an older call too, since either may have caused it", async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const askedAt = performance.now()
@@ -174,7 +174,7 @@ describe('a question of a server to a client', () => {
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
-  it('that was answered leaves its call its own time and no more', async () => {
+  it("stops extending its call's deadline once it is answered", async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const { call, id } = await asked(test, a, { ...question, hangs: true })
@@ -182,7 +182,7 @@ describe('a question of a server to a client', () => {
     expect(messageOf(await call)).toMatch(/^server sessions did not answer tools\/call ask within \d+ ms$/)
   })
 
-  it('that the server cancels after its call has been answered is cancelled by mail', async () => {
+  it("that is cancelled after its call has ended is cancelled through the session's queue", async () => {
     const { test, a } = await start()
     const heard: Heard[] = []
     expect((await test.call(name, 'leave', { delayMs: 50 }, { session: a, heard })).kind).toBe('result')
@@ -194,7 +194,7 @@ describe('a question of a server to a client', () => {
     expect(heard).toHaveLength(1)
   })
 
-  it('comes in a call that its client waits for, though another one is newer', async () => {
+  it("goes to a call with an attached caller even if another call is newer", async () => {
     const { test, a } = await start()
     const waiting: Heard[] = []
     const left: Heard[] = []
@@ -213,7 +213,7 @@ describe('a question of a server to a client', () => {
     expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
-  it('is taken back when too many are open', async () => {
+  it("is cancelled when too many newer ones are pending", async () => {
     const { test, a } = await start({}, { serverRequestsMax: 2 })
     const calls = [await asked(test, a), await asked(test, a), await asked(test, a)]
     const [first] = calls
@@ -223,7 +223,7 @@ describe('a question of a server to a client', () => {
     expect(test.upstreams.figures().serverRequests).toBe(2)
   })
 
-  it('on a process that sessions share is refused, since nothing says whose it is', async () => {
+  it("on a shared process is rejected, because it cannot be attributed", async () => {
     const { test, a } = await start({ isolation: 'shared' })
     const heard: Heard[] = []
     const outcome = await test.call(name, 'ask', question, { session: a, heard })
@@ -232,7 +232,7 @@ describe('a question of a server to a client', () => {
   })
 })
 
-describe('the time of a call', () => {
+describe("the deadline of a call", () => {
   it('is extended by progress', async () => {
     const { test, a } = await start({ timeoutMs: 200 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
@@ -241,20 +241,20 @@ describe('the time of a call', () => {
     expect(outcome.kind).toBe('result')
   })
 
-  it('is not extended past its longest', async () => {
+  it("is not extended beyond timeoutMaxMs", async () => {
     const { test, a } = await start({ timeoutMs: 200, timeoutMaxMs: 400 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const meta = { progressToken: 't' }
-    // It would answer after five seconds.
+    // The server would respond after five seconds.
     const outcome = await test.call(name, 'pause', { ms: 50, beats: 100 }, { session: a, meta })
     expect(outcome.kind).toBe('unknown')
     const [, took] = /^server sessions did not answer tools\/call pause within (\d+) ms$/.exec(messageOf(outcome)) ?? []
     expect(Number(took)).toBeGreaterThanOrEqual(400)
   })
 
-  it('is not extended by progress when the caller has set it', async () => {
+  it("is not extended by progress if the caller set the timeout", async () => {
     const { test, a } = await start()
-    // The first call opens the upstream.
+    // The first call opens the connection.
     await test.call(name, 'who', {}, { session: a })
     const meta = { progressToken: 't' }
     const outcome = await test.call(name, 'pause', { ms: 50, beats: 100 }, { session: a, meta, timeoutMs: 250 })
@@ -264,7 +264,7 @@ describe('the time of a call', () => {
 
 describe('a task', () => {
   it.each(['session', 'shared'] as const)(
-    'tells of itself after its call by mail, under the token of the call (%s)',
+    "sends its updates to the session's queue after its call, with the call's token (%s)",
     async (isolation) => {
       const { test, a, b } = await start({ isolation })
       const heard: Heard[] = []
@@ -280,7 +280,7 @@ describe('a task', () => {
     },
   )
 
-  it('on a process that sessions share is nothing to a session that did not begin it', async () => {
+  it("on a shared process is invisible to other sessions", async () => {
     const { test, a, b } = await start({ isolation: 'shared' })
     await test.call(name, '', {}, { session: a, params: '{"name":"task","task":{},"_meta":{"progressToken":1}}' })
     const asked = (method: string, session: SessionId) =>
@@ -294,7 +294,7 @@ describe('a task', () => {
   })
 })
 
-describe('a task of a client', () => {
+describe("a client task", () => {
   const sampling = { method: 'sampling/createMessage', params: { task: { ttl: 1 }, _meta: { progressToken: 'mine' } } }
   const task = (taskId: string) => asJsonText(`{"task":{"taskId":"${taskId}","status":"working","ttl":null}}`)
   const status = (taskId: string, more = '') =>
@@ -305,7 +305,7 @@ describe('a task of a client', () => {
       params: asJsonText(`{"taskId":"${taskId}","status":"completed"${more}}`),
     }) as const
 
-  /** Two servers, of which each has asked the session for a task. */
+  /** Starts two servers that have each requested a task from the session. */
   async function startTwo() {
     const other = 'other' as ServerName
     const test = await startUpstreams([stdioServer(name), stdioServer(other, {}, name)], { exitGraceMs: 200 })
@@ -326,7 +326,7 @@ describe('a task of a client', () => {
     return { test, a, other, serverRequestId: ids.get(name) as ServerRequestId, heardBy }
   }
 
-  it('has its progress and its status told to the server that asked for it, and to no other', async () => {
+  it("reports its progress and status only to the server that requested it", async () => {
     const { test, a, other, serverRequestId: token, heardBy } = await startTwo()
     const b = addSession(test, 'b', askable)
     const progress = (session: SessionId, value: number): void =>
@@ -346,7 +346,7 @@ describe('a task of a client', () => {
     expect(await heardBy(other)).toMatchObject({ progress: [], statuses: [] })
   })
 
-  it('is the only one that its server finds in the list of the client', async () => {
+  it("is the only entry that its server sees in the client's task list", async () => {
     const { test, a } = await startTwo()
     const { call, id } = await asked(test, a, { method: 'tasks/list', params: {} })
     const list = '{"tasks":[{"taskId":"of other"},{"taskId":"of sessions","x":1.0}],"y":2.0}'

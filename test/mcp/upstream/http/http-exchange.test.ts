@@ -4,7 +4,7 @@ import { expect, it } from 'vitest'
 import { HttpExchange } from '../../../../src/mcp/upstream/http/http-exchange.ts'
 import { listen } from '../raw-http-server.ts'
 
-it('an answer without end leaves the event loop its turns', async () => {
+it("an endless response does not starve the event loop", async () => {
   const events = 'data: y\n\n'.repeat(8000)
   const server = await listen((_request, response) => {
     void (async () => {
@@ -42,6 +42,6 @@ it('an answer without end leaves the event loop its turns', async () => {
   exchange.abort()
   await pool.destroy()
   await server.close()
-  // Of 9 bytes each: 256 KiB.
+  // At 9 bytes per event, this is about 256 KiB.
   expect(heard.mostInTurn).toBeLessThan(30_000)
 })

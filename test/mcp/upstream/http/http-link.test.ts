@@ -15,7 +15,10 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end()
 })
 
-/** A server that answers initialize, takes notifications and has no GET stream; `answer` true: it did so itself. */
+/**
+ * A server that answers `initialize`, accepts notifications and has no GET stream. `answer` returns true if it
+ * responded.
+ */
 async function start(options: {
   answer: (message: Message, response: ServerResponse) => boolean
   limits?: Partial<UpstreamLimits>
@@ -38,7 +41,7 @@ async function start(options: {
 }
 
 describe('the link to a Streamable HTTP server', () => {
-  it('gives requests ids that those of other links do not have, as some servers find their clients by them alone', async () => {
+  it("uses request ids that differ between links, because some servers match responses by id alone", async () => {
     const calls: { id: Message['id']; name: string | undefined }[] = []
     const responses = new Map<Message['id'], ServerResponse>()
     const test = await start({
@@ -59,7 +62,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(outcomes).toEqual(names.map((name) => ({ kind: 'result', result: JSON.stringify({ name }) })))
   })
 
-  it('has the stream for what belongs to no call before it takes one, since servers forget what they ask on none', async () => {
+  it("opens the GET stream before the first call, because servers drop requests that have no stream", async () => {
     const listening = new Set<unknown>()
     let sessions = 0
     const test = await start({
@@ -79,7 +82,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(outcome).toEqual({ kind: 'result', result: '{"isListening":true}' })
   })
 
-  it('keeps the session of a server that has no GET stream and says so with 404', async () => {
+  it("keeps the session of a server that answers GET with 404", async () => {
     let sessions = 0
     let pings = 0
     const test = await start({
@@ -102,7 +105,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(sessions).toBe(2)
   })
 
-  it('takes an answer that begins with a byte order mark, as HTTP clients do', async () => {
+  it("accepts a response that starts with a byte order mark", async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -114,7 +117,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(await test.call('http', 'x')).toEqual({ kind: 'result', result: '{"x":1.0}' })
   })
 
-  it('closes the stream of a cancelled call behind its cancel, as often as that happens and whatever is said to it', async () => {
+  it("closes a cancelled call's stream after each cancellation, even if the server rejects it", async () => {
     const streams = new Map<number, ServerResponse>()
     const told: number[] = []
     let sessions = 0
@@ -160,7 +163,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(test.liveTimers()).toBe(0)
   })
 
-  it('answers the questions of its server, one after the other without end', async () => {
+  it("keeps responding to server requests without leaking slots", async () => {
     const answered = new Map<string, () => void>()
     let asked = 0
     const test = await start({
@@ -179,12 +182,12 @@ describe('the link to a Streamable HTTP server', () => {
     })
     for (let round = 1; round <= 4; round += 1) {
       expect((await test.call('http', 'x', {}, { timeoutMs: 3000 })).kind).toBe('result')
-      // The answer to a question may be acknowledged after the call that it belongs to.
+      // A response may be acknowledged after its call has ended.
       await waitFor('the acknowledgement', () => test.liveTimers() === 0)
     }
   })
 
-  it('has an answer wait for its turn where many are under way, and drops none', async () => {
+  it("queues responses above the concurrency limit and drops none", async () => {
     const answers: { id: Message['id']; response: ServerResponse }[] = []
     const test = await start({
       limits: { notificationsInFlightMax: 2 },
@@ -213,7 +216,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(test.log.lines.filter(({ event }) => event === 'upstream-message-dropped')).toEqual([])
   })
 
-  it('gives an answer again that broke off or came at a bad time, and not one that was refused', async () => {
+  it("retries a response after a disconnect or transient status, but not after a refusal", async () => {
     const tries: Message['id'][] = []
     const test = await start({
       limits: { resumeDelayMs: 5 },
@@ -248,7 +251,7 @@ describe('the link to a Streamable HTTP server', () => {
       { notificationsInFlightMax: 1, answersWaitingBytesMax: 1 },
       'does not accept responses',
     ],
-  ])('ends with an answer %s, and is made anew', async (_what, limits, reason) => {
+  ])("reconnects after a response %s", async (_what, limits, reason) => {
     let sessions = 0
     const test = await start({
       limits: { resumeDelayMs: 5, notifyTimeoutMs: 50, ...limits },
@@ -269,7 +272,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect((await call).kind).toBe('unknown')
   })
 
-  it('takes its leave of the session also when it has ended, since the server may still have it', async () => {
+  it("sends DELETE even after the link has ended, since the server may still have the session", async () => {
     const heard: string[] = []
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
@@ -289,7 +292,7 @@ describe('the link to a Streamable HTTP server', () => {
   })
 
   it.each(['keep-alive', 'close', 'close, te'])(
-    'may break while a call on it is held, also where that is to be the last one (%s)',
+    "survives a connection reset while a call is paused (Connection: %s)",
     async (connection) => {
       let stream: ServerResponse | null = null
       const test = await start({
@@ -308,7 +311,7 @@ describe('the link to a Streamable HTTP server', () => {
     },
   )
 
-  it('asks less and less often for a GET stream that ends as soon as it is there', async () => {
+  it("backs off when the GET stream keeps ending immediately", async () => {
     const gets: number[] = []
     await start({
       limits: { listenDelayMinMs: 2 },
@@ -322,11 +325,11 @@ describe('the link to a Streamable HTTP server', () => {
     })
     await waitFor('some', () => gets.length >= 13)
     const [first, last] = [gets[0] ?? 0, gets[12] ?? 0]
-    // Waits are drawn, and the last six alone may be 600 ms long; without growth all would be 24 ms long.
+    // The delays are random, and the last six may total 600 ms. Without backoff, all would total 24 ms.
     expect(last - first).toBeGreaterThan(150)
   })
 
-  it('that loses its session in the handshake waits for no list of it', async () => {
+  it("does not wait for lists after losing its session during the handshake", async () => {
     let sessions = 0
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
@@ -343,7 +346,7 @@ describe('the link to a Streamable HTTP server', () => {
     await test.stop()
   })
 
-  it('knows its ids and progress tokens also where the server makes strings of them', async () => {
+  it("matches ids and progress tokens that the server returns as strings", async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -359,7 +362,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(heard.map(({ params }) => params)).toEqual([{ progressToken: 'mine', progress: 1 }])
   })
 
-  it('drops progress for a call that wants none, though the server guesses its token', async () => {
+  it("drops progress for a call that did not request it, even if the server guesses the token", async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -374,7 +377,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(notifications).toEqual([])
   })
 
-  it('ends with its server though nobody calls, by the GET stream', async () => {
+  it("detects a dead server through the GET stream, without any call", async () => {
     const test = await start({
       answer({ method }, response) {
         if (method === 'GET') sendEvent(response)
@@ -387,7 +390,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(reason).toContain('is unreachable')
   })
 
-  it('asks for the lists anew when its GET stream was cut, because it may have missed a change', async () => {
+  it("refetches the lists after its GET stream breaks, because it may have missed a change", async () => {
     const streams: ServerResponse[] = []
     let name = 'first'
     const test = await start({
@@ -415,7 +418,7 @@ describe('the link to a Streamable HTTP server', () => {
     ['goes on with', 'knows', 1],
     ['renews', 'has forgotten', 2],
   ])(
-    '%s a session whose GET stream is refused with 400 when a ping says that its server %s it',
+    "%s a session whose GET stream gets 400 if a ping shows that the server %s it",
     async (_, says, to) => {
       let sessions = 0
       let pings = 0
@@ -440,7 +443,7 @@ describe('the link to a Streamable HTTP server', () => {
   )
 })
 
-describe("a refusal of a call that is the server's own error", () => {
+describe("an HTTP error whose body is a JSON-RPC error", () => {
   const refused = async (status: number, body: unknown, type = 'application/json; charset=utf-8'): Promise<unknown> => {
     const test = await start({
       answer({ id, method }, response) {
@@ -466,7 +469,7 @@ describe("a refusal of a call that is the server's own error", () => {
     ['in another type', { jsonrpc: '2.0', id: 'ID', error }, 'text/html'],
     ['too long', { jsonrpc: '2.0', id: 'ID', error: { ...error, data: 'x'.repeat(70_000) } }, 'application/json'],
     ['no error', { jsonrpc: '2.0', id: 'ID' }, 'application/json'],
-  ])('is not one %s', async (_, body, type) => {
+  ])("is treated as a plain refusal if the body is %s", async (_, body, type) => {
     expect(await refused(400, body, type)).toMatchObject({
       kind: 'rejected',
       error: { code: 'server-failed', said: undefined },
@@ -474,7 +477,7 @@ describe("a refusal of a call that is the server's own error", () => {
   })
 
   it.each([{ id: null }, {}])(
-    'and names no request may be tried elsewhere, and is what the client is told',
+    "without a request id can be retried elsewhere and is passed to the client",
     async (id) => {
       expect(await refused(429, { jsonrpc: '2.0', ...id, error })).toMatchObject({
         kind: 'rejected',
@@ -488,14 +491,14 @@ describe("a refusal of a call that is the server's own error", () => {
   )
 })
 
-describe("a refusal of a session's own initialize", () => {
+describe("a refused per-session initialize", () => {
   const said = '{"code":-32601,"message":"Only for clients with roots","data":{"x":1.0}, "more":[]}'
 
   it.each([
     ['as its answer', 200, '"ID"'],
     ['as its answer with another status', 403, '"ID"'],
     ['as a refused HTTP request', 400, 'null'],
-  ])('that is made %s is what its calls are told, also until it is asked again', async (_, status, id) => {
+  ])("sent %s is passed to the session's calls until the next attempt", async (_, status, id) => {
     let asked = 0
     const test = await start({
       isolation: 'session',

@@ -46,11 +46,13 @@ class MemoryEvents implements EventStore {
   }
 }
 
-describe("a stream of the SDK's server that is cut", () => {
-  /** Whoever has to have heard the first notification before the first cut: before any, there is nothing to resume from. */
+describe("a broken stream from the SDK server", () => {
+  /**
+   * The link that must receive the first notification before the first cut. Until then, there is no id to resume from.
+   */
   let heardBy: LinkUnderTest | null = null
 
-  /** `count` sends ten notifications and cuts its stream after each third one. */
+  /** The `count` tool sends ten notifications and cuts its stream after every third. */
   async function serveSdk(): Promise<{ url: string; posts: () => number; gets: string[] }> {
     const open = new Map<unknown, ServerResponse>()
     const gets: string[] = []
@@ -68,7 +70,7 @@ describe("a stream of the SDK's server that is cut", () => {
         if (progress % 3 !== 0) continue
         const before = gets.length
         open.get('last')?.destroy()
-        // Half of the cuts are found by a client that is there again, half by one that is still away.
+        // After some cuts the server waits for the client to return, and after others it keeps sending.
         if (progress % 2 === 0) await waitFor('the client', () => gets.length > before)
       }
       return { content: [{ type: 'text', text: 'counted' }] }
@@ -88,7 +90,7 @@ describe("a stream of the SDK's server that is cut", () => {
     return { url, posts: () => posts, gets }
   }
 
-  it('goes on where it ended: nothing is missing, nothing comes twice, nothing is asked twice', async () => {
+  it("is resumed without missed events, duplicates or a repeated request", async () => {
     const { url, posts, gets } = await serveSdk()
     const test = use(openLink(url))
     await test.begin()
@@ -109,7 +111,7 @@ describe("a stream of the SDK's server that is cut", () => {
 
 type Get = { readonly after: string | undefined; readonly at: number; readonly response: ServerResponse }
 
-/** A raw server; `post` takes tools/call, `get` what is to be resumed. The standalone stream is refused with 405. */
+/** A raw server. `post` handles `tools/call` and `get` handles resumptions. The standalone stream gets 405. */
 async function serveRaw(options: {
   post: (message: Message, response: ServerResponse) => void
   get: (get: Get, gets: readonly Get[]) => void
@@ -153,8 +155,8 @@ function send(response: ServerResponse, text: string): ServerResponse {
 
 const result = (id: Message['id']): string => `data: ${JSON.stringify({ jsonrpc: '2.0', id, result: {} })}\n\n`
 
-describe('a stream that ends before its answer', () => {
-  it('is resumed behind its last event when its server said, as often as it ends', async () => {
+describe("a stream that ends before its response", () => {
+  it("is resumed after its last event, with the server's retry delay, each time it ends", async () => {
     const { test, gets } = await serveRaw({
       post: (_, response) => send(response, 'id: a\nretry: 60\ndata: \n\n').end(),
       get({ response }, { length }) {
@@ -170,7 +172,7 @@ describe('a stream that ends before its answer', () => {
     for (const [at, get] of gets.entries()) expect(get.at - (gets[at - 1]?.at ?? before)).toBeGreaterThanOrEqual(55)
   })
 
-  it('is resumed behind an event whose id is in any script', async () => {
+  it("is resumed from a non-ASCII event id", async () => {
     const { test, gets } = await serveRaw({
       post: (_, response) => send(response, 'id: é 事件 1\ndata:\n\n').end(),
       get: ({ response }) => send(response, result(2)).end(),
@@ -182,7 +184,7 @@ describe('a stream that ends before its answer', () => {
   it.each([
     ['without ids', 'data: {"jsonrpc":"2.0","method":"x"}\n\n', 'disconnected before responding (UND_ERR_SOCKET)', 0],
     ['with an id', 'id: a\ndata:\n\n', 'disconnected before responding, and could not be resumed (HTTP status 405)', 1],
-  ])('%s and can not be resumed is of unknown outcome at once', async (_, event, clause, tries) => {
+  ])("%s that cannot be resumed has an unknown outcome immediately", async (_, event, clause, tries) => {
     const { test, gets } = await serveRaw({
       post(_message, response) {
         send(response, event)
@@ -195,7 +197,7 @@ describe('a stream that ends before its answer', () => {
     expect(test.ends).toEqual([])
   })
 
-  it('is tried a few times while its server is in trouble, and then given up', async () => {
+  it("is given up after a limited number of failed resumptions", async () => {
     const { test, gets } = await serveRaw({
       limits: { resumeFailuresMax: 3 },
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -208,7 +210,7 @@ describe('a stream that ends before its answer', () => {
     expect(gets).toHaveLength(4)
   })
 
-  it('survives trouble that passes', async () => {
+  it("survives transient failures", async () => {
     const { test, gets } = await serveRaw({
       limits: { resumeFailuresMax: 2 },
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -223,7 +225,7 @@ describe('a stream that ends before its answer', () => {
     expect(gets).toHaveLength(7)
   })
 
-  it('because its server is gone is of unknown outcome within 3 s, with the limits that nodes have', async () => {
+  it("because its server died has an unknown outcome within 3 s with the default limits", async () => {
     const { test, close } = await serveRaw({
       limits: { resumeDelayMs: 500 },
       post: (_, response) => send(response, 'id: a\ndata: {"jsonrpc":"2.0","method":"x"}\n\n'),
@@ -240,7 +242,7 @@ describe('a stream that ends before its answer', () => {
     recordDuration(performance.now() - before, 3000)
   })
 
-  it('loses the session with it when that is forgotten, and is not made again', async () => {
+  it("ends the link if the session is lost, and the call is not repeated", async () => {
     const { test } = await serveRaw({
       session: 'one',
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -250,7 +252,7 @@ describe('a stream that ends before its answer', () => {
     expect(test.ends).toEqual([{ kind: 'session-lost', reason: 'no longer recognizes the session' }])
   })
 
-  it('is not resumed for a message that is too large', async () => {
+  it("is not resumed after an oversized message", async () => {
     const { test, gets } = await serveRaw({
       limits: { messageBytesMax: 1000 },
       post: (_, response) => send(response, `id: a\ndata:\n\nid: b\ndata: ${'x'.repeat(5000)}\n\n`),
@@ -260,7 +262,7 @@ describe('a stream that ends before its answer', () => {
     expect(gets).toEqual([])
   })
 
-  it('is not resumed behind its answer, but heard as long as it stays open', async () => {
+  it("is read but not resumed once it has its response", async () => {
     const { test, gets } = await serveRaw({
       post(_, response) {
         send(response, `id: a\n${result(2)}id: b\ndata: {"jsonrpc":"2.0","method":"late"}\n\n`)
@@ -273,10 +275,10 @@ describe('a stream that ends before its answer', () => {
     expect(gets).toEqual([])
   })
 
-  it('is cancelled all the same, and then not resumed', async () => {
+  it("can be cancelled and is then not resumed", async () => {
     const { test, gets, said } = await serveRaw({
       limits: { resumeDelayMs: 30 },
-      // Until the time of the next resumption has come, and whatever it would bring has had its time as well.
+      // Delay the acknowledgement until the next resumption would have been due and would have arrived.
       cancelled(response) {
         void waitFor('that time', () => test.liveTimers() === 1)
           .then(() => test.request('ping'))
@@ -296,7 +298,7 @@ describe('a stream that ends before its answer', () => {
   })
 })
 
-it('a request that still waits for a connection when its link is closed was not sent', async () => {
+it("a request that is still waiting for a connection when its link closes is not sent", async () => {
   const taken: Message[] = []
   const { test } = await serveRaw({
     limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 },
@@ -310,7 +312,7 @@ it('a request that still waits for a connection when its link is closed was not 
 })
 
 describe('the standalone stream', () => {
-  it('is resumed behind its last event, and begun anew when that is refused', async () => {
+  it("is resumed after its last event, and reopened if that is refused", async () => {
     const begun: ServerResponse[] = []
     const { test, gets } = await serveRaw({
       post: () => undefined,

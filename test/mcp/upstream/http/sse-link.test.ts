@@ -32,7 +32,7 @@ async function serve(
   return { url: url.replace(/\/mcp$/, '/sse'), heard }
 }
 
-/** The SDK's server of the older transport: GET /sse, POST /messages?sessionId=. */
+/** The SDK's HTTP+SSE server: `GET /sse` and `POST /messages?sessionId=`. */
 async function serveSdk(): Promise<{ url: string; heard: Heard[]; sessions: Map<string, SSEServerTransport> }> {
   const sessions = new Map<string, SSEServerTransport>()
   const served = await serve((request, response) => {
@@ -64,8 +64,8 @@ function makeServer(): Server {
   return server
 }
 
-describe('a server over HTTP+SSE', () => {
-  it('is found out, begins a session, and answers requests over its one stream', async () => {
+describe("an HTTP+SSE server", () => {
+  it("is detected, opens a session and answers requests on its stream", async () => {
     const { url, heard, sessions } = await serveSdk()
     const test = use(openLink(url, { headers: { Authorization: 'Bearer x' } }))
     expect(await test.begin()).toMatchObject({ kind: 'answer', message: { result: { serverInfo: { name: 'old' } } } })
@@ -84,7 +84,7 @@ describe('a server over HTTP+SSE', () => {
     await waitFor('the end of the session', () => sessions.size === 0)
   })
 
-  it('gets the answers to what it asks', async () => {
+  it("receives the responses to its requests", async () => {
     const { url } = await serveSdk()
     const test = use(openLink(url))
     await test.begin()
@@ -94,7 +94,7 @@ describe('a server over HTTP+SSE', () => {
     expect((await called).kind).toBe('answer')
   })
 
-  it('is not asked for the other transport when it is configured, nor by later links', async () => {
+  it("is not probed for Streamable HTTP if the transport is configured or already detected", async () => {
     const { url, heard } = await serveSdk()
     const configured = use(openLink(url, { transport: 'sse' }))
     expect((await configured.begin()).kind).toBe('answer')
@@ -108,7 +108,7 @@ describe('a server over HTTP+SSE', () => {
     expect(heard[before]).toMatchObject({ method: 'GET', url: '/sse' })
   })
 
-  it('is asked for the other transport again when what was found out proves wrong', async () => {
+  it("is probed again when the detected transport stops working", async () => {
     let isOld = true
     const old = await serveSdk()
     const { url } = await serve((request, response) => {
@@ -146,14 +146,14 @@ describe('a server over HTTP+SSE', () => {
     expect(old.heard).toEqual([])
   })
 
-  it.each([401, 403, 406, 500])('is not looked for where the POST is refused with %d', async (status) => {
+  it.each([401, 403, 406, 500])("is not tried if the POST is refused with %d", async (status) => {
     const { url, heard } = await serve((_, response) => response.writeHead(status).end())
     const test = use(openLink(url))
     expect((await test.begin()).kind).toBe(status === 500 ? 'unknown' : 'rejected')
     expect(heard).toHaveLength(1)
   })
 
-  it('is not looked for where the refusal is the answer', async () => {
+  it("is not tried if the refusal is a JSON-RPC response to initialize", async () => {
     const { url, heard } = await serve((_, response) => {
       const error = { code: -32_602, message: 'Unsupported protocol version' }
       response.writeHead(400, { 'content-type': 'application/json' })
@@ -164,7 +164,7 @@ describe('a server over HTTP+SSE', () => {
     expect(heard).toHaveLength(1)
   })
 
-  it.each([400, 404, 405])('is looked for where it is refused with %d, and both refusals are told', async (status) => {
+  it.each([400, 404, 405])("is tried if the POST is refused with %d, and both refusals are reported", async (status) => {
     const { url } = await serve((request, response) =>
       response.writeHead(request.method === 'GET' ? 403 : status).end(),
     )
@@ -179,7 +179,7 @@ describe('a server over HTTP+SSE', () => {
   })
 })
 
-/** A raw one: `post` answers what is posted, and says with `stream` what comes on the stream. */
+/** A raw server. `post` handles each posted message and can write to `stream`. */
 async function serveRaw(
   post: (message: Message, at: { response: ServerResponse; stream: ServerResponse }) => boolean,
   endpoint = (): string => '/messages?s=1',
@@ -205,8 +205,8 @@ async function serveRaw(
   return { url, heard, test, stream: () => stream as unknown as ServerResponse }
 }
 
-describe('a server over HTTP+SSE that breaks', () => {
-  it('ends its link with its stream, and says why', async () => {
+describe("a failing HTTP+SSE server", () => {
+  it("ends the link when its stream closes, with the cause", async () => {
     const { test, stream } = await serveRaw(() => false)
     await test.begin()
     void test.request('tools/call')
@@ -221,7 +221,7 @@ describe('a server over HTTP+SSE that breaks', () => {
     [404, 'session-lost', ''],
     [502, 'unknown', 'server s answered with HTTP status 502'],
     [0, 'unknown', 'server s disconnected while receiving the request (UND_ERR_SOCKET)'],
-  ])('and answers a POST with %d makes that request %s', async (status, kind, text) => {
+  ])("that answers a POST with %d ends the request as %s", async (status, kind, text) => {
     const { test } = await serveRaw(({ method }, { response }) => {
       if (method !== 'tools/call') return false
       if (status === 0) response.destroy()
@@ -233,7 +233,7 @@ describe('a server over HTTP+SSE that breaks', () => {
     expect(test.ends.map((end) => end.kind)).toEqual(status === 404 ? ['session-lost'] : [])
   })
 
-  it('with a forgotten session still delivers what was under way, and ends the rest with its stream', async () => {
+  it("that lost the session still delivers responses in flight, and the rest end with the stream", async () => {
     const { test, stream } = await serveRaw(({ method }, { response }) => {
       if (method !== 'second') return false
       response.writeHead(404).end()
@@ -251,7 +251,7 @@ describe('a server over HTTP+SSE that breaks', () => {
   })
 
   it.each(['http://127.0.0.2:1/messages', 'https://evil.example/messages', '//evil.example/x', 'http://[/'])(
-    'by the endpoint %s is told nothing',
+    "that announces the endpoint %s is sent nothing",
     async (endpoint) => {
       const { test, heard } = await serveRaw(
         () => false,
@@ -263,14 +263,14 @@ describe('a server over HTTP+SSE that breaks', () => {
     },
   )
 
-  it('and answers with no event stream is not waited for', async () => {
+  it("that does not return an event stream fails immediately", async () => {
     const { url } = await serve((_, response) => response.setHeader('content-type', 'text/html').end('<html>'))
     const test = use(openLink(url, { transport: 'sse' }))
     expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
     expect(test.ends).toEqual([{ kind: 'dead', reason: 'did not respond with text/event-stream' }])
   })
 
-  it('and can not be reached has been sent nothing', async () => {
+  it("that is unreachable leaves the request unsent", async () => {
     const { url, close } = await listen(() => undefined)
     await close()
     const test = use(openLink(url, { transport: 'sse' }))
@@ -278,14 +278,14 @@ describe('a server over HTTP+SSE that breaks', () => {
     expect(test.ends.map((end) => end.kind)).toEqual(['dead'])
   })
 
-  it('that can not even be asked says so after its link was opened', async () => {
+  it("whose GET cannot be built reports the failure only after open has returned", async () => {
     const test = use(openLink('http://127.0.0.1:1/sse', { transport: 'sse', headers: { 'X-Name': '\u2603' } }))
     expect(test.ends).toEqual([])
     expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
     expect(test.ends).toEqual([{ kind: 'dead', reason: 'is unreachable (UND_ERR_INVALID_ARG)' }])
   })
 
-  it('gets the cancel of a request behind the request, however long it takes to acknowledge it', async () => {
+  it("receives a cancellation after its request, however slow the acknowledgement is", async () => {
     const said: string[] = []
     const cancelled: unknown[] = []
     const open: ServerResponse[] = []
@@ -300,17 +300,17 @@ describe('a server over HTTP+SSE that breaks', () => {
     void test.request('slow')
     void test.request('quick')
     await waitFor('both requests', () => said.includes('slow') && said.includes('quick'))
-    // Behind its answer the quick one's acknowledgement is here.
+    // Once this is answered, the quick request has been acknowledged.
     await test.request('answered')
     expect(test.abandon(2)).toBe('sent')
     expect(test.abandon(3)).toBe('sent')
     await waitFor('both cancels', () => cancelled.length === 2)
-    // The slow one's was held back.
+    // The slow request's cancellation was delayed.
     expect(cancelled).toEqual([3, 2])
     await waitFor('the end of the slow POST', () => open[0]?.closed)
   })
 
-  it('is not told of a request that was given up before its endpoint was known', async () => {
+  it("never receives a request that was abandoned before the endpoint was known", async () => {
     const { url, heard } = await serve((_, response) => sendEvent(response))
     const test = use(openLink(url, { transport: 'sse' }))
     void test.request('initialize')
@@ -318,7 +318,7 @@ describe('a server over HTTP+SSE that breaks', () => {
     await waitFor('the stream', () => heard.length === 1)
   })
 
-  it('and is stopped has not been sent what still waits for a connection', async () => {
+  it("is not sent the requests that still wait for a connection when the link closes", async () => {
     const taken: unknown[] = []
     const { url } = await serveRaw(({ id, method }) => method === 'tools/call' && taken.push(id) > 0)
     const test = use(openLink(url, { transport: 'sse', limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 } }))
@@ -329,7 +329,7 @@ describe('a server over HTTP+SSE that breaks', () => {
     expect(await calls[3]).toMatchObject({ kind: 'not-sent', text: 'server s was stopped' })
   })
 
-  it('and answers before it acknowledges leaves nothing open', async () => {
+  it("that responds before acknowledging leaves nothing open", async () => {
     const open: ServerResponse[] = []
     const { test } = await serveRaw(({ id, method }, { response, stream }) => {
       if (method !== 'tools/call') return false

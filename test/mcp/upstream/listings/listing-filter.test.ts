@@ -8,7 +8,7 @@ const rules = (given: Partial<OfferedNames> = {}): OfferedNames => ({ tools: [],
 const allowance = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>
   new ListingFilter({ allow: rules(given.allow), deny: rules(given.deny) })
 
-describe('what clients see of a server', () => {
+describe("the listing filter", () => {
   it.each([
     [[], [], true],
     [['read_file'], [], true],
@@ -30,7 +30,7 @@ describe('what clients see of a server', () => {
   })
 
   it.each([
-    // By what is denied, then by what is allowed.
+    // Deny cases first, then allow cases.
     ['x://app/secret', [], ['x://app/secret'], false],
     ['x://app/a/../secret', [], ['x://app/secret'], false],
     ['X://app/./secret', [], ['x://app/secret'], false],
@@ -46,10 +46,10 @@ describe('what clients see of a server', () => {
     ['x://app/a%2Fb', ['x://app/a%2F*'], [], true],
     ['file:///my files/a', ['file:///my files/*'], [], true],
     ['no URI', ['no *'], [], true],
-    // What a URL parser encodes.
+    // Characters that a URL parser encodes.
     ['x://app/{id}', ['*{id}'], [], true],
     ['x://app/é a', ['*/é *'], [], true],
-    // An encoded asterisk is no pattern.
+    // An encoded asterisk is not a wildcard.
     ['x://app/a', ['x://app/%2A'], [], false],
     ['x://app/a', [], ['x://app/%2a'], true],
     ['x://app/%2A', ['x://app/%2A'], [], true],
@@ -58,7 +58,7 @@ describe('what clients see of a server', () => {
     expect(under.allows('resources', uri)).toBe(expected)
   })
 
-  it('is what a pattern says as a regular expression would', () => {
+  it("matches like the equivalent regular expression", () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '*', '.'), maxLength: 8 })
     fc.assert(
       fc.property(text, text, (pattern, name) => {
@@ -70,12 +70,12 @@ describe('what clients see of a server', () => {
     )
   })
 
-  it('is decided at once, whatever the pattern', () => {
+  it("is fast for a pathological pattern", () => {
     const name = 'a'.repeat(50_000)
     expect(allowance({ deny: { tools: [`${'a*'.repeat(400)}b`] } }).allows('tools', name)).toBe(true)
   })
 
-  it('is left in the offer as the server wrote it', () => {
+  it("keeps the text of the remaining entries unchanged", () => {
     const offer = {
       initialize: asJsonText('{"capabilities":{}}'),
       tools: asJsonText('[{"name":"a", "n":1.0}, {"name" : "b"},{"name":"c","x":[1, 2]}]'),
@@ -93,13 +93,13 @@ describe('what clients see of a server', () => {
     expect(allowance({}).offered(offer)).toBe(offer)
   })
 
-  it('has nothing in it whose name is none', () => {
+  it("removes entries without a valid name", () => {
     const tools = asJsonText('[{"name":{"toString":1}},{"name":7},{},{"name":"a"}]')
     expect(allowance({ deny: { tools: ['b'] } }).listed('tools', tools)).toBe('[{"name":"a"}]')
   })
 })
 
-describe('a call about what clients do not see', () => {
+describe("a call that names a hidden entry", () => {
   const of = allowance({ deny: { tools: ['rm'], resources: ['x://secret/*'], prompts: ['p'] } })
   const refused = (method: string, params: unknown): unknown => {
     const outcome = of.refusal({ method, params: toJsonText(params) })
@@ -117,7 +117,7 @@ describe('a call about what clients do not see', () => {
     ['resources/subscribe', { uri: 'x://secret/1' }, { code: -32_002 }],
     ['completion/complete', { ref: { type: 'ref/prompt', name: 'p' } }, { code: -32_602 }],
     ['completion/complete', { ref: { type: 'ref/resource', uri: 'x://secret/{id}' } }, { code: -32_002 }],
-  ])('%s %j is answered as of a server that does not have it', (method, params, expected) => {
+  ])("%s %j gets the error for a missing entry", (method, params, expected) => {
     expect(refused(method, params)).toMatchObject(expected)
   })
 
@@ -129,7 +129,7 @@ describe('a call about what clients do not see', () => {
     ['completion/complete', { ref: 'p' }],
     ['tasks/get', { taskId: 'rm' }],
     ['constructor', { name: 'rm' }],
-  ])('%s %j is none', (method, params) => {
+  ])("%s %j is not refused", (method, params) => {
     expect(of.refusal({ method, params: toJsonText(params) })).toBeNull()
   })
 
@@ -143,12 +143,12 @@ describe('a call about what clients do not see', () => {
     ['completion/complete', '{"ref":{"type":"ref/prompt","name":"q"},"Ref":{"type":"ref/prompt","name":"p"}}'],
     ['completion/complete', '{"ref":{"type":"ref/prompt","name":"q","Name":"p"}}'],
     ['completion/complete', '{"ref":{"type":"ref/resource","Type":"ref/prompt","uri":"x://open","name":"p"}}'],
-  ])('%s %s is refused, since the server could read another name there', (method, params) => {
+  ])("%s %s is refused, because the server could read a different name", (method, params) => {
     const outcome = of.refusal({ method, params: asJsonText(params) })
     expect(outcome).toMatchObject({ kind: 'error', error: expect.stringContaining('-32602') as string })
   })
 
-  it('is refused by the last of a name that stands twice, and however it is spelled', () => {
+  it("is refused if the hidden name is a duplicate member written with escapes", () => {
     const params = asJsonText(String.raw`{"name":"ls","name":"\u0072m"}`)
     expect(of.refusal({ method: 'tools/call', params })).not.toBeNull()
   })

@@ -9,7 +9,7 @@ import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { waitFor } from '../../../wait.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 
-it('the offer is settled when what was said by then has been asked for, whatever is said meanwhile', async () => {
+it("settled waits for the changes announced before it, but not for later ones", async () => {
   const fires: (() => void)[] = []
   const asked: Deferred<ListReply>[] = []
   const tracker = new ListingTracker({
@@ -58,7 +58,7 @@ it('the offer is settled when what was said by then has been asked for, whatever
   expect(fires).toHaveLength(3)
 })
 
-it('a server whose lists change without end is asked ten times at once, and then every ten seconds', async () => {
+it("constantly changing lists are refetched in a burst of ten, then every ten seconds", async () => {
   const clock = new ManualClock()
   const askedAtMs: number[] = []
   const tracker = new ListingTracker({

@@ -3,7 +3,7 @@ import { asJsonText } from '../../../../src/std/json-text.ts'
 import { defaultLimits, type UpstreamLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { composeListings, fetchList } from '../../../../src/mcp/upstream/listings/listings.ts'
 
-/** What comes of a server whose pages of tools are these, the last one again and again. */
+/** Fetches tools from a server that returns these pages and then repeats the last. */
 const listed = (pages: readonly string[], limits: Partial<UpstreamLimits> = {}) => {
   let asked = 0
   return fetchList(

@@ -34,7 +34,7 @@ async function start(server: Partial<ConfiguredServer> = {}): Promise<UnderTest>
 
 const whole = { conditional: true, pageSize: 100 }
 
-/** At the server's own address. */
+/** Opens a session, by default on the server's own endpoint. */
 function open(test: UnderTest, roots: object = whole, path = `/mcp/${name}`): SessionId {
   return addSession(test, 'a', { path, capabilities: { roots } })
 }
@@ -63,7 +63,7 @@ const shownToAll = (test: UnderTest, tool: string): Promise<true> =>
     `${tool} to be offered to all`,
     () => test.upstreams.statuses().get(name)?.offer?.tools.includes(tool) === true,
   )
-/** Whatever was told before has come by then: another change, that is told. */
+/** Triggers one more change as a barrier, and returns the number of notifications before it. */
 async function changesUntilAnother(test: UnderTest, session: SessionId): Promise<number> {
   const before = changesTold(test).length
   await play(test, session, { growOwn: true })
@@ -71,13 +71,13 @@ async function changesUntilAnother(test: UnderTest, session: SessionId): Promise
   return changesTold(test).length - 1
 }
 
-describe("a session's own lists", () => {
-  it('are those of its own upstream, of which clients see what they may', async () => {
+describe("per-session lists", () => {
+  it("come from the session's connection and are filtered", async () => {
     const test = await start({ deny: { tools: ['bare', 'own *'], resources: [], prompts: [] } })
     const session = open(test)
     expect(await list(test, session)).toEqual(['conditional', 'script', 'dotted.name-1_x/y', 'spaced', 'last'])
     expect(test.upstreams.statuses().get(name)?.offer?.tools).not.toContain('conditional')
-    // What it may not see has changed.
+    // Only a hidden tool changes.
     await play(test, session, { growOwn: true })
     expect(await list(test, session)).toHaveLength(5)
     expect(changesTold(test)).toEqual([])
@@ -85,9 +85,9 @@ describe("a session's own lists", () => {
 
   it.each([
     ['whole', whole, 1],
-    // Who was given a page is taken to ask for the rest, which is asked for here too: three pages more.
+    // A client that got one page is assumed to fetch the rest, so the node fetches three more pages too.
     ['page by page', { conditional: true }, 4],
-  ])('change by themselves, and it is told once each, when they were answered %s', async (_how, roots, listed) => {
+  ])("are announced once per change after they were listed %s", async (_how, roots, listed) => {
     const test = await start()
     const session = open(test, roots)
     await list(test, session)
@@ -104,7 +104,7 @@ describe("a session's own lists", () => {
     )
   })
 
-  it('are told of to a client that can not be asked, too', async () => {
+  it("are announced to a client that accepts no server requests too", async () => {
     const test = await start()
     const session = addSession(test, 'a', { path: `/mcp/${name}`, capabilities: {} })
     await play(test, session, { growOwn: true })
@@ -112,7 +112,7 @@ describe("a session's own lists", () => {
     expect(test.mails.map((notifySession) => notifySession.session)).toEqual([session])
   })
 
-  it('are told of a change of what all are offered by the catalog alone', async () => {
+  it("leave changes of the shared listings to the catalog", async () => {
     const test = await start()
     const session = open(test)
     await list(test, session)
@@ -121,7 +121,7 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it('that were asked for in vain are told of when they turn out to be others than the catalog has', async () => {
+  it("are announced if the session got the catalog's list and its own differs", async () => {
     const test = await start()
     const session = open(test, { ...whole, opensAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['not-sent'])
@@ -130,14 +130,14 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
 
-  it('that are longer than all that a server may offer are none', async () => {
+  it("are rejected if they exceed the size limit", async () => {
     const test = await start()
     const session = open(test)
     await play(test, session, { growOwn: true, named: 'x'.repeat(defaultLimits.offerBytesMax) })
     expect(await list(test, session)).toEqual(['rejected'])
   })
 
-  it('that came too late are told of', async () => {
+  it("are announced if they arrived too late", async () => {
     const test = await start()
     const session = open(test, { ...whole, listsAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['unknown'])
@@ -147,7 +147,7 @@ describe("a session's own lists", () => {
   it.each([
     ['whole', whole],
     ['page by page', { conditional: true }],
-  ])('that were answered %s before are told of when they come too late the next time', async (_how, roots) => {
+  ])("that were listed %s before are announced if they arrive too late the next time", async (_how, roots) => {
     const test = await start()
     const session = open(test, { ...roots, listsAfterMs: 60 })
     await list(test, session)
@@ -156,7 +156,7 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
 
-  it('are known still to a client that has cancelled its next request for them', async () => {
+  it("stay known to a client that cancels its next list request", async () => {
     const test = await start()
     const session = open(test, whole)
     await list(test, session)
@@ -169,7 +169,7 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it('that were asked for in vain and are what the catalog has are not told of', async () => {
+  it("are not announced if the session got the catalog's list and its own is equal", async () => {
     const test = await start()
     const session = open(test, { pageSize: 100, opensAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['not-sent'])
@@ -177,7 +177,7 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it('are known still when its upstream has to be opened anew', async () => {
+  it("stay known when the session's connection is reopened", async () => {
     const test = await start({ isolatedMax: 1 })
     const session = open(test)
     await list(test, session)
@@ -186,7 +186,7 @@ describe("a session's own lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it('concern nobody where several servers stand on one URL', async () => {
+  it("are not announced on a shared endpoint", async () => {
     const test = await start()
     const session = open(test, whole, '/mcp')
     const other = addSession(test, 'b', { path: `/mcp/${name}`, capabilities: { roots: whole } })
@@ -196,7 +196,7 @@ describe("a session's own lists", () => {
   })
 })
 
-/** Of one session, `upstream` of which is what it has now. */
+/** Tracks one session, whose current connection is `test.upstream`. */
 function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = new Set<object>()): SessionListings {
   return new SessionListings({
     server: name,
@@ -221,7 +221,7 @@ const one = 'a' as SessionId
 const itsTools = (): Promise<ListReply> =>
   Promise.resolve({ kind: 'result', text: asJsonText('{"tools":[{"name":"own"}]}') })
 
-it("a session's lists are looked at again when its upstream was replaced while it was asked", async () => {
+it("a session's lists are checked again if its connection is replaced during a fetch", async () => {
   const asked = deferred<void>()
   const lost = deferred<ListReply>()
   const first = upstreamThat(() => {
@@ -239,7 +239,7 @@ it("a session's lists are looked at again when its upstream was replaced while i
   lists.stop()
 })
 
-it('what a session knew of its lists is forgotten, and not looked at any more', async () => {
+it("forgetting a session drops its known lists and cancels its pending check", async () => {
   const test = { upstream: upstreamThat(itsTools), mails: [] as string[] }
   const timers = new Set<object>()
   const lists = listsOf(test, timers)

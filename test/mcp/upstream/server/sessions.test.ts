@@ -53,7 +53,7 @@ async function start(
 
 type Who = { pid: number; client: Record<string, unknown>; said: string[] }
 
-/** The session's first call where another process had it before, which is not passed on. */
+/** Expects the first call after a lost process to report the loss instead of being forwarded. */
 async function tellLoss(test: UnderTest, session: SessionId): Promise<void> {
   const outcome = await test.call(name, 'who', {}, { session })
   expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
@@ -71,8 +71,8 @@ const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
 const subscriptionsTo = (...uris: string[]) => uris.map((uri) => ({ server: name, uri }))
 const pinned = { pins: new Map([[name, testNode]]) }
 
-describe('a stdio server whose isolation is auto', () => {
-  it('gives each session that can be asked a process of its own, with the client in its handshake, and one to all others', async () => {
+describe("a stdio server with isolation auto", () => {
+  it("starts a process, with the client's handshake, for each session that accepts server requests, and shares one among the rest", async () => {
     const test = await start()
     expect(test.upstreams.statuses().get(name)?.isolation).toBe('asking')
     const [a, b] = [addSession(test, 'a', askable), addSession(test, 'b', askable)]
@@ -97,24 +97,24 @@ describe('a stdio server whose isolation is auto', () => {
     expect([...test.upstreams.figures().own]).toEqual([[name, 2]])
   })
 
-  it('that keeps tasks gives every session one of its own', async () => {
+  it("starts a process for every session if it supports tasks", async () => {
     const test = await start({}, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     expect(test.statuses.map(({ isolation }) => isolation)).toEqual(['asking', 'session'])
     const [c, d] = [addSession(test, 'c'), addSession(test, 'd')]
     expect((await who(test, c)).pid).not.toBe((await who(test, d)).pid)
-    // An operator's call is nobody's.
+    // An operator's call has no session.
     expect((await who(test)).client).toMatchObject({ clientInfo: { name: 'quorate' } })
   })
 
-  it('gives nobody one of its own when it is configured as shared', async () => {
+  it("shares one process if it is configured as shared", async () => {
     const test = await start({ isolation: 'shared' })
     const [a, b] = [addSession(test, 'a', askable), addSession(test, 'b', askable)]
     expect((await who(test, a)).pid).toBe((await who(test, b)).pid)
   })
 })
 
-describe("a session's own process", () => {
-  it('ends with the session, and calls that it had are unknown', async () => {
+describe("a per-session process", () => {
+  it("ends with its session, and its calls have an unknown outcome", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const { pid } = await who(test, a)
@@ -129,7 +129,7 @@ describe("a session's own process", () => {
     expect(outcome).toMatchObject({ kind: 'rejected', error: { code: 'not-found' } })
   })
 
-  it('ends when the session has not used it for as long as it may be idle, and not while a call is under way', async () => {
+  it("ends after the session's idle timeout, but not during a call", async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a', { idleMs: 150 }), addSession(test, 'b', { idleMs: 150 })]
     const long = test.call(name, 'pause', { ms: 600, beats: 0 }, { session: b })
@@ -139,7 +139,7 @@ describe("a session's own process", () => {
     expect((await who(test, a)).pid).not.toBe(pid)
   })
 
-  it('makes room for another when there are as many as may be; where all are in use a call is refused', async () => {
+  it("is evicted at the limit if it is least recently used, and a call is refused if all are busy", async () => {
     const test = await start({ isolation: 'session', isolatedMax: 2 })
     const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
     const [first, second] = [await who(test, a), await who(test, b)]
@@ -156,7 +156,7 @@ describe("a session's own process", () => {
     expect((await Promise.all(calls)).map(({ kind }) => kind)).toEqual(['result', 'result'])
   })
 
-  it('that can not be opened leaves the call unsent, with the reason', async () => {
+  it("that cannot be opened leaves the call unsent and reports the cause", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a', { protocolVersion: '1999-01-01' })
     const outcome = await test.call(name, 'who', {}, { session: a })
@@ -167,7 +167,7 @@ describe("a session's own process", () => {
     expect([...test.upstreams.figures().own]).toEqual([[name, 0]])
   })
 
-  it('that fails at its start is not started by every call', async () => {
+  it("that fails to start is not respawned by every call", async () => {
     const test = await start({ isolation: 'session' }, { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300 } })
     const [a, b] = [addSession(test, 'a', { protocolVersion: '1999-01-01' }), addSession(test, 'b')]
     const messages: string[] = []
@@ -184,7 +184,7 @@ describe("a session's own process", () => {
     expect(pids()).toHaveLength(4)
   })
 
-  it('is not opened while as many as may be are still being closed', async () => {
+  it("is not opened while isolatedMax others are still closing", async () => {
     const test = await start(
       { isolation: 'session', isolatedMax: 1 },
       { env: { SESSIONS_STAYS: '1' }, limits: { exitGraceMs: 1500 } },
@@ -202,7 +202,7 @@ describe("a session's own process", () => {
     )
   })
 
-  it('makes room where it is not subscribed to anything, if one can', async () => {
+  it("without subscriptions is evicted before one that has them", async () => {
     const test = await start({ isolation: 'session', isolatedMax: 2 })
     const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
     const [first, second] = [await who(test, a), await who(test, b)]
@@ -212,7 +212,7 @@ describe("a session's own process", () => {
     expect(isAlive(first.pid)).toBe(true)
   })
 
-  it('does not outlive a cancel of the call that opens it, nor delay it', async () => {
+  it("that is still opening neither delays a cancellation nor receives the cancelled call", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const controller = new AbortController()
@@ -222,7 +222,7 @@ describe("a session's own process", () => {
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
   })
 
-  it('that died is made anew by the next call, with the level and the subscriptions of the record', async () => {
+  it("that died is restarted by the next call, with the recorded log level and subscriptions", async () => {
     const test = await start({ isolation: 'session' })
     const subscribed = {
       level: 'warning',
@@ -236,7 +236,7 @@ describe("a session's own process", () => {
     expect(after.said).toEqual(['notifications/initialized', 'level warning', 'subscribe a://1', 'subscribe a://2'])
   })
 
-  it('that died is made anew without a call when this node keeps subscriptions of the session there', async () => {
+  it("that died is restarted without a call if this node holds the session's subscriptions", async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b', { subscriptions: subscriptionsTo('a://1') })]
     await who(test, a)
@@ -248,7 +248,7 @@ describe("a session's own process", () => {
     expect(pids()).toHaveLength(4)
   })
 
-  it('is opened for what its session is subscribed to as soon as there is room', async () => {
+  it("is opened for a session's subscriptions as soon as there is room", async () => {
     const test = await start({ isolation: 'session', isolatedMax: 1 }, { limits: { isolatedRetryAfterMs: 20 } })
     const a = addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
     const b = addSession(test, 'b')
@@ -261,7 +261,7 @@ describe("a session's own process", () => {
     expect(pids()).toHaveLength(3)
   })
 
-  it('goes, as soon as no call uses it, when another node keeps what the session has there', async () => {
+  it("ends once it is idle after the session is pinned to another node", async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
     const heard: Heard[] = []
@@ -274,7 +274,7 @@ describe("a session's own process", () => {
     await waitFor('the other to end', () => !isAlive(busy.pid))
   })
 
-  it('is there again when this node has started again, where the session is subscribed to something', async () => {
+  it("is started after a node restart if the session has subscriptions", async () => {
     const subscribed = { subscriptions: subscriptionsTo('a://1') }
     const servers = [{ ...stdioServer(name, { SESSIONS_RECORD: record }), isolation: 'session' as const }]
     const test = await startUpstreams(servers)
@@ -286,7 +286,7 @@ describe("a session's own process", () => {
     expect(pids()).toHaveLength(2)
   })
 
-  it('alone hears of what its session is subscribed to, also where the record was told before the server was known', async () => {
+  it("is the only one to subscribe, even if the pin arrived before the server's isolation was known", async () => {
     const test = await startUpstreams([stdioServer(name, { SESSIONS_CAPABILITIES: '{"tasks":{}}' })])
     running.push(test)
     const a = addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
@@ -304,12 +304,12 @@ describe("a session's own process", () => {
     ['is behind', -3_600_000],
     ['is ahead', 3_600_000],
   ])(
-    'stays, also without calls, while its session is used, as by a stream; the clock of the leader %s',
+    "stays without calls while its session is active, when the leader's clock %s",
     async (_, aheadMs) => {
       const test = await start({ isolation: 'session' })
       test.leader.aheadMs = aheadMs
       const usedAt = Date.now() + aheadMs
-      // As of ten minutes from now: processes take their time.
+      // Ten minutes ahead, to allow for slow process starts.
       const a = addSession(test, 'a', { idleMs: 150, usedAt: usedAt + 600_000 })
       const b = addSession(test, 'b', { idleMs: 150 })
       const [used, unused] = [await who(test, a), await who(test, b)]
@@ -320,17 +320,17 @@ describe("a session's own process", () => {
     },
   )
 
-  it('is not opened for what the client says before its first call, and not told of it', async () => {
+  it("is not started for a notification before the first call, and does not receive it later", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: null } as const
     test.upstreams.sendControl(a, { ...word, server: name })
-    // It has no older answer about roots: it asks for them when it wants to know them.
+    // The server has no cached roots to invalidate, and asks for them when it needs them.
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
     expect(pids()).toHaveLength(2)
   })
 
-  it('is told what the client says that is no request, and no other session hears of it', async () => {
+  it("receives only its own client's notifications", async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
     await Promise.all([who(test, a), who(test, b)])
@@ -341,7 +341,7 @@ describe("a session's own process", () => {
     expect((await who(test, b)).said).toEqual(['notifications/initialized'])
   })
 
-  it('is not told what names a thing that clients do not see: it might perform that, though it has no id', async () => {
+  it("does not receive a notification that names a hidden entry, since it might execute it", async () => {
     const test = await start({ isolation: 'session', deny: { tools: ['rm'], resources: [], prompts: [] } })
     const a = addSession(test, 'a')
     await who(test, a)
@@ -353,7 +353,7 @@ describe("a session's own process", () => {
     expect((await who(test, a)).said).toEqual(['notifications/initialized', 'vendor/x'])
   })
 
-  it('has what it says outside of a call put into the mail, whole, and what it says in one told to the call', async () => {
+  it("has messages in a call delivered to that call, and the others queued unchanged for the session", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const heard: Heard[] = []
@@ -376,14 +376,14 @@ describe("a session's own process", () => {
   })
 })
 
-describe('a log message on a process that sessions share', () => {
+describe("a log message on a shared process", () => {
   const message = { method: 'notifications/message', params: { level: 'error', data: 1 } }
 
   it.each([
     ['the newest call of the session whose calls are under way', 'a', 1],
     ['nobody while those of another are too', 'b', 0],
     ["nobody while an operator's is too", undefined, 0],
-  ])('is told to %s', async (_whom, sayer, count) => {
+  ])("is delivered to %s", async (_whom, sayer, count) => {
     const test = await start({ isolation: 'shared' })
     const a = addSession(test, 'a')
     addSession(test, 'b')
@@ -399,8 +399,8 @@ describe('a log message on a process that sessions share', () => {
   })
 })
 
-describe('a session whose process is gone', () => {
-  /** It has had a process, as its record says, which was killed while nobody used it. */
+describe("a session that lost its process", () => {
+  /** Returns a pinned session whose process was killed while idle. */
   const bereft = async (test: UnderTest, session: Parameters<typeof addSession>[2] = {}): Promise<SessionId> => {
     const a = addSession(test, 'a', session)
     const { pid } = await who(test, a)
@@ -412,21 +412,21 @@ describe('a session whose process is gone', () => {
     return a
   }
 
-  it('is told so by its next call, once, and begins anew', async () => {
+  it("is told once, by its next call, and then starts afresh", async () => {
     const test = await start({ isolation: 'session' })
     const a = await bereft(test)
     await tellLoss(test, a)
     expect((await who(test, a)).pid).toBe((await who(test, a)).pid)
   })
 
-  it('is told so where another node had it', async () => {
+  it("is told if the process was on another node", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a', { pins: new Map([[name, 'elsewhere' as typeof testNode]]) })
     await tellLoss(test, a)
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
   })
 
-  it('is told so too when the first call that it makes there finds that no process can be opened yet', async () => {
+  it("is still told if the first attempt to open a new process fails", async () => {
     const test = await start({ isolation: 'session' })
     const pins = new Map([[name, 'elsewhere' as typeof testNode]])
     const a = addSession(test, 'a', { pins, protocolVersion: '1999-01-01' })
@@ -439,7 +439,7 @@ describe('a session whose process is gone', () => {
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
   })
 
-  it('is not told by what does not rest on its memory, nor instead of it', async () => {
+  it("is told by the first stateful call, not by stateless ones before it", async () => {
     const test = await start({ isolation: 'session' })
     const a = await bereft(test)
     for (const [method, params] of [
@@ -451,7 +451,7 @@ describe('a session whose process is gone', () => {
     await tellLoss(test, a)
   })
 
-  it('is not told again when the outcome of a call said so', async () => {
+  it("is not told again if a failed call already reported the loss", async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     await who(test, a)
@@ -460,17 +460,17 @@ describe('a session whose process is gone', () => {
     await who(test, a)
   })
 
-  it('is not told where it had one only because its client can be asked', async () => {
+  it("is not told if it had its own process only because it accepts server requests", async () => {
     const test = await start()
     expect((await who(test, await bereft(test, askable))).client).toMatchObject(askable)
   })
 
-  it('is told of a task that was there that it may have been done, time and again', async () => {
+  it("gets an unknown outcome for a lost task on every request", async () => {
     const test = await start({}, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     await waitFor('what it keeps', () => test.upstreams.statuses().get(name)?.isolation === 'session')
     const get = (session: SessionId) =>
       test.call(name, '', {}, { session, method: 'tasks/get', params: '{"taskId":"task-1"}' })
-    // Of one that never was the server's own word counts.
+    // For a task that never existed, the server's own error is returned.
     expect((await get(addSession(test, 'b'))).kind).toBe('error')
     const a = await bereft(test)
     for (let times = 0; times < 2; times += 1) {
@@ -483,13 +483,13 @@ describe('a session whose process is gone', () => {
     expect((await get(a)).kind).toBe('result')
   })
 
-  it('is told the same of one that was there on a process that all share, and who begins just now is not', async () => {
+  it("gets an unknown outcome for a lost task on a shared process too, unlike a new session", async () => {
     const test = await start({ isolation: 'shared' }, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     const ask = (session: SessionId) =>
       test.call(name, '', {}, { session, method: 'tasks/get', params: '{"taskId":"task-1"}' })
     const [a, b] = [addSession(test, 'a', pinned), addSession(test, 'b')]
     expect([(await ask(a)).kind, (await ask(b)).kind]).toEqual(['unknown', 'error'])
-    // Its id may be another session's by now.
+    // The task id may belong to another session by now.
     const params = '{"name":"task","task":{},"_meta":{"progressToken":1}}'
     expect((await test.call(name, '', {}, { session: b, params })).kind).toBe('result')
     expect([(await ask(a)).kind, (await ask(b)).kind]).toEqual(['unknown', 'result'])

@@ -48,7 +48,7 @@ async function start(
   }
 }
 
-/** A call that has reached the server, and what it hears. */
+/** Starts a call and waits until it reaches the server. */
 async function open({ server, test }: { server: AskingServer; test: UnderTest }, tool: string, options: CallOptions) {
   const heard: Heard[] = []
   const outcome = test.call(name, tool, {}, { ...options, heard })
@@ -65,15 +65,15 @@ const subscribe = (uri: string) => ({ method: 'resources/subscribe', params: toJ
 const unsubscribe = (uri: string) => ({ method: 'resources/unsubscribe', params: toJsonText({ uri }) })
 const log = (level: string) => ({ method: 'notifications/message', params: { level, data: level } })
 const updated = (uri: string) => ({ method: 'notifications/resources/updated', params: { uri } })
-/** Announces what belongs to nobody, and tells how much of that was dropped so far. */
+/** Sends an unattributable message, and returns how many have been dropped so far. */
 function dropped({ server, test }: { server: AskingServer; test: UnderTest }): number {
   server.announce(log('error'))
   return test.log.lines.filter(({ event }) => event === 'upstream-notification-dropped').length
 }
 const levelsOf = (heard: Heard[]) => heard.map(({ params }) => params?.['level'])
 
-describe('a question on a connection that sessions share', () => {
-  it('by URL is complete for the session that was asked, on whatever stream that is told', async () => {
+describe("a server-initiated request on a shared connection", () => {
+  it("for a URL elicitation routes its completion to the same session, on any stream", async () => {
     const { server, test, a } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
@@ -89,7 +89,7 @@ describe('a question on a connection that sessions share', () => {
     ])
   })
 
-  it('by URL that a call ended with is complete for the session whose call it was', async () => {
+  it("for a URL elicitation in an error routes its completion to the call's session", async () => {
     const { server, test, a, b } = await start(false)
     const elicitation = { mode: 'url', url: 'https://example.com', message: 'Go there' }
     for (const [tool, session] of [['one', a] as const, ['two', b] as const]) {
@@ -108,7 +108,7 @@ describe('a question on a connection that sessions share', () => {
     ])
   })
 
-  it('is open as long as its call, also when its server could not be reached meanwhile', async () => {
+  it("stays pending for as long as its call, even if the server is unreachable in between", async () => {
     const { server, test, a } = await start(false)
     const { heard, outcome, call } = await open({ server, test }, 'one', { session: a })
     call.send({ id: 'first', method: 'elicitation/create', params: {} })
@@ -132,7 +132,7 @@ describe('a question on a connection that sessions share', () => {
     expect(test.mails.map(({ message }) => heardOf(message).method)).toEqual(['notifications/cancelled'])
   })
 
-  it('is not cancelled by a word on no stream of a call that fits another as well', async () => {
+  it("is not cancelled by an ambiguous cancellation outside a call's stream", async () => {
     const { server, test, a, b } = await start(false)
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
@@ -151,7 +151,7 @@ describe('a question on a connection that sessions share', () => {
     for (const { call } of [two, one]) call.end()
   })
 
-  it('goes to the client of the call on whose stream it came', async () => {
+  it("goes to the client of the call whose stream carried it", async () => {
     const { server, test, a, b } = await start(false)
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
@@ -168,7 +168,7 @@ describe('a question on a connection that sessions share', () => {
     expect([(await one.outcome).kind, (await two.outcome).kind]).toEqual(['result', 'result'])
   })
 
-  it('about a task of a client goes to that client, on whatever stream it comes', async () => {
+  it("about a client task goes to that client, on any stream", async () => {
     const { server, test, a, b } = await start(false)
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
@@ -230,7 +230,7 @@ describe('a question on a connection that sessions share', () => {
   })
 })
 
-it("a question on no call's stream gives the calls of its own connection the longest time that they may have", async () => {
+it("a server-initiated request on the GET stream extends the deadlines of its connection's calls", async () => {
   const { server, test, a } = await start(true, { timeoutMs: 150, timeoutMaxMs: 60_000 })
   const first = await open({ server, test }, 'first', { session: a, timeoutMs: 10_000 })
   first.call.end()
@@ -244,8 +244,8 @@ it("a question on no call's stream gives the calls of its own connection the lon
   expect((await outcome).kind).toBe('result')
 })
 
-describe('log messages on a connection that sessions share', () => {
-  it('are told to nobody when they come on no stream of a call, also while there is one', async () => {
+describe("log messages on a shared connection", () => {
+  it("are dropped outside a call's stream, even while a call is in flight", async () => {
     const { server, test, a } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
@@ -253,7 +253,7 @@ describe('log messages on a connection that sessions share', () => {
     expect([heard, test.mails]).toEqual([[], []])
   })
 
-  it('have the level that one session was answered to have, also when that of another is refused later', async () => {
+  it("keep the level confirmed to one session when another session's level is refused later", async () => {
     const { server, test, a, b } = await start(false, {}, { refusedLevel: 'debug' })
     const refused = test.call(name, '', {}, { session: a, ...setLevel('debug') })
     const taken = test.call(name, '', {}, { session: b, ...setLevel('notice') })
@@ -261,7 +261,7 @@ describe('log messages on a connection that sessions share', () => {
     await waitFor('the level of the other', () => whats(server, /setLevel/).includes('logging/setLevel info'))
   })
 
-  it('are set to the most talkative level, and each session hears what its own lets through', async () => {
+  it("are requested at the most verbose level and filtered per session", async () => {
     const { server, test, a, b, c } = await start(false)
     expect((await test.call(name, '', {}, { session: a, ...setLevel('error') })).kind).toBe('result')
     expect((await test.call(name, '', {}, { session: b, ...setLevel('debug') })).kind).toBe('result')
@@ -282,7 +282,7 @@ describe('log messages on a connection that sessions share', () => {
     expect(whats(server, /setLevel/)[2]).toBe('logging/setLevel info')
   })
 
-  it('are all heard while nobody has asked for a level', async () => {
+  it("are all delivered while no session has set a level", async () => {
     const { server, test, c } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: c })
     call.send(log('debug'))
@@ -293,7 +293,7 @@ describe('log messages on a connection that sessions share', () => {
     expect([levelsOf(heard), test.mails]).toEqual([['debug', 'info'], []])
   })
 
-  it('have the level that the record of a session says, also when another node was told of it', async () => {
+  it("follow the level in the session record, even if it was set through another node", async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { level: 'debug' })
     const { heard, call } = await open({ server, test }, 'one', { session: d })
@@ -303,7 +303,7 @@ describe('log messages on a connection that sessions share', () => {
     expect(whats(server, /setLevel/)).toEqual(['logging/setLevel debug'])
   })
 
-  it('have no level of a session that ended while it asked for another', async () => {
+  it("drop the level of a session that ended while changing it", async () => {
     const { server, test, a, b } = await start(false)
     await test.call(name, '', {}, { session: a, ...setLevel('debug') })
     const cancelling = new AbortController()
@@ -329,8 +329,8 @@ describe('log messages on a connection that sessions share', () => {
   })
 })
 
-describe('subscriptions on a connection that sessions share', () => {
-  it('begin anew only when the end of the one before is answered', async () => {
+describe("subscriptions on a shared connection", () => {
+  it("are renewed only after a pending unsubscribe has been answered", async () => {
     const released = deferred<void>()
     const { server, test, a, b } = await start(false, {}, { unsubscribed: released.promise })
     await test.call(name, '', {}, { session: a, ...subscribe('a://1') })
@@ -348,7 +348,7 @@ describe('subscriptions on a connection that sessions share', () => {
     ])
   })
 
-  it('end upstream when the session ended before the server took them, and are not made for one that has ended', async () => {
+  it("are removed if the session ends while subscribing, and refused for an ended session", async () => {
     const { server, test, a } = await start(false)
     const call = test.call(name, '', {}, { session: a, ...subscribe('a://1') })
     test.sessions.delete(a)
@@ -361,7 +361,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(level).toMatchObject({ kind: 'rejected', error: { code: 'not-found' } })
   })
 
-  it('are one upstream for each resource, and every subscribed session is told of a change', async () => {
+  it("use one upstream subscription per resource and notify every subscribed session", async () => {
     const { server, test, a, b, c } = await start(false)
     for (const session of [a, b, a])
       expect((await test.call(name, '', {}, { session, ...subscribe('x://1') })).kind).toBe('result')
@@ -383,7 +383,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(whats(server, /unsubscribe/)).toEqual(['resources/unsubscribe x://1', 'resources/unsubscribe x://2'])
   })
 
-  it('of what ends with a separator are told of what is under it', async () => {
+  it("to a URI that ends with a separator cover the resources below it", async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://all/') })
     for (const uri of ['x://all', 'x://allways', 'x://all/one/two']) server.announce(updated(uri))
@@ -391,7 +391,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://all/one/two'])
   })
 
-  it('and the level are said again when the session upstream is made anew', async () => {
+  it("are restored with the log level after a reconnect", async () => {
     const { server, test, a } = await start(true, { isolation: 'shared' })
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     await test.call(name, '', {}, { session: a, ...setLevel('debug') })
@@ -410,7 +410,7 @@ describe('subscriptions on a connection that sessions share', () => {
     })
   })
 
-  it('of a session that this node keeps now are made as its record says, and not those of others', async () => {
+  it("are created from the record only for sessions pinned to this node", async () => {
     const { server, test } = await start(false)
     const subscriptions = [
       { server: name, uri: 'x://1' },
@@ -427,7 +427,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(whats(server, /subscribe/)).toEqual(['resources/subscribe x://1'])
   })
 
-  it('that another node keeps by now end here', async () => {
+  it("end here when the session is pinned to another node", async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     test.upstreams.pinned({ session: a, server: name, node: 'elsewhere' as typeof testNode })
@@ -436,7 +436,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(mailsTo(test, a)).toEqual([])
   })
 
-  it('are what the session said here, also while its record is behind', async () => {
+  it("follow local changes while the record lags behind", async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     await test.call(name, '', {}, { session: a, ...unsubscribe('x://1') })
@@ -448,7 +448,7 @@ describe('subscriptions on a connection that sessions share', () => {
     expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://2'])
   })
 
-  it('that a session made on another node stay when it makes more here', async () => {
+  it("made through another node stay when the session adds more here", async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { subscriptions: [{ server: name, uri: 'x://1' }] })
     await test.call(name, '', {}, { session: d, ...subscribe('x://2') })
@@ -457,7 +457,7 @@ describe('subscriptions on a connection that sessions share', () => {
     await waitFor('the mail', () => mailsTo(test, d).length === 2)
   })
 
-  it('of a session that has not said them here end where its record has them no more', async () => {
+  it("adopted from the record end when the record drops them", async () => {
     const { server, test } = await start(false)
     const subscribed = { subscriptions: [{ server: name, uri: 'x://1' }] }
     const [d, e] = [addSession(test, 'd', subscribed), addSession(test, 'e', subscribed)]
@@ -469,8 +469,8 @@ describe('subscriptions on a connection that sessions share', () => {
   })
 })
 
-describe('an HTTP server that gives sessions', () => {
-  it('gives each client one of its own, with its own handshake, and takes its leave with it', async () => {
+describe("an HTTP server with sessions", () => {
+  it("gets one session per client, with that client's handshake, and a DELETE when it ends", async () => {
     const { server, test, a, c } = await start(true)
     expect(test.upstreams.statuses().get(name)?.isolation).toBe('session')
     const one = await open({ server, test }, 'one', { session: a })
@@ -488,7 +488,7 @@ describe('an HTTP server that gives sessions', () => {
     expect(left.session).toBe(one.call.session)
   })
 
-  it('has what comes on the GET stream put into the mail, and what comes on that of a call told to the call', async () => {
+  it("has GET stream messages queued for the session, and call stream messages delivered to the call", async () => {
     const { server, test, a } = await start(true)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the mail', () => {
@@ -504,7 +504,7 @@ describe('an HTTP server that gives sessions', () => {
     ])
   })
 
-  it('and forgets one, gets a new one with the level and the subscriptions, and the calls that met it once more', async () => {
+  it("that loses one gets a new one with the log level and subscriptions, and the affected calls are retried", async () => {
     const { server, test } = await start(true)
     const d = addSession(test, 'd', { level: 'error', subscriptions: [{ server: name, uri: 'x://1' }] })
     const first = await open({ server, test }, 'one', { session: d })
@@ -522,7 +522,7 @@ describe('an HTTP server that gives sessions', () => {
   })
 })
 
-it('sessions with an upstream of their own hear their server, also while nearly as many leave theirs', async () => {
+it("per-session connections receive notifications even while nearly as many others are closing", async () => {
   const { server, test } = await start(true, { isolatedMax: 20, timeoutMs: 60_000 })
   const enter = (prefix: string, length: number) =>
     Promise.all(

@@ -1,6 +1,6 @@
 /**
- * A node that is going to be killed: runs the fixture given as the second argument with the data directory given as the
- * first, prints the tool result of `pids` as one line, and waits. Started through tsx by processes.test.ts.
+ * A node that the test kills. It runs the fixture in the second argument with the data directory in the first, prints
+ * the result of the `pids` tool as one line, and waits. processes.test.ts starts it through tsx.
  */
 import { startUpstreams, stdioServer, resultOf } from '../upstreams-under-test.ts'
 

@@ -6,7 +6,7 @@ import { defaultLimits } from '../../../../src/mcp/upstream/limits.ts'
 import { endGroup, startTimeOf } from '../../../../src/mcp/upstream/stdio/process-group.ts'
 import { waitFor } from '../../../wait.ts'
 
-/** How often all processes were looked through. */
+/** Counts the scans of all processes. */
 const looks = vi.hoisted(() => ({ count: 0 }))
 vi.mock('node:fs', async (importOriginal) => {
   const original = await importOriginal<typeof fs>()
@@ -17,11 +17,11 @@ vi.mock('node:fs', async (importOriginal) => {
   return { ...original, readdirSync: readdir }
 })
 
-it('a group that outlives its leader is not sought among all processes each time that it is looked at', async () => {
+it("polling a group that outlives its leader does not scan all processes each time", async () => {
   const leader = spawn('sh', ['-c', 'sleep 60 & exit 0'], { detached: true, stdio: 'ignore' })
   const group = leader.pid ?? 0
   await waitFor('the leader to be gone', () => startTimeOf(group) === null)
   expect(await endGroup({ group, clock: realClock, limits: defaultLimits, graceMs: 1000 })).toBe(true)
-  // Once for the grace, once for SIGTERM, and once more when the process that was found has gone.
+  // Once for the grace period, once for SIGTERM, and once after the process that was found has exited.
   expect(looks.count).toBeLessThanOrEqual(3)
 })

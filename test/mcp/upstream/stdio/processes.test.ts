@@ -34,7 +34,7 @@ const nextTurn = (): Promise<void> =>
     setImmediate(resolve)
   })
 
-/** Runs `life-parent.mjs` until it has printed the pids, then kills it and nothing else. */
+/** Runs `life-parent.mjs` until it has printed the pids, then kills only that process. */
 async function leaveBehind(fixture: string): Promise<Pids> {
   const parent = spawn(
     process.execPath,
@@ -63,14 +63,14 @@ function startEndlessWriter(records: ChildRecords, events: Partial<ChildEvents>)
 }
 
 describe('the processes of a server', () => {
-  it('that write without end leave the event loop its turns', async () => {
+  it("that write endlessly do not starve the event loop", async () => {
     const read = { bytes: 0, inTurn: 0, mostInTurn: 0 }
     const child = startEndlessWriter(new ChildRecords(dataDir), {
       output(chunk) {
         read.bytes += chunk.length
         read.inTurn += chunk.length
         read.mostInTurn = Math.max(read.mostInTurn, read.inTurn)
-        // What is made of it takes a while, in which more is written.
+        // Simulate slow processing, during which the child writes more.
         for (const beganAt = performance.now(); performance.now() - beganAt < 1;);
       },
     })
@@ -79,16 +79,16 @@ describe('the processes of a server', () => {
       await nextTurn()
     }
     await child.end(0)
-    // By itself node reads 2 MiB; a turn of the test may see more than one of the child's.
+    // Node alone would read 2 MiB per turn. One turn of the test may span several of the reader's.
     expect(read.mostInTurn).toBeLessThan(1024 * 1024)
   })
 
-  it('are ended at once when they can not be put on record, where the next start would find them', async () => {
+  it("are killed immediately if their record cannot be written", async () => {
     const reason = await new Promise((ended) => startEndlessWriter(new ChildRecords('/dev/null'), { ended }))
     expect(reason).toBe('was killed by SIGKILL')
   })
 
-  it('are in a group of their own, on record while they live, and gone after stop with all descendants', async () => {
+  it("run in their own group, are recorded while alive, and end on stop with all descendants", async () => {
     const test = await startUpstreams([stdioServer('leaking')], short, dataDir)
     await test.ready('leaking')
     const { server, grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -108,7 +108,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it('end by themselves at the end of stdin, without a signal', async () => {
+  it("exit without a signal when stdin closes", async () => {
     const test = await startUpstreams([stdioServer('echo')], { exitGraceMs: 10_000 }, dataDir)
     await test.ready('echo')
     const before = performance.now()
@@ -120,8 +120,8 @@ describe('the processes of a server', () => {
     })
   })
 
-  it('end by themselves too when that comes in the middle of their handshake', async () => {
-    // Answers nothing, and takes a moment for its end.
+  it("exit without a signal when stdin closes during the handshake", async () => {
+    // The script never responds, and takes a moment to exit.
     const script = "console.error('here'); process.stdin.resume().on('end', () => setTimeout(() => undefined, 100))"
     const link = { kind: 'stdio', command: process.execPath, args: ['-e', script], env: {}, cwd: null } as const
     const test = await startUpstreams([{ ...stdioServer('silent'), link }], {}, dataDir)
@@ -131,7 +131,7 @@ describe('the processes of a server', () => {
     expect(exits).toMatchObject([{ fields: { code: 0, signal: null } }])
   })
 
-  it('are ended by SIGKILL when they ignore SIGTERM', async () => {
+  it("get SIGKILL if they ignore SIGTERM", async () => {
     const test = await startUpstreams([stdioServer('leaking', { LEAK_STUBBORN: '1' })], short, dataDir)
     await test.ready('leaking')
     const { server, grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -142,7 +142,7 @@ describe('the processes of a server', () => {
     })
   })
 
-  it('that outlive a server that died are ended before it starts again, and hold up nothing', async () => {
+  it("that outlive a dead server are terminated before its restart and delay no call", async () => {
     const test = await startUpstreams([stdioServer('leaking')], { ...short, drainMs: 100 }, dataDir)
     await test.ready('leaking')
     const { grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -154,7 +154,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it('are gone after a stop in the middle of their start', async () => {
+  it("are gone after a stop during their start", async () => {
     const test = await startUpstreams([stdioServer('leaking'), stdioServer('echo')], short, dataDir)
     await waitFor('both to start', () => startedBy(test) === 2)
     const groups = childFiles().map((name) => Number.parseInt(name, 10))
@@ -164,7 +164,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it('are not started any more after a stop', async () => {
+  it("are not started after a stop", async () => {
     const test = await startUpstreams([stdioServer('leaking'), stdioServer('echo')], short, dataDir)
     await test.upstreams.stop()
     const started = startedBy(test)
@@ -172,7 +172,7 @@ describe('the processes of a server', () => {
     expect(startedBy(test)).toBe(started)
   })
 
-  it('start in turns of their own, since each start blocks the thread, on which others are waiting', async () => {
+  it("start one per event loop turn, because each spawn blocks the thread", async () => {
     const names = ['echo', 'chatty', 'failing', 'leaking', 'slow']
     const test = await startUpstreams(
       names.map((name) => stdioServer(name)),
@@ -203,7 +203,7 @@ describe('the processes of a server', () => {
   })
 })
 
-it('a group counts as alive while no file can be opened to look', async () => {
+it("a group counts as alive when the open-file limit prevents checking it", async () => {
   const script = `import { openSync, writeSync } from 'node:fs'
     import { isGroupAlive } from '${path.resolve(import.meta.dirname, '../../../../src/mcp/upstream/stdio/process-group.ts')}'
     try { for (;;) openSync('/dev/null', 'r') } catch (error) { if (error.code !== 'EMFILE') throw error }
@@ -218,8 +218,8 @@ it('a group counts as alive while no file can be opened to look', async () => {
   expect(output).toBe('true')
 })
 
-describe('what a killed node left behind', () => {
-  it('is ended by its next start, although it ignores SIGTERM and the end of stdin', async () => {
+describe("the orphans of a killed node", () => {
+  it("are terminated by its next start, even if they ignore SIGTERM and a closed stdin", async () => {
     const { server, grandchild } = await leaveBehind('leaking')
     expect([isAlive(server), isAlive(grandchild)]).toEqual([true, true])
     const test = await startUpstreams([], short, dataDir)
@@ -231,7 +231,7 @@ describe('what a killed node left behind', () => {
     })
   })
 
-  it('is ended, too, when only descendants of a dead leader are left', async () => {
+  it("are terminated even if only descendants of a dead leader remain", async () => {
     const script = `require('node:child_process')
       .spawn(process.execPath, ['-e', 'setInterval(()=>{},1000)'], { stdio: 'ignore' })
       .once('spawn', function () { process.stdout.write(this.pid + '\\n') })
@@ -252,7 +252,7 @@ describe('what a killed node left behind', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it('is not taken for a stranger that has its pid, nor for one of before a boot', async () => {
+  it("are not confused with a process that reuses the pid, or with one from before a reboot", async () => {
     const stranger = spawn(process.execPath, ['-e', 'setInterval(()=>{},1000)'], { detached: true, stdio: 'ignore' })
     const group = stranger.pid ?? 0
     try {
@@ -271,7 +271,7 @@ describe('what a killed node left behind', () => {
     }
   })
 
-  it('is not looked for in damaged records, which are removed', async () => {
+  it("are not taken from damaged records, which are removed", async () => {
     mkdirSync(path.join(dataDir, 'children'))
     const damaged = ['', '{', '[]', '{"group":0,"server":"x","command":"y"}', '{"group":-1,"server":"x","command":"y"}']
     damaged.forEach((text, at) => writeFileSync(path.join(dataDir, 'children', `${at}.json`), text))

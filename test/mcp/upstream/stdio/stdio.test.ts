@@ -38,15 +38,15 @@ afterEach(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-/** JSON that is deeper than what recursion reaches. */
+/** JSON nested too deeply for a recursive function. */
 const abyss = '['.repeat(20_000) + ']'.repeat(20_000)
 
-/** The first `failed` whose reason has the text. */
+/** Waits for the first `failed` status whose reason contains `text`. */
 const failure = (test: UnderTest, text: string) =>
   waitFor(text, () => test.statuses.find(({ status, reason }) => status === 'failed' && reason.includes(text)))
 
 describe('a stdio server', () => {
-  it('becomes ready with everything that it offers, all pages, as its own text', async () => {
+  it("becomes ready with all pages of its listings, unmodified", async () => {
     const test = await start([stdioServer('echo', { ECHO_PAGE_SIZE: '3' })])
     const { offer, reason } = await test.ready('echo')
     expect(reason).toBe('')
@@ -69,7 +69,7 @@ describe('a stdio server', () => {
     expect(test.statuses.map((status) => status.status)).toEqual(['starting', 'ready'])
   })
 
-  it("gets the client's params byte for byte, but for the progress token", async () => {
+  it("receives the client's params byte for byte, except for the progress token", async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     const params =
@@ -80,7 +80,7 @@ describe('a stdio server', () => {
     expect(sent).toBe(params.replaceAll('\n', ' ').replace('"t"', id))
   })
 
-  it('answers with a result whose every byte stays', async () => {
+  it("has its results and errors returned byte for byte", async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     expect(await test.call('echo', 'big')).toEqual({
@@ -94,7 +94,7 @@ describe('a stdio server', () => {
     expect(await test.call('echo', 'wrong')).toMatchObject({ kind: 'result' })
   })
 
-  it('answers resources/read and prompts/get as well', async () => {
+  it("serves resources/read and prompts/get", async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     const read = await test.call('echo', '', {}, { method: 'resources/read', params: '{"uri":"echo://greeting"}' })
@@ -108,7 +108,7 @@ describe('a stdio server', () => {
     expect(got).toMatchObject({ kind: 'result', result: expect.stringContaining('hello x') as string })
   })
 
-  it('publishes a list that changed, and a burst of changes without every step of it', async () => {
+  it("publishes a changed list and coalesces a burst of changes", async () => {
     const test = await start([stdioServer('echo')], { relistDelayMs: 20 })
     await test.ready('echo')
     await Promise.all(['one', 'two', 'three'].map((name) => test.call('echo', 'grow', { name })))
@@ -117,7 +117,7 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('echo', 'three')).content[0]?.text).toBe('grown')
   })
 
-  it('sees of our environment only what programs need, and what is configured', async () => {
+  it("inherits only allowlisted and configured environment variables", async () => {
     process.env['QUORATE_SECRET'] = 'never to be seen by a child process'
     try {
       const test = await start([stdioServer('echo', { GIVEN: 'yes' })])
@@ -133,7 +133,7 @@ describe('a stdio server', () => {
     }
   })
 
-  it('keeps progress of two callers with equal tokens apart, in order', async () => {
+  it("delivers progress in order to two callers that use the same token", async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
     const one: Heard[] = []
@@ -152,7 +152,7 @@ describe('a stdio server', () => {
     expect(seen(two)).toEqual([1, 2, 3].map((step) => ['notifications/progress', 7, step, 3]))
   })
 
-  it('gives a token back as the text it came in', async () => {
+  it("restores the original text of a progress token", async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
     const notifications: Heard[] = []
@@ -161,7 +161,7 @@ describe('a stdio server', () => {
     expect(notifications[0]?.text).toContain('"progressToken":"\\u0037"')
   })
 
-  it('is told of a cancel, and no other server and no other call is', async () => {
+  it("receives a cancellation that affects no other call or server", async () => {
     const records = ['a', 'b'].map((name) => path.join(folder, name))
     const [a = '', b = ''] = records
     const test = await start([
@@ -195,7 +195,7 @@ describe('a stdio server', () => {
     expect(readFileSync(b, 'utf8')).toBe('started x\nfinished x\n')
   })
 
-  it('is told of a cancel also when it has not read what fills its queue', async () => {
+  it("receives a cancellation even when its stdin queue is full", async () => {
     const record = path.join(folder, 'record')
     const test = await start([stdioServer('slow', { SLOW_RECORD: record })], { stdinQueueBytesMax: 1000 })
     await test.ready('slow')
@@ -215,7 +215,7 @@ describe('a stdio server', () => {
     await waitFor('the cancel', () => readFileSync(record, 'utf8').includes('cancelled x'))
   })
 
-  it('is told in one write what is asked of it in one turn', async () => {
+  it("receives the requests of one event loop turn in a single write", async () => {
     const test = await start([stdioServer('chunks')])
     await test.ready('chunks')
     await Promise.all(Array.from({ length: 20 }, () => test.call('chunks', 'quiet')))
@@ -223,7 +223,7 @@ describe('a stdio server', () => {
     expect(structuredContent).toMatchObject({ chunks: expect.arrayContaining([20]) })
   })
 
-  it('is cancelled after the time of the call, whose outcome is then unknown', async () => {
+  it("has a timed-out call cancelled, with an unknown outcome", async () => {
     const record = path.join(folder, 'record')
     const test = await start([stdioServer('slow', { SLOW_RECORD: record })])
     await test.ready('slow')
@@ -233,13 +233,13 @@ describe('a stdio server', () => {
     await waitFor('the cancel', () => readFileSync(record, 'utf8').includes('cancelled t'))
   })
 
-  it('does not get a call that was cancelled before', async () => {
+  it("does not receive a call that is already cancelled", async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     expect(await test.call('echo', 'echo', {}, { signal: AbortSignal.abort() })).toEqual({ kind: 'cancelled' })
   })
 
-  it('gets -32601 for every question but ping, and declares were none', async () => {
+  it("receives -32601 for every server request except ping", async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const refusal = { code: -32601, message: 'Method not found' }
@@ -253,7 +253,7 @@ describe('a stdio server', () => {
     })
   })
 
-  it('has a log message passed to the one call under way, and progress dropped that belongs to none', async () => {
+  it("has a log message delivered to the only in-flight call, and unmatched progress dropped", async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const notifications: Heard[] = []
@@ -261,7 +261,7 @@ describe('a stdio server', () => {
     expect(notifications.map(({ method }) => method)).toEqual(['notifications/message'])
   })
 
-  it('has progress dropped that follows its result', async () => {
+  it("has progress dropped after the result", async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const notifications: Heard[] = []
@@ -271,7 +271,7 @@ describe('a stdio server', () => {
     expect(notifications).toEqual([])
   })
 
-  it('may print rubbish between its messages, which is counted and logged within bounds', async () => {
+  it("may print non-protocol output, which is logged with a rate limit", async () => {
     const test = await start([stdioServer('chatty')], { logLinesPerSecond: 20 })
     await test.ready('chatty')
     expect(resultOf(await test.call('chatty', 'babble', { lines: 5000 })).content[0]?.text).toBe('babbled')
@@ -285,7 +285,7 @@ describe('a stdio server', () => {
     ['an elicitation', `"method":"notifications/elicitation/complete","params":{"elicitationId":{"toString":1}}`],
     ['a question that it cancels', `"method":"notifications/cancelled","params":{"requestId":${abyss}}`],
     ['a question', `"id":${abyss},"method":"elicitation/create","params":{"message":"Who?"}`],
-  ])('may give %s an id that no text can be made of, and is heard on', async (_what, members) => {
+  ])("keeps working after sending %s with an id that cannot be converted to a string", async (_what, members) => {
     const test = await start([stdioServer('chatty')])
     await test.ready('chatty')
     const line = `{"jsonrpc":"2.0",${members}}`
@@ -294,7 +294,7 @@ describe('a stdio server', () => {
       expect(resultOf(await test.call('chatty', 'say', { line }, options)).content[0]?.text).toBe('said')
   })
 
-  it('reaches the log with its stderr line by line, cut and limited, without configured values', async () => {
+  it("has its stderr logged by line, truncated, rate-limited and redacted", async () => {
     const test = await start([stdioServer('chatty', { CHATTY_SECRET: 'correct-horse-battery' })], {
       logLinesPerSecond: 10,
     })
@@ -312,7 +312,7 @@ describe('a stdio server', () => {
     expect(JSON.stringify(test.log.lines)).not.toContain('correct-horse')
   })
 
-  it('is ended when a line grows over the limit; the call is unknown and the server starts again', async () => {
+  it("is restarted when a line exceeds the limit, and the call outcome is unknown", async () => {
     const test = await start([stdioServer('huge')], { messageBytesMax: 100_000, skippedBytesMax: 100_000 })
     await test.ready('huge')
     expect(resultOf(await test.call('huge', 'huge', { bytes: 99_000 })).content[0]?.text).toHaveLength(99_000)
@@ -323,7 +323,7 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('huge', 'ok')).content[0]?.text).toBe('ok')
   })
 
-  it('that dies in mid-call ends its calls as unknown at once, and starts again', async () => {
+  it("is restarted when it exits during calls, whose outcomes are immediately unknown", async () => {
     const test = await start([stdioServer('failing')])
     await test.ready('failing')
     const silent = test.call('failing', 'silent')
@@ -336,14 +336,14 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('failing', 'ok')).content[0]?.text).toBe('ok')
   })
 
-  it('that answers with neither result nor error ends the call as unknown', async () => {
+  it("causes an unknown outcome by responding with neither result nor error", async () => {
     const test = await start([stdioServer('failing')])
     await test.ready('failing')
     expect(await test.call('failing', 'bad')).toMatchObject({ kind: 'unknown' })
     expect((await test.call('failing', 'ok')).kind).toBe('result')
   })
 
-  it('that can not start rests after the limit of restarts, with its reason', async () => {
+  it("has its restarts paused at the restart limit, with a reason", async () => {
     const starts = path.join(folder, 'starts')
     const test = await start([stdioServer('failing', { FAIL_AT_START: '1', FAIL_STARTS: starts })], { restartsMax: 3 })
     const failed = await failure(test, 'paused')
@@ -356,7 +356,7 @@ describe('a stdio server', () => {
     expect(messageOf(outcome)).toContain('exited with code 3')
   })
 
-  it('that has rested is started again, since what it lacked may have come', async () => {
+  it("is restarted after the pause", async () => {
     const starts = path.join(folder, 'starts')
     const limits = { restartsMax: 1, restartsWindowMs: 2000 }
     const test = await start([stdioServer('failing', { FAIL_AT_START: '1', FAIL_STARTS: starts })], limits)
@@ -366,7 +366,7 @@ describe('a stdio server', () => {
     expect(performance.now() - sinceMs).toBeGreaterThan(limits.restartsWindowMs)
   })
 
-  it('that was healthy for long enough counts its restarts from zero again', async () => {
+  it("has its restart count reset after a healthy period", async () => {
     const test = await start([stdioServer('failing')], { restartsMax: 1, healthyAfterMs: 0 })
     for (let death = 1; death <= 4; death += 1) {
       await waitFor('ready', () => test.statuses.filter((status) => status.status === 'ready').length === death)
@@ -376,7 +376,7 @@ describe('a stdio server', () => {
     expect(test.statuses.filter((status) => status.reason.includes('paused'))).toEqual([])
   })
 
-  it('whose command does not exist, or speaks another protocol version, fails and disturbs no neighbour', async () => {
+  it("fails on a missing command or an unsupported revision without affecting other servers", async () => {
     const missing = stdioServer('missing')
     const test = await start([
       { ...missing, link: { kind: 'stdio', command: '/no/such/command', args: [], env: {}, cwd: null } },
@@ -394,14 +394,14 @@ describe('a stdio server', () => {
     expect((await failure(test, 'MCP')).reason).toBe('server odd uses MCP revision 1999-01-01, which is not supported')
   })
 
-  it('whose initialize result is too large fails with its reason', async () => {
+  it("fails with a reason when its initialize result is too large", async () => {
     const test = await start([stdioServer('huge', { HUGE_INSTRUCTION_BYTES: '2100000' })])
     expect((await failure(test, 'bytes')).reason).toBe(
       'server huge sent capabilities or a list of more than 2000000 bytes',
     )
   })
 
-  it('that closes its stdin is ended and started again', async () => {
+  it("is restarted when it closes its stdin", async () => {
     const test = await start([stdioServer('failing')], { drainMs: 50 })
     await test.ready('failing')
     const disconnected = test.call('failing', 'deaf')
@@ -429,7 +429,7 @@ describe('a stdio server', () => {
     expect((await waiting).kind).toBe('not-sent')
   })
 
-  it('that does not read the answers to what it asks is ended, and starts again', async () => {
+  it("is restarted when it does not read the responses to its requests", async () => {
     const test = await start([stdioServer('failing')], { stdinQueueBytesMax: 50_000, answersWaitingBytesMax: 50_000 })
     await test.ready('failing')
     const outcome = await test.call('failing', 'nag')
@@ -438,7 +438,7 @@ describe('a stdio server', () => {
     await waitFor('the next process', async () => (await test.call('failing', 'ok')).kind === 'result')
   })
 
-  it('takes a limited number of calls at once', async () => {
+  it("limits concurrent calls", async () => {
     const test = await start([stdioServer('failing')], { callsInFlightMax: 2 })
     await test.ready('failing')
     const controller = new AbortController()
@@ -449,7 +449,7 @@ describe('a stdio server', () => {
     expect((await test.call('failing', 'ok')).kind).toBe('result')
   })
 
-  it('that is not there is said to be not here', async () => {
+  it("yields not-here when it is not configured", async () => {
     const test = await start([])
     expect(await test.call('nobody', 'x')).toMatchObject({ kind: 'not-sent', error: { code: 'not-here' } })
   })
