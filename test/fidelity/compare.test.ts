@@ -7,7 +7,7 @@ const two = [line('call 1', 'a'), line('standalone', 'x'), line('call 1', 'b'), 
 const onWire = (...texts: string[]): Line[] => texts.map((text) => line('wire', text))
 
 describe('two transcripts', () => {
-  it("are equal when every stream has the same messages in the same order", () => {
+  it('are equal when every stream has the same messages in the same order', () => {
     const other = [line('call 2', 'a'), line('call 1', 'a'), line('call 1', 'b'), line('standalone', 'x')]
     expect(differences(two, other)).toEqual([])
   })
@@ -23,7 +23,7 @@ describe('two transcripts', () => {
     expect(differences(other, two)).not.toEqual([])
   })
 
-  it("are equal when one uses a single channel and preserves the order of each stream", () => {
+  it('are equal when one uses a single channel and preserves the order of each stream', () => {
     expect(differences(two, onWire('a', 'x', 'a', 'b'))).toEqual([])
     expect(differences(onWire('x', 'a', 'b', 'a'), two)).toEqual([])
   })
@@ -32,7 +32,7 @@ describe('two transcripts', () => {
     ['one more', onWire('a', 'x', 'a', 'b', 'b')],
     ['one less', onWire('a', 'x', 'b')],
     ['a stream out of order', [line('wire', 'b'), ...onWire('a', 'a', 'x')]],
-  ])("differ on a single channel by %s", (_how, wire) => {
+  ])('differ on a single channel by %s', (_how, wire) => {
     expect(differences(two, wire)).not.toEqual([])
   })
 })

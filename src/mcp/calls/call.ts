@@ -7,20 +7,22 @@ import type { MirrorHeaders } from '../protocol/modern-headers.ts'
 import type { ClientEnvelope } from '../protocol/modern.ts'
 import type { Continuation, StreamAddress } from './stateless.ts'
 
-/** One MCP request, on its way to the one server that answers it. */
+/** One MCP request, addressed to one server. */
 export type Call = {
   readonly id: CallId
   readonly server: ServerName
   /** MCP method: `tools/call`, `resources/read`, `prompts/get`, ... */
   readonly method: string
   /**
-   * The client's params with the server's own names in them, otherwise byte for byte. A `_meta.progressToken` is the
-   * client's: the upstream replaces it on its way down and restores it on its way back.
+   * The client's params with the server's original names restored, otherwise byte for byte. `_meta.progressToken` is
+   * the client's: the upstream connection replaces it in the request and restores it in progress notifications.
    */
   readonly params: JsonText
-  /** From start to result; at its end the call is cancelled upstream and its outcome is unknown. Null: the server's own. */
+  /**
+   * On expiry, the call is cancelled upstream and its outcome is unknown. Null uses the server's configured timeout.
+   */
   readonly timeoutMs: number | null
-  /** Whose it is; null: nobody's, as an operator's, and then nothing is asked and nothing kept. */
+  /** The client session that made the call. Null if there is none, and then the call cannot be resumed. */
   readonly origin: CallOrigin | null
   // Optional members must be plain JSON: they are forwarded with the call.
   /** The caller's identity and trace. */
@@ -47,58 +49,58 @@ export type Call = {
 
 export type CallOrigin = {
   readonly session: SessionId
-  /** The client's own id of the request: what its cancellation names. */
+  /** The client's request id, which its cancellation refers to. */
   readonly requestId: JsonText
-  /** What arises is kept from the start, since the client is given event ids from the start. */
+  /** Whether the call must be resumable from the start, because the client gets event ids from the start. */
   readonly isKept: boolean
-  /** The server may keep something of the session: it has given it a result before. Said by dispatch. */
+  /** Whether the server has returned a result to this session before, and so may hold state for it. Set by routing. */
   readonly isContinued: boolean
 }
 
 /**
- * What a server says to the client before the result: a whole JSON-RPC message, a notification or a question, with the
- * client's progress token and our question ids in it and otherwise as the server wrote it. `seq` counts from 1 in its call.
+ * A notification or server-initiated request that precedes a call's result. It is the server's complete JSON-RPC
+ * message, with the client's progress token and our request ids substituted. `seq` starts at 1 in each call.
  */
 export type CallEvent = { readonly seq: number; readonly message: JsonText }
 
 /**
- * The reading of what a server says of one call. Who can take no more holds it until it releases it; what was read before
- * still comes. A server that says everything on one stream is read on for the others.
+ * Backpressure for one call's events. `hold` pauses reading from the server until `release`, but events that were
+ * already read still arrive. A stream that other calls share is never paused.
  */
 export type Flow = { hold(): void; release(): void }
 
-/** Who waits for a call. Nothing is told after the outcome has settled, and nothing of its flow is held any more. */
+/** The party that waits for a call. Once the outcome is settled, no callback fires and its flow is released. */
 export type Caller = {
   onEvent(event: CallEvent, flow: Flow): void
-  /** Before each try: where it goes now. What follows, and what is kept of it, comes from that node. */
+  /** Called before each attempt. The events that follow come from this node, and are retained there. */
   routed?(node: NodeId): void
-  /** The client does not want it any more; what it said is the reason, see `cancellationOf`. */
+  /** Aborts when the client cancels. The reason holds the client's params (see `cancellationOf`). */
   readonly cancelled: Signal
-  /** The client has gone: the call goes on, and what arises is kept, since it may come back. Null: it never goes. */
+  /** Aborts when the client disconnects. The call continues and can be resumed. Null if the caller cannot detach. */
   readonly left: Signal | null
 }
 
 /**
- * How a call ended. Only `not-sent` and `rejected` may be tried elsewhere; a `result` or `error` is the server's own word
- * and passes untouched; `unknown` means that the work may have been done.
+ * How a call ended. Only `not-sent` and `rejected` are always safe to try elsewhere. A `result` or `error` is the
+ * server's response and passes through unchanged. `unknown` means that the call may have been executed.
  */
 export type Outcome =
   | { readonly kind: 'result'; readonly result: JsonText }
-  /** The server's JSON-RPC error object, untouched. */
+  /** The server's JSON-RPC error object, unchanged. */
   | { readonly kind: 'error'; readonly error: JsonText }
   /** Provably never reached a server. */
   | { readonly kind: 'not-sent'; readonly error: OperatingError }
-  /** Reached one that refused before it did any work. */
+  /** Refused before any work was done. */
   | { readonly kind: 'rejected'; readonly error: OperatingError }
   | { readonly kind: 'unknown'; readonly error: OperatingError }
-  /** The caller cancelled; nobody waits for an answer. */
+  /** The caller cancelled the call and expects no response. */
   | { readonly kind: 'cancelled' }
-  /** The caller left; the call goes on without it. */
+  /** The caller detached, and the call continues without it. */
   | { readonly kind: 'left' }
 
 /**
- * Performs calls on servers that run on this node. Never throws; nothing is heard after the promise has settled, and
- * `left` is none of its outcomes. What is heard are messages as in `CallEvent`.
+ * Executes calls on this node's servers. Never throws and never returns `left`. The listener receives messages as
+ * described for `CallEvent`, and none after the promise has settled.
  */
 export type Upstreams = {
   call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
@@ -106,71 +108,73 @@ export type Upstreams = {
 
 export type CallListener = {
   onEvent(message: JsonText, flow: Flow): void
-  /** Somebody waits for the call now. Else what is heard is kept for who comes back, if anybody does. */
+  /** Whether a caller is attached. If not, events are retained in case one resumes the call. */
   readonly hasCaller: boolean
 }
 
-/** Performs calls. Never throws; nothing is told after the promise has settled. */
+/** Executes calls. Never throws, and no callback fires after the promise has settled. */
 export type Calls = {
   call(call: Call, caller: Caller): Promise<Outcome>
 }
 
-/** What is left of a call on the node that performs it: its events after `after`, and its outcome. */
+/** Identifies the remainder of a call on its executing node: the events after `after`, and the outcome. */
 export type CallRef = {
   readonly id: CallId
   readonly session: SessionId
-  /** Seq of the last event that the client has; 0: none. */
+  /** The `seq` of the last event that the client received, or 0. */
   readonly after: number
 }
 
 /**
- * Calls that go on, or have just ended, without their caller. Whoever resumes one takes it over: its caller before learns
- * `left`. Of what is not kept, or not of this session, the outcome is `unknown`.
+ * Reattaches to a call that is running or has just ended. The new caller takes over, and the previous one gets `left`.
+ * The outcome is `unknown` if the call is no longer retained or belongs to another session.
  */
 export type Resumable = {
   resume(ref: CallRef, caller: Caller): Promise<Outcome>
 }
 
-/** Performs calls on other nodes, over the peer link. The same contract; a call hops once. */
+/** Executes calls on other nodes over the peer link, with the same contract. A call is forwarded at most once. */
 export type Peers = {
   call(node: NodeId, call: Call, caller: Caller): Promise<Outcome>
   resume(node: NodeId, ref: CallRef, caller: Caller): Promise<Outcome>
 }
 
-/** What a client says that is no request: of its session, on whichever node it says so. */
+/** A client's response or notification. Any node may receive one and route it to the node that needs it. */
 export type ControlMessage =
-  /** To the question's node: `{"result":...}` or `{"error":...}`, members as the client wrote them. */
+  /** The client's unchanged result (`answer`) or error (`refusal`). Goes to the node that issued the request id. */
   | { readonly kind: 'answer'; readonly serverRequestId: ServerRequestId; readonly result: JsonText }
   | { readonly kind: 'refusal'; readonly serverRequestId: ServerRequestId; readonly error: JsonText }
-  /** Of its answer to a question; params with the question's id as `progressToken`. To the question's node. */
+  /** Progress on a server-initiated request, whose id is the `progressToken`. Goes to the node that issued the id. */
   | { readonly kind: 'progress'; readonly serverRequestId: ServerRequestId; readonly params: JsonText }
-  /** To every node: the one that has the request ends it. `params`: the whole of what the client said. */
+  /** Broadcast, and the node that has the request cancels it. `params` are the client's complete params. */
   | { readonly kind: 'cancel'; readonly requestId: JsonText; readonly params: JsonText }
   /**
-   * To every node: those with upstreams of the session's own pass it on. Null: to the upstreams of all servers. But the status
-   * of a task goes to the server that asked for the task, and so is passed on by one node only.
+   * Broadcast, and forwarded on the session's per-session connections to `server`, or to all servers if it is null. A
+   * task status is the exception: only the node whose server requested the task forwards it.
    */
   | {
       readonly kind: 'notification'
       readonly server: ServerName | null
       readonly method: string
-      /** Null: it has none. */
+      /** Null if the notification has no params. */
       readonly params: JsonText | null
     }
 
-/** Takes what a client says; unknown questions and requests are ignored. */
+/** Receives control messages. Those that refer to unknown requests are ignored. */
 export type ControlSink = {
   sendControl(session: SessionId, message: ControlMessage): void
 }
 
 /**
- * Messages of clients whose one stream is on another node than the one that took them: the stream's node does with them all
- * that is to be done, and what it answers is the answer to the client.
+ * Forwards an HTTP+SSE client's messages from the receiving node to the node that holds its stream. That node processes
+ * them, and its response is returned to the client.
  */
 export type Handoffs = {
-  /** Rejects with an OperatingError; with `outcome-unknown` when the node may have taken it. */
+  /** Rejects with an OperatingError, whose code is `outcome-unknown` if the node may have accepted the message. */
   handOff(node: NodeId, session: SessionId, message: Uint8Array, context?: RequestContext): Promise<HandoffResponse>
-  /** Takes what other nodes hand to this one; the bytes are its own until it returns. Answers how to stop. */
+  /**
+   * Sets the handler for incoming handoffs, which owns the bytes until it returns. Returns a function that removes it.
+   */
   onHandoff(take: HandoffHandler): () => void
 }
 
@@ -180,42 +184,42 @@ export type HandoffHandler = (
   context?: RequestContext,
 ) => Promise<HandoffResponse>
 
-/** In terms of HTTP. A body of null: accepted. */
+/** The HTTP response for the client. A null body means that the message was accepted. */
 export type HandoffResponse = {
   readonly status: number
   readonly retryAfterS: number | null
   readonly body: JsonText | null
 }
 
-/** A server's message to a client outside of any call: a whole JSON-RPC message, as in `CallEvent`. */
+/** A server's message to a session outside any call. It is a complete JSON-RPC message, as in `CallEvent`. */
 export type QueuedNotification = {
-  /** Rises from mail to mail in the session's box on its node, within one life (`epoch`) of that node's process. */
+  /** Increases within the session's queue on one node, for one generation (`epoch`) of that node. */
   readonly seq: number
   readonly server: ServerName
   readonly message: JsonText
 }
 
-/** Up to where a client has a node's mail. A box of another epoch is read from its start. */
+/** How far a client has received one node's queue. A queue of a different epoch is read from its start. */
 export type QueuePosition = { readonly epoch: number; readonly seq: number }
 
 export type NotificationReader = {
   /**
-   * From where on a node's mail comes, before its first: what the client has of it. To stand in the event id from now on, so
-   * that a mail that gets lost on its way to the client is not taken for read.
+   * Reports the starting position in a node's queue, before its first notification. It must go into all later event
+   * ids, so that a notification lost on the way to the client does not count as read.
    */
   at(node: NodeId, position: QueuePosition): void
-  /** In order, per node. */
+  /** Notifications from one node arrive in order. */
   onNotification(node: NodeId, epoch: number, notification: QueuedNotification): void
-  /** Another stream of the session, perhaps on another node, reads the mail now; nothing more comes here. */
+  /** Another stream of the session, possibly on another node, has taken over. Nothing more arrives here. */
   displaced(): void
 }
 
 /**
- * The mail of all nodes for one session. Without positions: what nobody has read yet. With those of an event id: what is
- * behind them, and of a node that is not among them all that came since the client had none. So the first event id that a
- * client is given has this node's position in it, as told by `at`.
+ * Reads a session's queues on all nodes. Without positions, it starts at the unread notifications. With the positions
+ * of an event id, it starts after them. For a node that is not among them, it starts where the client's first stream
+ * did. A client's first event id therefore includes this node's position, as reported by `at`.
  */
 export type NotificationSource = {
-  /** Answers how to stop. Nothing is told before this has returned. */
+  /** Returns a function that stops reading. No callback fires before this returns. */
   read(session: SessionId, positions: ReadonlyMap<NodeId, QueuePosition>, reader: NotificationReader): () => void
 }

@@ -129,13 +129,13 @@ function cluster(
   return { dispatch, call, callAll, pins, outcomes, continued, elapsedMs: () => now }
 }
 
-describe("session affinity", () => {
+describe('session affinity', () => {
   it.each<[Replica['isolation'], boolean]>([
     ['session', false],
     ['session', true],
     ['asking', true],
   ])(
-    "with isolation %s (accepts server requests: %s), the first result pins the session to one node",
+    'with isolation %s (accepts server requests: %s), the first result pins the session to one node',
     async (isolation, asks) => {
       const { call, callAll, pins } = cluster(isolation, { asks })
       const [first] = await call('s1')
@@ -151,18 +151,21 @@ describe("session affinity", () => {
   it.each<[Replica['isolation'], boolean]>([
     ['shared', true],
     ['asking', false],
-  ])("with isolation %s (accepts server requests: %s), calls are balanced and nothing is pinned", async (isolation, asks) => {
-    const { callAll, pins } = cluster(isolation, { asks })
-    expect(new Set(await callAll(nodes.map(() => 's1'))).size).toBe(5)
-    expect(pins.size).toBe(0)
-  })
+  ])(
+    'with isolation %s (accepts server requests: %s), calls are balanced and nothing is pinned',
+    async (isolation, asks) => {
+      const { callAll, pins } = cluster(isolation, { asks })
+      expect(new Set(await callAll(nodes.map(() => 's1'))).size).toBe(5)
+      expect(pins.size).toBe(0)
+    },
+  )
 
   it.each<[string, Partial<Call>]>([
     ['resources/subscribe', { method: 'resources/subscribe' }],
     ['resources/unsubscribe', { method: 'resources/unsubscribe' }],
     ['tasks/get', { method: 'tasks/get' }],
     ['a call that begins a task', { params: asJsonText('{"name":"x","task":{"ttl":1}}') }],
-  ])("%s goes to the pinned node even on a shared server", async (_, given) => {
+  ])('%s goes to the pinned node even on a shared server', async (_, given) => {
     const { call, pins } = cluster('shared')
     pins.set('s1', 'n4' as NodeId)
     expect(await call('s1', given)).toEqual(['n4'])
@@ -170,7 +173,7 @@ describe("session affinity", () => {
     expect(await call('s1', { params: asJsonText('{"arguments":{"task":1}}') })).not.toEqual(await call('s1'))
   })
 
-  it("a session moves for good when its node cannot take a call", async () => {
+  it('a session moves for good when its node cannot take a call', async () => {
     const down = ['n4']
     const { call, pins } = cluster('session', { down })
     pins.set('s1', 'n4' as NodeId)
@@ -181,7 +184,7 @@ describe("session affinity", () => {
     expect(await call('s1')).toEqual([went[1]])
   })
 
-  it("a rejection does not move a pinned session, but an unpinned one fails over", async () => {
+  it('a rejection does not move a pinned session, but an unpinned one fails over', async () => {
     const { call, pins } = cluster('session', { refuses: ['n4'] })
     pins.set('s1', 'n4' as NodeId)
     expect(await call('s1')).toEqual(['n4'])
@@ -191,7 +194,7 @@ describe("session affinity", () => {
     expect(fresh.map((session) => pins.get(session))).not.toContain('n4')
   })
 
-  it("an error does not create a pin, but moves one from a dead node", async () => {
+  it('an error does not create a pin, but moves one from a dead node', async () => {
     const fails = [...nodes]
     const { call, pins, continued } = cluster('session', { fails, dead: ['n4'] })
     const first = await call('s1')
@@ -202,7 +205,7 @@ describe("session affinity", () => {
     expect(continued).toEqual([false, true])
   })
 
-  it("an earlier call does not undo the pin of a later one", async () => {
+  it('an earlier call does not undo the pin of a later one', async () => {
     const on = ['n2', 'n3']
     const { call, pins } = cluster('session', {
       on,
@@ -212,55 +215,55 @@ describe("session affinity", () => {
     expect(pins.get('s1')).not.toBe(first)
   })
 
-  it("a call whose client left pins its node", async () => {
+  it('a call whose client left pins its node', async () => {
     const { call, pins } = cluster('session', { leaves: nodes })
     const [first] = await call('s1')
     expect(pins.get('s1')).toBe(first)
   })
 
-  it("calls without a session have no affinity", async () => {
+  it('calls without a session have no affinity', async () => {
     const { callAll, pins } = cluster('session')
     expect(new Set(await callAll(nodes.map(() => null))).size).toBe(5)
     expect(pins.size).toBe(0)
   })
 })
 
-describe("a session whose pinned node is unreachable", () => {
+describe('a session whose pinned node is unreachable', () => {
   const setting = (isolation: Replica['isolation'], options: Parameters<typeof cluster>[1] = {}) => {
     const made = cluster(isolation, { asks: true, ...options })
     made.pins.set('s1', 'n4' as NodeId)
     return made
   }
 
-  it("waits for the link while the node is alive and stays on it", async () => {
+  it('waits for the link while the node is alive and stays on it', async () => {
     const away = ['n4']
     const { call, elapsedMs } = setting('session', { away, waited: (ms) => ms >= 400 && away.pop() })
     expect(await call('s1')).toEqual(['n4'])
     expect(elapsedMs()).toBeLessThan(500)
   })
 
-  it("gets a retryable error and stays pinned if the link does not return", async () => {
+  it('gets a retryable error and stays pinned if the link does not return', async () => {
     const { call, pins, outcomes, elapsedMs } = setting('session', { away: ['n4'] })
     expect(await call('s1')).toEqual([])
     expect(outcomes).toMatchObject([{ kind: 'not-sent', error: { code: 'server-unavailable', retry: 'after' } }])
     expect([pins.get('s1'), elapsedMs()]).toEqual(['n4', awayWaitMs])
   })
 
-  it("moves after the wait if the server is not known to hold state for it", async () => {
+  it('moves after the wait if the server is not known to hold state for it', async () => {
     const { call, pins } = setting('asking', { away: ['n4'] })
     const [went] = await call('s1')
     expect(went).not.toBe('n4')
     expect(pins.get('s1')).toBe(went)
   })
 
-  it("moves after the usual link wait if the node is suspect", async () => {
+  it('moves after the usual link wait if the node is suspect', async () => {
     const suspects: string[] = []
     const { call, elapsedMs } = setting('session', { away: ['n4'], suspects, waited: () => suspects.push('n4') })
     const [went] = await call('s1')
     expect([went === 'n4', elapsedMs()]).toEqual([false, 700])
   })
 
-  it("moves as soon as the node is declared dead", async () => {
+  it('moves as soon as the node is declared dead', async () => {
     const dead: string[] = []
     const { call, pins, elapsedMs } = setting('session', {
       away: ['n4'],
@@ -271,7 +274,7 @@ describe("a session whose pinned node is unreachable", () => {
     expect([went === 'n4', pins.get('s1'), elapsedMs()]).toEqual([false, went, 1000])
   })
 
-  it.each(['lives', 'has died'])("follows a pin that another call has moved while its old node %s", async (how) => {
+  it.each(['lives', 'has died'])('follows a pin that another call has moved while its old node %s', async (how) => {
     const dead: string[] = []
     const { call, pins, elapsedMs } = setting('session', {
       away: ['n4'],
@@ -289,7 +292,7 @@ describe("a session whose pinned node is unreachable", () => {
     expect([pins.get('s1'), elapsedMs()]).toEqual([other, 1000])
   })
 
-  it("stops waiting and sends nothing when the call is cancelled through another node", async () => {
+  it('stops waiting and sends nothing when the call is cancelled through another node', async () => {
     const away = ['n4']
     const { call, outcomes, elapsedMs } = setting('session', {
       away,
@@ -306,7 +309,7 @@ describe("a session whose pinned node is unreachable", () => {
     expect(await call('s1')).toEqual(['n4'])
   })
 
-  it("gets an unknown outcome for a task whose node is dead", async () => {
+  it('gets an unknown outcome for a task whose node is dead', async () => {
     const { call, outcomes } = setting('session', { on: ['n4'], dead: ['n4'] })
     for (const method of ['tasks/get', 'tasks/result', 'tasks/cancel', 'tasks/list', 'tools/call'])
       await call('s1', { method })

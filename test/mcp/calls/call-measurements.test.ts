@@ -46,8 +46,8 @@ async function after(calls: readonly (readonly [string, Outcome['kind'], number]
   return measured
 }
 
-describe("call measurements", () => {
-  it("report the call count, total duration and failures of each server", async () => {
+describe('call measurements', () => {
+  it('report the call count, total duration and failures of each server', async () => {
     const measured = await after([
       ['files', 'result', 10],
       ['sql', 'error', 5],
@@ -60,11 +60,14 @@ describe("call measurements", () => {
     })
   })
 
-  it.each(['not-sent', 'rejected', 'cancelled'] as const)("ignore an outcome that says nothing about the server: %s", async (kind) => {
-    expect((await after([['files', kind, 10]])).take().size).toBe(0)
-  })
+  it.each(['not-sent', 'rejected', 'cancelled'] as const)(
+    'ignore an outcome that says nothing about the server: %s',
+    async (kind) => {
+      expect((await after([['files', kind, 10]])).take().size).toBe(0)
+    },
+  )
 
-  it("are reset when taken", async () => {
+  it('are reset when taken', async () => {
     const measured = await after([['files', 'result', 10]])
     expect(measured.take().size).toBe(1)
     expect(measured.take().size).toBe(0)

@@ -113,19 +113,19 @@ describe('dispatch', () => {
     { kind: 'error', error: asJsonText('{"code":-32603,"message":"x"}') },
     { kind: 'cancelled' },
     done,
-  ])("returns $kind unchanged and does not retry", async (outcome) => {
+  ])('returns $kind unchanged and does not retry', async (outcome) => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3'), answer: () => outcome })
     expect(await dispatch.call(call, caller)).toBe(outcome)
     expect(tried).toHaveLength(1)
   })
 
-  it("returns the last failure after three attempts", async () => {
+  it('returns the last failure after three attempts', async () => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3', 'n4', 'n5'), answer: () => refused('rejected') })
     expect((await dispatch.call(call, caller)).kind).toBe('rejected')
     expect(tried).toEqual(['n2', 'n3', 'n4'])
   })
 
-  it("counts the forwarded calls in flight", async () => {
+  it('counts the forwarded calls in flight', async () => {
     const waiting: number[] = []
     const { dispatch } = scripted({
       replicas: on('n2'),
@@ -144,7 +144,7 @@ describe('dispatch', () => {
     expect(waiting).toEqual([1, 0])
   })
 
-  it("gives a retry only the remaining time", async () => {
+  it('gives a retry only the remaining time', async () => {
     const { dispatch, tried, timesMs } = scripted({ replicas: on('n2', 'n3', 'n4'), answer: () => refused('not-sent') })
     expect((await dispatch.call({ ...call, timeoutMs: 59 }, caller)).kind).toBe('not-sent')
     expect(tried).toEqual(['n2', 'n3'])
@@ -152,7 +152,7 @@ describe('dispatch', () => {
     expect(dispatch.counters.retries).toBe(1)
   })
 
-  it("stops retrying once the caller has cancelled", async () => {
+  it('stops retrying once the caller has cancelled', async () => {
     const cancellation = new AbortController()
     const { dispatch, tried } = scripted({
       replicas: on('n2', 'n3'),
@@ -165,7 +165,7 @@ describe('dispatch', () => {
     expect(tried).toEqual(['n2'])
   })
 
-  it("returns not-sent with the cause when no replica is available", async () => {
+  it('returns not-sent with the cause when no replica is available', async () => {
     const { dispatch, tried, ended } = scripted({
       replicas: [replica({ server: 'files', node: 'n1', status: 'failed', reason: 'exit code 3' })],
       answer: () => done,
@@ -178,10 +178,10 @@ describe('dispatch', () => {
   })
 })
 
-describe("a resumed call", () => {
+describe('a resumed call', () => {
   const ref = { id: call.id, session: 's' as SessionId, after: 3 }
 
-  it("goes only to its executing node, local or remote", async () => {
+  it('goes only to its executing node, local or remote', async () => {
     const { dispatch, tried } = scripted({ replicas: on('n2', 'n3'), answer: () => refused('unknown') })
     expect((await dispatch.resume('n1' as NodeId, ref, caller)).kind).toBe('unknown')
     expect((await dispatch.resume('n9' as NodeId, ref, caller)).kind).toBe('unknown')
@@ -191,7 +191,7 @@ describe("a resumed call", () => {
 })
 
 describe('serve', () => {
-  it("rejects a call for a server that does not run here", async () => {
+  it('rejects a call for a server that does not run here', async () => {
     const serve = new Serve({
       here: neverCalled,
       runs: () => false,
@@ -204,7 +204,7 @@ describe('serve', () => {
     expect(serve.counters).toEqual({ active: 0, served: 0, refused: 1 })
   })
 
-  it("rejects every call while draining", async () => {
+  it('rejects every call while draining', async () => {
     const serve = new Serve({
       here: neverCalled,
       runs: () => true,
@@ -216,7 +216,7 @@ describe('serve', () => {
     })
   })
 
-  it("rejects calls above its limit and accepts them again once others have ended", async () => {
+  it('rejects calls above its limit and accepts them again once others have ended', async () => {
     const answer = deferred<Outcome>()
     const serve = new Serve({
       here: { ...neverCalled, call: () => answer.promise },
@@ -234,7 +234,7 @@ describe('serve', () => {
 })
 
 describe('call ids', () => {
-  it("contain the node and generation and never repeat", () => {
+  it('contain the node and generation and never repeat', () => {
     const next = makeCallIds('n1' as NodeId, 7)
     expect([next(), next()]).toEqual(['n1.7.1', 'n1.7.2'])
   })

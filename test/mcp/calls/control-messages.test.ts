@@ -20,28 +20,26 @@ function recipientsOf(message: ControlMessage): string[] {
   return recipients
 }
 
-describe("control messages", () => {
+describe('control messages', () => {
   it.each<[string, (id: ServerRequestId) => ControlMessage]>([
     ['an answer', (id) => ({ kind: 'answer', serverRequestId: id, result: asJsonText('{}') })],
     ['a refusal', (id) => ({ kind: 'refusal', serverRequestId: id, error: asJsonText('{}') })],
     ['progress', (id) => ({ kind: 'progress', serverRequestId: id, params: asJsonText('{}') })],
-  ])("%s goes only to the node that issued the server request", (_, message) => {
+  ])('%s goes only to the node that issued the server request', (_, message) => {
     expect(recipientsOf(message(requestIdOf('n1')))).toEqual(['here'])
     expect(recipientsOf(message(requestIdOf('n.3')))).toEqual(['n.3'])
     expect(recipientsOf(message('not ours' as ServerRequestId))).toEqual([])
   })
 
-  it("a cancellation and a notification are broadcast", () => {
-    expect(recipientsOf({ kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })).toEqual([
-      'here',
-      'n2',
-      'n.3',
-    ])
+  it('a cancellation and a notification are broadcast', () => {
+    expect(recipientsOf({ kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })).toEqual(
+      ['here', 'n2', 'n.3'],
+    )
     const notification = { kind: 'notification', server: null, method: 'x', params: asJsonText('{}') } as const
     expect(recipientsOf(notification)).toEqual(['here', 'n2', 'n.3'])
   })
 
-  it("locally, a cancellation goes to the calls and everything else to the upstreams", () => {
+  it('locally, a cancellation goes to the calls and everything else to the upstreams', () => {
     const recipients: string[] = []
     const here = new LocalControl({
       calls: ['local', 'forwarded'].map((name) => ({

@@ -69,7 +69,7 @@ it.each<[string, (at: number) => unknown]>([
       return body.kind === 'request' ? body.id : null
     },
   ],
-])("retaining %s does not retain the text that it was sliced from", async (_what, keep) => {
+])('retaining %s does not retain the text that it was sliced from', async (_what, keep) => {
   const heldBytes = (): number => {
     collectGarbage()
     const { heapUsed, external } = process.memoryUsage()

@@ -42,8 +42,8 @@ function queues(limits: Partial<QueueLimits> = {}, epoch = 7) {
   return { store, clock, open, put, at }
 }
 
-describe("a notification queue", () => {
-  it("reports the starting position, then delivers queued and new messages in order", () => {
+describe('a notification queue', () => {
+  it('reports the starting position, then delivers queued and new messages in order', () => {
     const { put, open } = queues()
     put('1', '2')
     const reading = open()
@@ -52,7 +52,7 @@ describe("a notification queue", () => {
     expect(reading.now().received).toEqual(['1', '2', '3'].map((text, at) => ({ seq: at + 1, ...notification(text) })))
   })
 
-  it("starts at the unread messages without a position, and after the position with one", () => {
+  it('starts at the unread messages without a position, and after the position with one', () => {
     const { put, open, at } = queues()
     put('1', '2')
     open().close()
@@ -63,7 +63,7 @@ describe("a notification queue", () => {
     expect(open(at(1)).texts()).toEqual(['2', '3'])
   })
 
-  it("keeps messages that were in transit at close for the next fresh reader", () => {
+  it('keeps messages that were in transit at close for the next fresh reader', () => {
     const { put, open } = queues()
     const reading = open()
     put('1', '2', '3')
@@ -71,7 +71,7 @@ describe("a notification queue", () => {
     expect(open().texts()).toEqual(['2', '3'])
   })
 
-  it("replays everything since the fresh start when the event id has no position for it", () => {
+  it('replays everything since the fresh start when the event id has no position for it', () => {
     const { put, open } = queues()
     put('1')
     open().close()
@@ -83,14 +83,14 @@ describe("a notification queue", () => {
     expect(open().texts()).toEqual([])
   })
 
-  it("is read from the start when the position has another epoch", () => {
+  it('is read from the start when the position has another epoch', () => {
     const { put, open, at } = queues()
     put('1', '2')
     open().close()
     expect(open(at(99, 6)).texts()).toEqual(['1', '2'])
   })
 
-  it("drops the messages that the client has acknowledged", () => {
+  it('drops the messages that the client has acknowledged', () => {
     const { store, put, open, at } = queues()
     put('1', '2', '3')
     open(at(2)).close()
@@ -98,7 +98,7 @@ describe("a notification queue", () => {
     expect(open(at(0)).texts()).toEqual(['3'])
   })
 
-  it("lets a new reader displace the current one, but not a reconnecting reader", () => {
+  it('lets a new reader displace the current one, but not a reconnecting reader', () => {
     const { put, open, at } = queues()
     const first = open()
     const second = open()
@@ -111,7 +111,7 @@ describe("a notification queue", () => {
     expect(second.texts()).toEqual(['1', '2'])
   })
 
-  it("detaches a full reader, which continues from its position when it reopens", () => {
+  it('detaches a full reader, which continues from its position when it reopens', () => {
     const { put, open, at } = queues()
     const slow = open({}, 2)
     put('1', '2', '3', '4')
@@ -119,7 +119,7 @@ describe("a notification queue", () => {
     expect(open({ ...at(2), isReconnect: true }).texts()).toEqual(['3', '4'])
   })
 
-  it("does not reuse a position after it was emptied and recreated", () => {
+  it('does not reuse a position after it was emptied and recreated', () => {
     const { store, put, open, at, clock } = queues()
     put('1', '2')
     clock.advance(302_000)
@@ -129,8 +129,8 @@ describe("a notification queue", () => {
   })
 })
 
-describe("notification queue limits", () => {
-  it("a session over its count or byte limit loses its oldest message", () => {
+describe('notification queue limits', () => {
+  it('a session over its count or byte limit loses its oldest message', () => {
     const few = queues({ queueLengthMax: 3 })
     few.put('1', '2', '3', '4', '5')
     expect(few.open().texts()).toEqual(['3', '4', '5'])
@@ -143,7 +143,7 @@ describe("notification queue limits", () => {
     expect(short.open().texts()).toEqual([long])
   })
 
-  it("the total byte limit evicts the oldest message overall, and read messages do not count as lost", () => {
+  it('the total byte limit evicts the oldest message overall, and read messages do not count as lost', () => {
     const { store, put, open } = queues({ bytesMax: 2000 })
     open()
     put('"read"')
@@ -153,7 +153,7 @@ describe("notification queue limits", () => {
     expect(open({ position: { epoch: 7, seq: 0 } }).texts()).toEqual([lossNotice])
   })
 
-  it("a client that resumes before dropped messages gets a loss notice until it has passed them", () => {
+  it('a client that resumes before dropped messages gets a loss notice until it has passed them', () => {
     const { put, open, at } = queues({ queueLengthMax: 2 })
     put('1', '2', '3', '4', '5')
     const back = open(at(1))
@@ -168,7 +168,7 @@ describe("notification queue limits", () => {
     expect(open(at(5)).texts()).toEqual(['6'])
   })
 
-  it("a loss is reported even for an empty queue, for up to lossesMax sessions", () => {
+  it('a loss is reported even for an empty queue, for up to lossesMax sessions', () => {
     const { store, put, open, at, clock } = queues({ lossesMax: 1 })
     put('1')
     clock.advance(302_000)
@@ -179,7 +179,7 @@ describe("notification queue limits", () => {
     expect(open(at(0)).texts()).toEqual([])
   })
 
-  it("messages expire, and nothing remains after a session ends or the node stops", () => {
+  it('messages expire, and nothing remains after a session ends or the node stops', () => {
     const { store, put, open, clock } = queues()
     put('1')
     clock.advance(200_000)
@@ -306,8 +306,8 @@ function listen(nodes: Nodes, at: string, from: ReadonlyMap<NodeId, QueuePositio
 const textsOf = (stream: ReturnType<typeof listen>): string[] =>
   stream.received.filter(({ text }) => text !== '').map(({ text }) => text)
 
-describe("the notification router", () => {
-  it("reads the local queue and those of all peers", async () => {
+describe('the notification router', () => {
+  it('reads the local queue and those of all peers', async () => {
     const nodes = new Nodes('a', 'b', 'c')
     nodes.at('b').store.put(session, notification('1'))
     const stream = listen(nodes, 'a')
@@ -329,7 +329,7 @@ describe("the notification router", () => {
     for (const id of ['a', 'b', 'c']) expect(nodes.at(id).notifications.size).toBe(0)
   })
 
-  it("continues from its position after a link reconnects", async () => {
+  it('continues from its position after a link reconnects', async () => {
     const nodes = new Nodes('a', 'b')
     const stream = listen(nodes, 'a')
     await nodes.carry()
@@ -343,7 +343,7 @@ describe("the notification router", () => {
     expect(textsOf(stream)).toEqual(['1', '2', '3'])
   })
 
-  it.each(['a', 'b'])("a later stream on node %s displaces one on node a for all queues", async (at) => {
+  it.each(['a', 'b'])('a later stream on node %s displaces one on node a for all queues', async (at) => {
     const nodes = new Nodes('a', 'b', 'c')
     const first = listen(nodes, 'a')
     await nodes.carry()
@@ -360,7 +360,7 @@ describe("the notification router", () => {
     expect([textsOf(first), textsOf(second).toSorted()]).toEqual([[], ['1', '2', '3']])
   })
 
-  it("a stale stream does not displace a later one when its link reconnects", async () => {
+  it('a stale stream does not displace a later one when its link reconnects', async () => {
     const nodes = new Nodes('a', 'b', 'c')
     nodes.unlink('a', 'c')
     const stale = listen(nodes, 'a')
@@ -386,7 +386,7 @@ describe("the notification router", () => {
     expect(textsOf(second)).toEqual(['1'])
   })
 
-  it("retains a notification across a link failure until the client acknowledges it", async () => {
+  it('retains a notification across a link failure until the client acknowledges it', async () => {
     const nodes = new Nodes('a', 'b')
     nodes.at('b').store.put(session, notification('1'))
     const first = listen(nodes, 'a')

@@ -164,7 +164,7 @@ describe('breakers', () => {
     ])
   })
 
-  it("do not let a client eject the last replica, even one that becomes the last later", async () => {
+  it('do not let a client eject the last replica, even one that becomes the last later', async () => {
     const world = simulate()
     world.answer = () => internal
     await world.run(40)
@@ -174,14 +174,14 @@ describe('breakers', () => {
     expect(await world.call()).toBe(ok)
   })
 
-  it("do not let a client eject the last healthy replica", async () => {
+  it('do not let a client eject the last healthy replica', async () => {
     const world = simulate({ nodes: ['a', 'b'], reasons: { b: 'health check failed' } })
     world.answer = () => internal
     expect(await world.run(9)).toEqual([9, 0])
     expect(world.breakers()).toEqual(['closed', 'closed'])
   })
 
-  it("readmit a replica that a client ejected when the others drain", async () => {
+  it('readmit a replica that a client ejected when the others drain', async () => {
     const world = simulate({ nodes: ['a', 'b'] })
     world.answer = (node) => (node === 'a' ? internal : ok)
     await world.run(10)
@@ -219,7 +219,7 @@ describe('breakers', () => {
     ['internal errors', internal, 'open'],
     ['other errors', { kind: 'error', error: '{"code":-32602}' }, 'closed'],
     ['oversized responses', oversized('s', 'sent too much'), 'closed'],
-  ])("treat %s of workflow steps on other nodes like those of calls", async (_, outcome, expected) => {
+  ])('treat %s of workflow steps on other nodes like those of calls', async (_, outcome, expected) => {
     const world = simulate()
     const tools = makeTools({
       self: { node: 'self' },

@@ -98,8 +98,8 @@ class Client {
 
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
-describe("a resumable call", () => {
-  it("delivers its events in order, numbered from 1, before the outcome, and none after it", async () => {
+describe('a resumable call', () => {
+  it('delivers its events in order, numbered from 1, before the outcome, and none after it', async () => {
     const { start, work, resume } = node()
     const client = start()
     work().onEvent('"a"')
@@ -113,7 +113,7 @@ describe("a resumable call", () => {
     expect([client.texts, again.texts]).toEqual([received, received])
   })
 
-  it("leaves no state or timer behind if it ends quickly without events", async () => {
+  it('leaves no state or timer behind if it ends quickly without events', async () => {
     const { resumableCalls, clock, start, work, resume } = node()
     const client = start()
     work().end(done)
@@ -127,7 +127,7 @@ describe("a resumable call", () => {
     ['marked as resumable', { isKept: true }, () => undefined],
     ['with an event', {}, ({ work }) => work().onEvent('"a"')],
     ['that took a second', {}, ({ clock }) => clock.advance(1000)],
-  ])("%s is retained with its outcome for five minutes", async (_, given, during) => {
+  ])('%s is retained with its outcome for five minutes', async (_, given, during) => {
     const at = node()
     const client = at.start({ origin: { ...origin, ...given } })
     during(at)
@@ -143,7 +143,7 @@ describe("a resumable call", () => {
     expect(at.clock.timers).toBe(0)
   })
 
-  it("is not retained if it did no work and its caller is attached", async () => {
+  it('is not retained if it did no work and its caller is attached', async () => {
     const { start, work, resume } = node()
     const client = start({ origin: { ...origin, isKept: true } })
     work().end(rejected)
@@ -151,7 +151,7 @@ describe("a resumable call", () => {
     expect((await resume(0).ended).kind).toBe('unknown')
   })
 
-  it("continues without its caller, and replays missed events on resume before new ones", async () => {
+  it('continues without its caller, and replays missed events on resume before new ones', async () => {
     const { start, work, resume, unattended, resumableCalls } = node()
     const first = start()
     work().onEvent('"a"')
@@ -170,7 +170,7 @@ describe("a resumable call", () => {
     expect(resumableCalls.counters).toMatchObject({ resumed: 1, givenUp: 0, eventsLost: 0 })
   })
 
-  it("replays missed events and the outcome on every resume after it has ended", async () => {
+  it('replays missed events and the outcome on every resume after it has ended', async () => {
     const { start, work, resume } = node()
     const first = start()
     first.leave()
@@ -184,7 +184,7 @@ describe("a resumable call", () => {
     }
   })
 
-  it("detaches the previous caller, with the outcome left, when another resumes it", async () => {
+  it('detaches the previous caller, with the outcome left, when another resumes it', async () => {
     const { start, work, resume } = node()
     const first = start()
     work().onEvent('"a"')
@@ -199,7 +199,7 @@ describe("a resumable call", () => {
     expect(work().cancelled.aborted).toBe(true)
   })
 
-  it("can be paused only by its current caller", async () => {
+  it('can be paused only by its current caller', async () => {
     const { start, work, resume, flow } = node()
     const first = start()
     work().onEvent('"a"')
@@ -216,7 +216,7 @@ describe("a resumable call", () => {
     expect(flow.isHeld).toBe(false)
   })
 
-  it("drops its reference to the upstream flow when it ends", async () => {
+  it('drops its reference to the upstream flow when it ends', async () => {
     const { start, work, resumableCalls, flow } = node()
     const client = start()
     work().onEvent('"a"')
@@ -227,11 +227,14 @@ describe("a resumable call", () => {
       own.hold()
       received.push(flow.isHeld)
     }
-    await resumableCalls.resume({ id: 'c1' as CallId, session, after: 0 }, { onEvent, cancelled: client.cancelled, left: null })
+    await resumableCalls.resume(
+      { id: 'c1' as CallId, session, after: 0 },
+      { onEvent, cancelled: client.cancelled, left: null },
+    )
     expect(received).toEqual([false])
   })
 
-  it("cannot be resumed by another session", async () => {
+  it('cannot be resumed by another session', async () => {
     const { start, resume, work } = node()
     const client = start()
     work().onEvent('"a"')
@@ -239,7 +242,7 @@ describe("a resumable call", () => {
     expect(client.outcome).toBe(null)
   })
 
-  it("runs to completion however long its caller is away, and is then retained as usual", async () => {
+  it('runs to completion however long its caller is away, and is then retained as usual', async () => {
     const { start, work, clock, resume, resumableCalls } = node()
     start().leave()
     clock.advance(24 * 60 * 60_000)
@@ -252,7 +255,7 @@ describe("a resumable call", () => {
     expect(resumableCalls.counters).toMatchObject({ givenUp: 0, inFlight: 0, unattended: 0, ended: 0, bytes: 0 })
   })
 
-  it("is cancelled when its session leaves too many later calls", async () => {
+  it('is cancelled when its session leaves too many later calls', async () => {
     const { start, work, resumableCalls, unattended } = node({ sessionUnattendedMax: 2 })
     const of = (session: string): Partial<Call> => ({ origin: { ...origin, session: session as SessionId } })
     start({ id: 'c0' as CallId, ...of('s2') }).leave()
@@ -263,7 +266,7 @@ describe("a resumable call", () => {
     expect(unattended.now).toBe(3)
   })
 
-  it("without an origin gets numbered events but is not retained", async () => {
+  it('without an origin gets numbered events but is not retained', async () => {
     const { start, work, resumableCalls, resume } = node()
     const client = start({ origin: null })
     expect(resumableCalls.counters.inFlight).toBe(0)
@@ -276,7 +279,7 @@ describe("a resumable call", () => {
     expect((await resume(0).ended).kind).toBe('unknown')
   })
 
-  it("rejects its caller on an internal error", async () => {
+  it('rejects its caller on an internal error', async () => {
     const clock = new ManualClock()
     const upstreams = { call: () => Promise.reject(new Error('a bug')) }
     const resumableCalls = new ResumableCalls({ node: 'n1' as NodeId, upstreams, clock, log: silentLog })
@@ -288,7 +291,7 @@ describe("a resumable call", () => {
 })
 
 describe('a cancellation by request id', () => {
-  it("cancels only the calls with that session and id", async () => {
+  it('cancels only the calls with that session and id', async () => {
     const { resumableCalls, start, work } = node()
     const request = (id: string, given: Partial<CallOrigin>): Client =>
       start({ id: id as CallId, origin: { ...origin, ...given } })
@@ -302,7 +305,7 @@ describe('a cancellation by request id', () => {
 })
 
 describe('the end of a session', () => {
-  it("cancels its calls, reports an unknown outcome to their callers and drops its retained calls", async () => {
+  it('cancels its calls, reports an unknown outcome to their callers and drops its retained calls', async () => {
     const { resumableCalls, start, work, resume } = node()
     const running = start()
     const received = start({ id: 'c4' as CallId })
@@ -322,7 +325,7 @@ describe('the end of a session', () => {
   })
 })
 
-describe("retention limits", () => {
+describe('retention limits', () => {
   const endAll = async (at: ReturnType<typeof node>, ids: readonly string[], text: string): Promise<void> => {
     for (const id of ids) {
       const client = at.start({ id: id as CallId })
@@ -332,7 +335,7 @@ describe("retention limits", () => {
     }
   }
 
-  it("the count limit evicts the least recently used call", async () => {
+  it('the count limit evicts the least recently used call', async () => {
     const at = node({ endedMax: 2 })
     await endAll(at, ['c1', 'c2'], '"a"')
     await at.resume(0, { id: 'c1' }).ended
@@ -341,7 +344,7 @@ describe("retention limits", () => {
     expect(kinds).toEqual(['result', 'unknown', 'result'])
   })
 
-  it("the byte limit evicts ended calls first, then the oldest events of the growing call", async () => {
+  it('the byte limit evicts ended calls first, then the oldest events of the growing call', async () => {
     const at = node({ bytesMax: 10_000, callBytesMax: 100_000 })
     await endAll(at, ['c1', 'c2'], `"${'x'.repeat(3000)}"`)
     at.start({ id: 'c3' as CallId }).leave()
@@ -356,7 +359,7 @@ describe("retention limits", () => {
     expect(await back.ended).toEqual(done)
   })
 
-  it("the per-call byte limit does not affect an attached caller", () => {
+  it('the per-call byte limit does not affect an attached caller', () => {
     const at = node({ callBytesMax: 1000 })
     const client = at.start()
     for (let n = 0; n < 100; n += 1) at.work().onEvent(`"${'x'.repeat(98)}"`)
@@ -367,7 +370,7 @@ describe("retention limits", () => {
     expect(at.resumableCalls.counters.eventsLost).toBe(0)
   })
 
-  it("nothing is retained after stop", async () => {
+  it('nothing is retained after stop', async () => {
     const at = node()
     await endAll(at, ['c1'], '"a"')
     at.start({ id: 'c2' as CallId }).leave()
@@ -378,7 +381,7 @@ describe("retention limits", () => {
   })
 })
 
-describe("any sequence of events, disconnects and resumes", () => {
+describe('any sequence of events, disconnects and resumes', () => {
   type Step = { kind: 'event' } | { kind: 'leave' } | { kind: 'resume'; lost: number } | { kind: 'pass'; ms: number }
   const step: fc.Arbitrary<Step> = fc.oneof(
     { weight: 4, arbitrary: fc.constant({ kind: 'event' as const }) },
@@ -387,7 +390,7 @@ describe("any sequence of events, disconnects and resumes", () => {
     fc.record({ kind: fc.constant('pass' as const), ms: fc.nat(10_000) }),
   )
 
-  it("delivers every event exactly once, in order, and then the outcome", async () => {
+  it('delivers every event exactly once, in order, and then the outcome', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 40 }), fc.nat(40), fc.boolean(), async (steps, endAt, isKept) => {
         const { start, resume, work, clock, resumableCalls } = node()

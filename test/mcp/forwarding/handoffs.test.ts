@@ -35,8 +35,8 @@ function codeOf(promise: Promise<HandoffResponse>): Promise<string> {
   )
 }
 
-describe("a handoff", () => {
-  it("arrives unchanged and in order, and gets its own response", async () => {
+describe('a handoff', () => {
+  it('arrives unchanged and in order, and gets its own response', async () => {
     const [a, b] = await pair()
     const taken = echoHandoffs(b)
     const texts = Array.from({ length: 50 }, (_, at) => `${at}`)
@@ -58,7 +58,7 @@ describe("a handoff", () => {
     expect(await answer).toBe('202')
   })
 
-  it("is refused if the node is unreachable or has no handler, or the message is too large", async () => {
+  it('is refused if the node is unreachable or has no handler, or the message is too large', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     const handOff = (node: NodeId, bytes: number): Promise<string> =>
       codeOf(a.lane.handoffs.handOff(node, session, Buffer.alloc(bytes)))
@@ -71,25 +71,22 @@ describe("a handoff", () => {
     expect(await handOff(b.node, 1)).toBe('server-unavailable')
   })
 
-  it.each(['its node dies', 'this node stops'])(
-    "has an unknown outcome when %s before the response",
-    async (which) => {
-      const [a, b] = await pair()
-      const taken = deferred<void>()
-      b.lane.handoffs.onHandoff(() => {
-        taken.resolve()
-        return new Promise(() => undefined)
-      })
-      const answer = codeOf(a.lane.handoffs.handOff(b.node, session, Buffer.from('1')))
-      await taken.promise
-      const closedAt = performance.now()
-      await (which === 'its node dies' ? b : a).links.close()
-      expect(await answer).toBe('outcome-unknown')
-      recordDuration(performance.now() - closedAt, 3000)
-    },
-  )
+  it.each(['its node dies', 'this node stops'])('has an unknown outcome when %s before the response', async (which) => {
+    const [a, b] = await pair()
+    const taken = deferred<void>()
+    b.lane.handoffs.onHandoff(() => {
+      taken.resolve()
+      return new Promise(() => undefined)
+    })
+    const answer = codeOf(a.lane.handoffs.handOff(b.node, session, Buffer.from('1')))
+    await taken.promise
+    const closedAt = performance.now()
+    await (which === 'its node dies' ? b : a).links.close()
+    expect(await answer).toBe('outcome-unknown')
+    recordDuration(performance.now() - closedAt, 3000)
+  })
 
-  it("does not receive the response meant for an earlier generation of this node", async () => {
+  it('does not receive the response meant for an earlier generation of this node', async () => {
     const b = await startNode('b')
     const held: ((answer: HandoffResponse) => void)[] = []
     b.lane.handoffs.onHandoff(() => new Promise((answer) => held.push(answer)))
@@ -108,7 +105,7 @@ describe("a handoff", () => {
     expect(await answer).toBe('202')
   })
 
-  it("accepts a response only from its target node", async () => {
+  it('accepts a response only from its target node', async () => {
     const b = await startNode('b')
     const c = await startNode('c')
     const a = await startNode('a', { join: [b.address, c.address] })

@@ -41,7 +41,7 @@ async function three(): Promise<[RigNode, RigNode, RigNode]> {
   return [a, b, c]
 }
 
-describe("notifications between nodes", () => {
+describe('notifications between nodes', () => {
   it("reach the stream's node from all nodes, and continue on another when it dies", async () => {
     const [a, b, c] = await three()
     put(b, '1', '2')
@@ -61,7 +61,7 @@ describe("notifications between nodes", () => {
     expect(second.displaced).toBe(0)
   })
 
-  it("continue from their position after a link reconnects", async () => {
+  it('continue from their position after a link reconnects', async () => {
     const [a, b] = await pair()
     const stream = listen(a)
     put(b, '1')
@@ -74,7 +74,7 @@ describe("notifications between nodes", () => {
     expect(stream.received).toEqual(numbered('b', 1, 4))
   })
 
-  it("reach only the latest stream, and the previous one is told that it was displaced", async () => {
+  it('reach only the latest stream, and the previous one is told that it was displaced', async () => {
     const [a, b, c] = await three()
     const first = listen(a)
     await waitFor('all queues', () => first.has.size === 3)
@@ -107,7 +107,7 @@ describe("notifications between nodes", () => {
     expect(second.received).toEqual(['b 1'])
   })
 
-  it("are fetched again by a slow node, so that none is missed", async () => {
+  it('are fetched again by a slow node, so that none is missed', async () => {
     const [a, b] = await pair({ outboxBytesMax: 40_000 })
     const stream = listen(a)
     await waitFor('both queues', () => stream.has.size === 2)
@@ -121,7 +121,7 @@ describe("notifications between nodes", () => {
     )
   })
 
-  it("are counted and replaced with a loss notice if they exceed a frame", async () => {
+  it('are counted and replaced with a loss notice if they exceed a frame', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     const stream = listen(a)
     put(b, `"${'x'.repeat(5000)}"`, '2')
@@ -130,7 +130,7 @@ describe("notifications between nodes", () => {
     expect(b.lane.counters.notificationsDropped).toBe(1)
   })
 
-  it("count malformed frames without closing the link", async () => {
+  it('count malformed frames without closing the link', async () => {
     const [a, b] = await pair()
     const { type, payload } = encodeQueueMessage({ kind: 'mail-displaced', reading: 77 })
     b.transport.send(a.node, 'calls', type, payload)
@@ -141,10 +141,10 @@ describe("notifications between nodes", () => {
   })
 })
 
-describe("control messages between nodes", () => {
+describe('control messages between nodes', () => {
   const serverRequestId = `q.b.1.1.${'x'.repeat(16)}` as ServerRequestId
 
-  it("arrive unchanged and in order", async () => {
+  it('arrive unchanged and in order', async () => {
     const [a, b] = await pair()
     const control = [
       { kind: 'answer', serverRequestId, result: asJsonText('{ "n": 12345678901234567890 }') },
@@ -158,7 +158,7 @@ describe("control messages between nodes", () => {
     expect(b.control).toEqual(control.map((message) => ({ session, message })))
   })
 
-  it("sent during an outage arrive once and in order after the reconnect", async () => {
+  it('sent during an outage arrive once and in order after the reconnect', async () => {
     const [a, b] = await pair()
     a.transport.disconnect(b.node)
     expect(a.links.reachable(b.node)).toBe(false)
@@ -183,7 +183,7 @@ describe("control messages between nodes", () => {
     expect(a.lane.counters.controlMessagesDropped).toBe(0)
   })
 
-  it("sent while the link is closing wait for the next link", async () => {
+  it('sent while the link is closing wait for the next link', async () => {
     const [a, b] = await pair()
     const cancel = { kind: 'cancel', requestId: asJsonText('2'), params: asJsonText('{}') } as const
     a.valve.isClosing = true
@@ -194,7 +194,7 @@ describe("control messages between nodes", () => {
     expect([b.control, a.lane.counters.controlMessagesDropped]).toEqual([[{ session, message: cancel }], 0])
   })
 
-  it("broadcast during an outage do not reach the next generation of the node", async () => {
+  it('broadcast during an outage do not reach the next generation of the node', async () => {
     const [a, b, c] = await three()
     const notification = (method: string) =>
       a.lane.control.broadcastControl(session, { kind: 'notification', server: null, method, params: null })
@@ -213,7 +213,7 @@ describe("control messages between nodes", () => {
     expect(a.lane.counters.controlMessagesDropped).toBe(1)
   })
 
-  it("that cannot be sent are counted, and logged once a second", async () => {
+  it('that cannot be sent are counted, and logged once a second', async () => {
     const [a, b] = await pair({ limits: { frameBytesMax: 4096, sendBufferBytesMax: 65_536 } })
     for (let sent = 0; sent < 2; sent += 1)
       a.lane.control.sendControl(b.node, session, {

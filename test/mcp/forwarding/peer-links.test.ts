@@ -5,7 +5,7 @@ import { PeerLinks } from '../../../src/mcp/forwarding/peer-links.ts'
 import type { PeerLinksEvents } from '../../../src/mcp/forwarding/peer-links.ts'
 import type { Transport } from '../../../src/net/transport/transport.ts'
 
-it("a configured address is still dialled after it leaves the member directory", async () => {
+it('a configured address is still dialled after it leaves the member directory', async () => {
   const dialled = new Set<string>()
   const transport = {
     open: () => Promise.resolve({ host: '127.0.0.1', port: 1 }),

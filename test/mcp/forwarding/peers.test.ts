@@ -23,8 +23,8 @@ function errorFields(outcome: Outcome): unknown {
 const idleCaller: Caller = { onEvent: () => undefined, cancelled: new AbortController().signal, left: null }
 const serving = (call: () => Promise<Outcome>): { call: () => Promise<Outcome> } => ({ call })
 
-describe("a forwarded call", () => {
-  it("arrives unchanged, and its hundred events return in order before the result", async () => {
+describe('a forwarded call', () => {
+  it('arrives unchanged, and its hundred events return in order before the result', async () => {
     const [a, b] = await pair()
     const call: Call = {
       ...makeCall(),
@@ -67,7 +67,7 @@ describe("a forwarded call", () => {
     expect(errorFields(received)).toEqual(errorFields(outcome))
   })
 
-  it("delivers nothing after its result", async () => {
+  it('delivers nothing after its result', async () => {
     const [a, b] = await pair()
     const first = forward(a, b)
     const [served] = await waitFor('the call', () => b.serving.length === 1 && b.serving)
@@ -83,17 +83,17 @@ describe("a forwarded call", () => {
     expect(a.lane.counters.framesIgnored).toBe(0)
   })
 
-  it("goes only to its target among three nodes", async () => {
+  it('goes only to its target among three nodes', async () => {
     const b = await startNode('b', { serve: serving(() => Promise.resolve(result('"b"'))) })
     const c = await startNode('c', { serve: serving(() => Promise.resolve(result('"c"'))), join: [b.address] })
     const a = await startNode('a', { join: [b.address, c.address] })
     await linked(a, b, c)
-    expect(await Promise.all([forward(a, b), forward(a, c), forward(c, b)].map((forwarded) => forwarded.promise))).toEqual(
-      ['"b"', '"c"', '"b"'].map(result),
-    )
+    expect(
+      await Promise.all([forward(a, b), forward(a, c), forward(c, b)].map((forwarded) => forwarded.promise)),
+    ).toEqual(['"b"', '"c"', '"b"'].map(result))
   })
 
-  it("hides the cause of an internal error from the caller and logs it", async () => {
+  it('hides the cause of an internal error from the caller and logs it', async () => {
     const [a, b] = await pair(
       {},
       serving(() => Promise.reject(new Error('the inner cause'))),
@@ -108,7 +108,7 @@ describe("a forwarded call", () => {
 })
 
 describe('a cancellation', () => {
-  it("reaches only the right call on the right node", async () => {
+  it('reaches only the right call on the right node', async () => {
     const b = await startNode('b')
     const c = await startNode('c')
     const a = await startNode('a', { join: [b.address, c.address] })
@@ -151,8 +151,8 @@ describe('a cancellation', () => {
   })
 })
 
-describe("calls that the executing node abandons", () => {
-  it("are cancelled there and reported as unknown, and the link stays open", async () => {
+describe('calls that the executing node abandons', () => {
+  it('are cancelled there and reported as unknown, and the link stays open', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -169,8 +169,8 @@ describe("calls that the executing node abandons", () => {
   })
 })
 
-describe("a broken link", () => {
-  it("ends its calls as unknown immediately and cancels them on the executing node", async () => {
+describe('a broken link', () => {
+  it('ends its calls as unknown immediately and cancels them on the executing node', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -187,7 +187,7 @@ describe("a broken link", () => {
     expect(b.linkEvents.closed).toEqual(['a'])
   })
 
-  it("is noticed by the calling node when the executing node stops", async () => {
+  it('is noticed by the calling node when the executing node stops', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -216,8 +216,8 @@ describe("a broken link", () => {
   })
 })
 
-describe("limits", () => {
-  it("calls in flight are limited on both the calling and the executing node", async () => {
+describe('limits', () => {
+  it('calls in flight are limited on both the calling and the executing node', async () => {
     const b = await startNode('b', { limits: { callsPerPeerMax: 2 } })
     const a = await startNode('a', { join: [b.address], limits: { callsPerPeerMax: 3 } })
     await linked(a, b)
@@ -238,7 +238,7 @@ describe("limits", () => {
     expect(await more.promise).toEqual(result('2'))
   })
 
-  it("the bytes of calls in flight are limited on both the calling and the executing node", async () => {
+  it('the bytes of calls in flight are limited on both the calling and the executing node', async () => {
     const b = await startNode('b', { limits: { callBytesPerPeerMax: 2000 } })
     const a = await startNode('a', { join: [b.address], limits: { callBytesPerPeerMax: 3000 } })
     await linked(a, b)
@@ -267,7 +267,7 @@ describe("limits", () => {
 
   const small = { limits: { frameBytesMax: 4096, sendBufferBytesMax: 1024 }, outboxBytesMax: 8192 }
 
-  it("a call larger than a frame is not sent, and the error names the limit", async () => {
+  it('a call larger than a frame is not sent, and the error names the limit', async () => {
     const [a, b] = await pair(small)
     const outcome = await forward(a, b, makeCall({ text: 'x'.repeat(5000) })).promise
     expect(outcome).toMatchObject({ kind: 'not-sent', error: { code: 'too-large' } })
@@ -275,7 +275,7 @@ describe("limits", () => {
     expect(b.serving).toEqual([])
   })
 
-  it("a result larger than a frame becomes unknown, and the error names the limit", async () => {
+  it('a result larger than a frame becomes unknown, and the error names the limit', async () => {
     const [a, b] = await pair(
       small,
       serving(() => Promise.resolve(result(`"${'x'.repeat(5000)}"`))),
@@ -286,7 +286,7 @@ describe("limits", () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it("an event larger than a frame is counted and replaced with a loss notice", async () => {
+  it('an event larger than a frame is counted and replaced with a loss notice', async () => {
     const [a, b] = await pair(small)
     const forwarded = forward(a, b)
     const served = await waitFor('the call', () => b.serving[0])
@@ -297,7 +297,7 @@ describe("limits", () => {
     expect(b.lane.counters.eventsDropped).toBe(1)
   })
 
-  it("with a full send buffer, results queue in order and events of non-resumable calls are dropped and counted", async () => {
+  it('with a full send buffer, results queue in order and events of non-resumable calls are dropped and counted', async () => {
     const [a, b] = await pair({
       limits: { frameBytesMax: 1024 * 1024, sendBufferBytesMax: 64 * 1024 },
       outboxBytesMax: 40 * 1024 * 1024,
@@ -317,8 +317,8 @@ describe("limits", () => {
   })
 })
 
-describe("unexpected frames", () => {
-  it("frames for unknown calls are ignored and counted", async () => {
+describe('unexpected frames', () => {
+  it('frames for unknown calls are ignored and counted', async () => {
     const [a, b] = await pair()
     const id = 'x.1.1' as CallId
     for (const message of [
@@ -334,7 +334,7 @@ describe("unexpected frames", () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it("malformed frames are counted and logged once a second, and the link stays open", async () => {
+  it('malformed frames are counted and logged once a second, and the link stays open', async () => {
     const [a, b] = await pair()
     b.transport.send(a.node, 'calls', 64, Uint8Array.of(1, 2, 3))
     b.transport.send(a.node, 'calls', 200, Uint8Array.of(0x90))
@@ -343,7 +343,7 @@ describe("unexpected frames", () => {
     expect(a.links.reachable(b.node)).toBe(true)
   })
 
-  it("a malformed outcome ends its call as unknown immediately", async () => {
+  it('a malformed outcome ends its call as unknown immediately', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -356,7 +356,7 @@ describe("unexpected frames", () => {
     await waitFor('the late answer', () => a.lane.counters.framesIgnored === 1)
   })
 
-  it("a malformed start is refused immediately, unless that call is in flight", async () => {
+  it('a malformed start is refused immediately, unless that call is in flight', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -369,7 +369,7 @@ describe("unexpected frames", () => {
     expect(await forwarded.promise).toEqual(result('1'))
   })
 
-  it("a repeated start does not run the call twice", async () => {
+  it('a repeated start does not run the call twice', async () => {
     const [a, b] = await pair()
     const forwarded = forward(a, b)
     await waitFor('the call', () => b.serving.length === 1)
@@ -383,7 +383,7 @@ describe("unexpected frames", () => {
   })
 })
 
-describe("peer links", () => {
+describe('peer links', () => {
   it("report connects with the peer's addresses, and disconnects", async () => {
     const addresses = { http: '127.0.0.1:1', peer: '127.0.0.1:2', raft: '127.0.0.1:4444' }
     const b = await startNode('b', { hello: { addresses } })
@@ -395,7 +395,7 @@ describe("peer links", () => {
     expect(a.links.reachable(b.node)).toBe(false)
   })
 
-  it("follow the member directory and keep the configured addresses", async () => {
+  it('follow the member directory and keep the configured addresses', async () => {
     const [b, c] = [await startNode('b'), await startNode('c')]
     const a = await startNode('a', { join: [b.address] })
     a.links.setDirectory([a.address, b.address, c.address])
@@ -409,7 +409,7 @@ describe("peer links", () => {
     expect(a.linkEvents.failed).toEqual([])
   })
 
-  it("log advice for a refusal and fail a duplicate node", async () => {
+  it('log advice for a refusal and fail a duplicate node', async () => {
     const a = await startNode('a')
     const twin = await startNode('a', { join: [a.address], hello: { generation: 5 } })
     await waitFor('the failure', () => twin.linkEvents.failed.length === 1)

@@ -21,8 +21,8 @@ function make() {
   }
 }
 
-describe("pending control messages", () => {
-  it("go once and in order to the generation that was connected, or to the first if none was", () => {
+describe('pending control messages', () => {
+  it('go once and in order to the generation that was connected, or to the first if none was', () => {
     const { waiting, add, returned, dropped } = make()
     add(b, 1)
     expect(returned(b, 7)).toEqual([1])
@@ -35,7 +35,7 @@ describe("pending control messages", () => {
     expect([returned(c, 2), dropped]).toEqual([[], ['c 4']])
   })
 
-  it("are dropped after a minute", () => {
+  it('are dropped after a minute', () => {
     const { waiting, add, returned, dropped, wait } = make()
     waiting.lost(b, 1)
     add(b, 1)
@@ -46,7 +46,7 @@ describe("pending control messages", () => {
     expect([waiting.nodes(), returned(b), dropped]).toEqual([[], [2], ['b 1']])
   })
 
-  it("are limited in count and bytes, and the oldest is dropped", () => {
+  it('are limited in count and bytes, and the oldest is dropped', () => {
     const { add, returned, dropped } = make()
     for (let type = 0; type < 1025; type += 1) add(b, type)
     expect(dropped).toEqual(['b 0'])

@@ -59,8 +59,8 @@ const withOrigin = (isKept = false): ReturnType<typeof makeCall> => makeCall({},
 const waitForEvents = (caller: RecordingCaller, count: number): Promise<unknown> =>
   waitFor(`${count} events`, () => caller.seqs.length >= count)
 
-describe("a call whose entry node dies", () => {
-  it("can be resumed on another node from any event, and delivers the rest once, in order, with the outcome", async () => {
+describe('a call whose entry node dies', () => {
+  it('can be resumed on another node from any event, and delivers the rest once, in order, with the outcome', async () => {
     const { a, b, c, works, work } = await three({ linkWaitMs: () => 100 })
     const last = 12
     const forwarded = seqs(0, last).map(() => forward(a, b, withOrigin(true)))
@@ -90,7 +90,7 @@ describe("a call whose entry node dies", () => {
     expect(works.some(({ cancelled }) => cancelled.aborted)).toBe(false)
   })
 
-  it("is taken over from an entry node that is still alive, which gets the outcome left", async () => {
+  it('is taken over from an entry node that is still alive, which gets the outcome left', async () => {
     const { a, b, c, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -104,7 +104,7 @@ describe("a call whose entry node dies", () => {
     expect([forwarded.received, back.received]).toEqual([['1'], ['2']])
   })
 
-  it("is unknown to another session, and if it was never retained", async () => {
+  it('is unknown to another session, and if it was never retained', async () => {
     const { a, b, c, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -116,10 +116,10 @@ describe("a call whose entry node dies", () => {
   })
 })
 
-describe("a call with a slow caller", () => {
+describe('a call with a slow caller', () => {
   const half = 'x'.repeat(callWindowChars / 2)
 
-  it("is paused on its node when the window is full, and continues once it is acknowledged", async () => {
+  it('is paused on its node when the window is full, and continues once it is acknowledged', async () => {
     const { a, b, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -139,7 +139,7 @@ describe("a call with a slow caller", () => {
     expect(await forwarded.promise).toEqual(result('"done"'))
   })
 
-  it("continues after a link failure when the caller reads again, or when it leaves", async () => {
+  it('continues after a link failure when the caller reads again, or when it leaves', async () => {
     const { a, b, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -162,8 +162,8 @@ describe("a call with a slow caller", () => {
   })
 })
 
-describe("a call whose link breaks while both nodes are alive", () => {
-  it("resumes when the link reconnects, with no missed or repeated events", async () => {
+describe('a call whose link breaks while both nodes are alive', () => {
+  it('resumes when the link reconnects, with no missed or repeated events', async () => {
     const { a, b, works, work, hooks } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -180,7 +180,7 @@ describe("a call whose link breaks while both nodes are alive", () => {
     expect(forwarded.seqs).toEqual(seqs(1, 60))
   })
 
-  it("can be left or cancelled during the outage, and a resume waits for the link", async () => {
+  it('can be left or cancelled during the outage, and a resume waits for the link', async () => {
     const { a, b, c, works, work } = await three()
     const forwarded = [forward(a, b, withOrigin(true)), forward(a, b, withOrigin(true))] as const
     await waitFor('the calls', () => works.length === 2)
@@ -190,7 +190,10 @@ describe("a call whose link breaks while both nodes are alive", () => {
     await waitFor('the end of the link', () => !a.links.reachable(b.node))
     forwarded[0].leave()
     forwarded[1].cancel()
-    expect(await Promise.all(forwarded.map(({ promise }) => promise))).toEqual([{ kind: 'left' }, { kind: 'cancelled' }])
+    expect(await Promise.all(forwarded.map(({ promise }) => promise))).toEqual([
+      { kind: 'left' },
+      { kind: 'cancelled' },
+    ])
     c.transport.disconnect(b.node)
     await waitFor('the end of the link', () => !c.links.reachable(b.node))
     const back = resume(c, b, forwarded[0].call.id, 0)
@@ -203,7 +206,7 @@ describe("a call whose link breaks while both nodes are alive", () => {
     expect(back.received).toEqual(['1'])
   })
 
-  it("is cancelled on its node after the reconnect, wherever the cancellation arrived", async () => {
+  it('is cancelled on its node after the reconnect, wherever the cancellation arrived', async () => {
     const { a, b, works, work, resumableCalls } = await three({ linkWaitMs: () => 5 })
     const other = makeCall({}, { origin: { ...origin, requestId: asJsonText('2') } })
     const [here, elsewhere] = [forward(a, b, withOrigin()), forward(a, b, other)]
@@ -220,7 +223,7 @@ describe("a call whose link breaks while both nodes are alive", () => {
     expect(resumableCalls.counters.resumed).toBe(2)
   })
 
-  it("stops waiting for the link when the entry node stops", async () => {
+  it('stops waiting for the link when the entry node stops', async () => {
     const { a, b, works } = await three({ linkWaitMs: () => 60_000 })
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -231,8 +234,8 @@ describe("a call whose link breaks while both nodes are alive", () => {
   })
 })
 
-describe("a call whose executing node dies", () => {
-  it("soon has an unknown outcome for both waiting and resuming callers", async () => {
+describe('a call whose executing node dies', () => {
+  it('soon has an unknown outcome for both waiting and resuming callers', async () => {
     const { a, b, c, works, work } = await three({ linkWaitMs: () => 100 })
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -249,7 +252,7 @@ describe("a call whose executing node dies", () => {
 })
 
 describe('a caller that leaves', () => {
-  it("can resume on the same node, even before all earlier frames have arrived", async () => {
+  it('can resume on the same node, even before all earlier frames have arrived', async () => {
     const { a, b, works, work, resumableCalls } = await three()
     const first = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -269,7 +272,7 @@ describe('a caller that leaves', () => {
     expect(first.seqs).toEqual([1])
   })
 
-  it("can cancel the call after resuming it", async () => {
+  it('can cancel the call after resuming it', async () => {
     const { a, b, c, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -282,7 +285,7 @@ describe('a caller that leaves', () => {
 })
 
 describe('a call without an origin', () => {
-  it("is cancelled when its link closes, because it cannot be resumed", async () => {
+  it('is cancelled when its link closes, because it cannot be resumed', async () => {
     const { a, b, works, work } = await three()
     forward(a, b)
     await waitFor('the call', () => works.length === 1)
@@ -291,19 +294,22 @@ describe('a call without an origin', () => {
   })
 })
 
-describe("a cancellation", () => {
-  it("on the executing node ends the call and informs its caller", async () => {
+describe('a cancellation', () => {
+  it('on the executing node ends the call and informs its caller', async () => {
     const { a, b, works, work, resumableCalls } = await three()
     const forwarded = forward(a, b, withOrigin())
     const other = forward(a, b, makeCall({}, { origin: { ...origin, requestId: asJsonText('2') } }))
     await waitFor('the calls', () => works.length === 2)
-    const control = new LocalControl({ calls: [b.lane.calls, resumableCalls], upstreams: { sendControl: () => undefined } })
+    const control = new LocalControl({
+      calls: [b.lane.calls, resumableCalls],
+      upstreams: { sendControl: () => undefined },
+    })
     control.sendControl(session, { kind: 'cancel', requestId: asJsonText('1'), params: asJsonText('{"requestId":1}') })
     expect(await forwarded.promise).toEqual({ kind: 'cancelled' })
     expect([work(0).cancelled.aborted, work(1).cancelled.aborted, other.outcome]).toEqual([true, false, null])
   })
 
-  it("on the entry node ends the call there and upstream", async () => {
+  it('on the entry node ends the call there and upstream', async () => {
     const { a, b, works, work } = await three()
     const forwarded = forward(a, b, withOrigin())
     const other = forward(a, b, makeCall({}, { origin: { ...origin, requestId: asJsonText('"1"') } }))
@@ -315,7 +321,7 @@ describe("a cancellation", () => {
   })
 })
 
-describe("a node that consumes events too slowly", () => {
+describe('a node that consumes events too slowly', () => {
   const narrow = { outboxBytesMax: 40_000 }
   const big = (n: number): string => `"${String(n).padEnd(1000, 'x')}"`
 
@@ -325,7 +331,7 @@ describe("a node that consumes events too slowly", () => {
     return { a, b, ...at }
   }
 
-  it("is told that it is behind, resumes by itself and misses nothing", async () => {
+  it('is told that it is behind, resumes by itself and misses nothing', async () => {
     const { a, b, works, work, resumableCalls } = await slow()
     const forwarded = forward(a, b, withOrigin())
     await waitFor('the call', () => works.length === 1)
@@ -342,7 +348,7 @@ describe("a node that consumes events too slowly", () => {
     expect(b.lane.counters.eventsDropped).toBe(0)
   })
 
-  it("can cancel or leave the call while it is behind", async () => {
+  it('can cancel or leave the call while it is behind', async () => {
     const { a, b, works, work, resumableCalls } = await slow()
     const [cancelling, leaving] = [forward(a, b, withOrigin()), forward(a, b, withOrigin())]
     await waitFor('the calls', () => works.length === 2)

@@ -14,7 +14,7 @@ describe('the headers of a POST', () => {
     'text/event-stream,application/json',
     'Application/JSON;q=0.9 , text/html, TEXT/event-stream ; q=1',
     ' application/json ,text/event-stream;charset=utf-8, */*',
-  ])("allow Accept: %j", (accept) => {
+  ])('allow Accept: %j', (accept) => {
     expect(refusalOfHeaders(posted({ accept }))).toBeUndefined()
   })
 
@@ -28,19 +28,19 @@ describe('the headers of a POST', () => {
     'x-application/json, text/event-stream',
     'text/html;application/json, text/event-stream',
     'application/json text/event-stream',
-  ])("refuse Accept: %j", (accept) => {
+  ])('refuse Accept: %j', (accept) => {
     expect(refusalOfHeaders(posted({ accept }))?.status).toBe(406)
   })
 
   it.each(['application/json', ' Application/Json ; charset=utf-8', 'application/json;'])(
-    "allow Content-Type: %j",
+    'allow Content-Type: %j',
     (type) => {
       expect(refusalOfHeaders(posted({ 'content-type': type }))).toBeUndefined()
     },
   )
 
   it.each(['', 'text/plain', 'application/json-seq', 'text/plain; application/json', 'application/json, text/plain'])(
-    "refuse Content-Type: %j",
+    'refuse Content-Type: %j',
     (type) => {
       expect(refusalOfHeaders(posted({ 'content-type': type }))?.status).toBe(415)
     },

@@ -8,7 +8,7 @@ const echoed = asJsonText('{"a":1.0}')
 describe('a batch', () => {
   const batch = `[${request('1', 'ping')},{"jsonrpc":"2.0","method":"notifications/roots/list_changed"},${toolCall({ id: '"1"', tool: 'files__read' })}]`
 
-  it("is answered on one stream in revision 2025-03-26, with one response per request", async () => {
+  it('is answered on one stream in revision 2025-03-26, with one response per request', async () => {
     const under = await startGateway()
     const session = await openSession(under.url, '2025-03-26')
     const response = await session.post(batch)
@@ -24,7 +24,7 @@ describe('a batch', () => {
     expect(under.control).toHaveLength(1)
   })
 
-  it("keeps running after its client disconnects", async () => {
+  it('keeps running after its client disconnects', async () => {
     const under = await startGateway()
     const session = await openSession(under.url, '2025-03-26')
     const response = await session.post(batch)
@@ -34,7 +34,7 @@ describe('a batch', () => {
     expect(under.gateway.counters()).toMatchObject({ clientsLeft: 1, activeCalls: 0 })
   })
 
-  it("without requests gets 202", async () => {
+  it('without requests gets 202', async () => {
     const under = await startGateway()
     const session = await openSession(under.url, '2025-03-26')
     const response = await session.post(

@@ -14,8 +14,8 @@ function preflight(url: string, origin: string, method = 'POST'): Promise<Respon
   })
 }
 
-describe("a page from an allowed origin", () => {
-  it.each(['', '/files', '/nobody'])("passes the preflight at /mcp%s", async (path) => {
+describe('a page from an allowed origin', () => {
+  it.each(['', '/files', '/nobody'])('passes the preflight at /mcp%s', async (path) => {
     const { url } = await startGateway()
     const allowed = await preflight(`${url}${path}`, listed)
     expect(allowed.status).toBe(204)
@@ -27,7 +27,7 @@ describe("a page from an allowed origin", () => {
     )
   })
 
-  it("can read responses, errors, streams and the session id", async () => {
+  it('can read responses, errors, streams and the session id', async () => {
     const { url } = await startGateway({ perform: echo })
     const headers = { ...mcpHeaders, Origin: listed }
     const opened = await fetch(url, { method: 'POST', headers, body: initializeText() })
@@ -49,13 +49,13 @@ describe("a page from an allowed origin", () => {
   })
 })
 
-describe("a page from another origin", () => {
+describe('a page from another origin', () => {
   it.each([
     ['https://evil.example', 403, 403],
     ['null', 403, 403],
     // Local programs send such an origin. Answering is safe, because no page can read the response.
     ['http://localhost:8080', 405, 200],
-  ])("%s gets no CORS headers", async (origin, asked, posted) => {
+  ])('%s gets no CORS headers', async (origin, asked, posted) => {
     const { url } = await startGateway()
     const response = await preflight(url, origin)
     expect(response.status).toBe(asked)
@@ -70,8 +70,8 @@ describe("a page from another origin", () => {
   })
 })
 
-describe("an OPTIONS request that is not a preflight", () => {
-  it("gets 405", async () => {
+describe('an OPTIONS request that is not a preflight', () => {
+  it('gets 405', async () => {
     const { url } = await startGateway()
     const response = await fetch(url, { method: 'OPTIONS', headers: { Origin: listed } })
     expect(response.status).toBe(405)

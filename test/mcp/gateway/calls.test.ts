@@ -27,7 +27,7 @@ async function nthCall({ calls }: UnderTest, nth = 0): Promise<PerformedCall> {
 }
 
 describe('a call', () => {
-  it("reaches its server with the original name and every other byte unchanged", async () => {
+  it('reaches its server with the original name and every other byte unchanged', async () => {
     const under = await startGateway({ perform: echo })
     const session = await openSession(under.url)
     const args = '{ "big":12345678901234567890, "e":1e2 ,"u":"\\u00e9","name":"files__read","__proto__":1}'
@@ -47,7 +47,7 @@ describe('a call', () => {
   })
 
   it.each(['0', '"7"', '7', '""', '9007199254740993', '-1', '"\\u0041\\n"', '123456789012345678901234567890'])(
-    "returns the id %s byte for byte",
+    'returns the id %s byte for byte',
     async (id) => {
       const { url } = await startGateway({ perform: echo })
       const session = await openSession(url)
@@ -56,7 +56,7 @@ describe('a call', () => {
     },
   )
 
-  it("to an unknown tool waits until the node has caught up", async () => {
+  it('to an unknown tool waits until the node has caught up', async () => {
     const { url, sessions, show } = await startGateway({ perform: echo, replicas: [filesReplica] })
     const session = await openSession(url)
     sessions.catchingUp = async () => show([filesReplica, sqlReplica])
@@ -67,7 +67,7 @@ describe('a call', () => {
     expect(await refused.text()).toContain('Unknown tool: sql__other')
   })
 
-  it("that is cancelled during the catch-up is not sent", async () => {
+  it('that is cancelled during the catch-up is not sent', async () => {
     const { url, sessions, show, calls } = await startGateway({ perform: echo, replicas: [filesReplica] })
     const session = await openSession(url)
     const [waits, goesOn] = [deferred<void>(), deferred<void>()]
@@ -84,7 +84,7 @@ describe('a call', () => {
   })
 
   it.each(['2025-11-25', '2025-03-26'])(
-    "whose client (%s) disconnects during the catch-up runs without it",
+    'whose client (%s) disconnects during the catch-up runs without it',
     async (version) => {
       const { url, sessions, show, calls, gateway } = await startGateway({ replicas: [filesReplica] })
       const session = await openSession(url, version)
@@ -109,7 +109,7 @@ describe('a call', () => {
     },
   )
 
-  it("to unsubscribe from an unknown subscription also waits for the catch-up", async () => {
+  it('to unsubscribe from an unknown subscription also waits for the catch-up', async () => {
     const { url, sessions, calls } = await startGateway({ perform: echo })
     const session = await openSession(url)
     const [id, server, uri] = [session.id as SessionId, 'files' as ServerName, 'unlisted:1']
@@ -139,7 +139,7 @@ describe('a call', () => {
     ['tools/list', '{"cursor":1}', -32_602, 'invalid cursor'],
     ['toString', '{}', -32_601, 'Method not found'],
     ['logging/setLevel', '{"level":"debug"}', -32_601, 'Method not found'],
-  ])("%s with %s is refused with %d and reaches no server", async (method, params, code, message) => {
+  ])('%s with %s is refused with %d and reaches no server', async (method, params, code, message) => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const response = await session.post(request('1', method, params))
@@ -148,7 +148,7 @@ describe('a call', () => {
     expect(under.calls).toEqual([])
   })
 
-  it("goes to the server that lists the URI or its template, and on /mcp/{server} always to that server", async () => {
+  it('goes to the server that lists the URI or its template, and on /mcp/{server} always to that server', async () => {
     const under = await startGateway({ perform: ({ end }) => end(done) })
     const all = await openSession(under.url)
     const one = await openSession(`${under.url}/sql`)
@@ -176,7 +176,7 @@ describe('a call', () => {
     ['rejected', new OperatingError('overloaded', 'too much', { retry: 'after' }), -31_004, 'after'],
     ['unknown', new OperatingError('server-failed', 'server files died'), -31_003, 'outcome-unknown'],
     ['unknown', new OperatingError('overloaded', 'it had too much'), -31_003, 'outcome-unknown'],
-  ] as const)("that ends as %s gets an error code outside the reserved range", async (kind, error, code, retry) => {
+  ] as const)('that ends as %s gets an error code outside the reserved range', async (kind, error, code, retry) => {
     const { url } = await startGateway({ perform: ({ end }) => end({ kind, error }) })
     const session = await openSession(url)
     const answer = (await (await session.post(toolCall({ id: '"a"', tool: 'files__read' }))).json()) as object
@@ -187,7 +187,7 @@ describe('a call', () => {
     expect(code < -32_768 || code > -32_000).toBe(true)
   })
 
-  it("that a server refused with a JSON-RPC error gets that error unchanged", async () => {
+  it('that a server refused with a JSON-RPC error gets that error unchanged', async () => {
     const said = asJsonText('{"code":-32000,"message":"Too many requests","data":{"n":1.0}, "more":[]}')
     for (const kind of ['not-sent', 'rejected'] as const) {
       const error = new OperatingError('server-failed', 'server files refused with HTTP status 429', { said })
@@ -198,7 +198,7 @@ describe('a call', () => {
     }
   })
 
-  it("hides the cause of an internal error and logs it under the trace id", async () => {
+  it('hides the cause of an internal error and logs it under the trace id', async () => {
     const cause = new Error('secret detail')
     const under = await startGateway({
       perform: ({ end }) => end({ kind: 'not-sent', error: new OperatingError('internal', 'inner words', { cause }) }),
@@ -215,7 +215,7 @@ describe('a call', () => {
     })
   })
 
-  it("that throws is answered with an internal error", async () => {
+  it('that throws is answered with an internal error', async () => {
     const under = await startGateway({
       perform: () => {
         throw new TypeError('oops')
@@ -227,7 +227,7 @@ describe('a call', () => {
     expect(under.gateway.counters()).toMatchObject({ internalErrors: 1, activeCalls: 0 })
   })
 
-  it("gets its own response even if another in the session has the same id", async () => {
+  it('gets its own response even if another in the session has the same id', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const first = session.post(toolCall({ id: '7', tool: 'files__read', args: '{"n":1}' }))
@@ -258,8 +258,8 @@ describe('a call', () => {
   })
 })
 
-describe("a streamed response", () => {
-  it("starts immediately for a progress token and carries the notifications in order, then the result", async () => {
+describe('a streamed response', () => {
+  it('starts immediately for a progress token and carries the notifications in order, then the result', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -281,7 +281,7 @@ describe("a streamed response", () => {
     expect(events.slice(100)).toEqual([{ jsonrpc: '2.0', id: 1, result: { content: [], a: 'b\n' } }])
   })
 
-  it("starts with the first notification if there is no progress token", async () => {
+  it('starts with the first notification if there is no progress token', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const answer = session.post(toolCall({ id: '1', tool: 'files__wait' }))
@@ -296,7 +296,7 @@ describe("a streamed response", () => {
     ])
   })
 
-  it("starts when the call takes long, and is kept alive", async () => {
+  it('starts when the call takes long, and is kept alive', async () => {
     const under = await startGateway({ limits: { streamAfterMs: 20, keepAliveMs: 20 } })
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait' }))
@@ -309,7 +309,7 @@ describe("a streamed response", () => {
     await stream.until((text) => text.includes('result'))
   })
 
-  it("is closed when the client does not read, and its call keeps running", async () => {
+  it('is closed when the client does not read, and its call keeps running', async () => {
     const under = await startGateway({ limits: { streamBytesMax: 100_000 } })
     const session = await openSession(under.url)
     const socket = connect(Number(new URL(under.origin).port), '127.0.0.1')
@@ -331,7 +331,7 @@ describe("a streamed response", () => {
     socket.destroy()
   })
 
-  it("pauses the call while its buffer is full and continues once the client reads", async () => {
+  it('pauses the call while its buffer is full and continues once the client reads', async () => {
     const under = await startGateway({ limits: { streamHoldBytes: 100_000, streamBytesMax: 100_000_000 } })
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -352,7 +352,7 @@ describe("a streamed response", () => {
     expect(eventsOf(stream.text)).toHaveLength(sent + 1)
   })
 
-  it("is closed when the client stalls, and its paused call continues", async () => {
+  it('is closed when the client stalls, and its paused call continues', async () => {
     const limits = { streamHoldBytes: 100_000, streamBytesMax: 100_000_000, streamStalledMs: 50 }
     const under = await startGateway({ limits })
     const session = await openSession(under.url)
@@ -405,7 +405,7 @@ describe('a cancellation', () => {
     expect(under.gateway.counters().cancelled).toBe(1)
   })
 
-  it("ends a call with an empty stream even if it would have been answered as JSON", async () => {
+  it('ends a call with an empty stream even if it would have been answered as JSON', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const answer = session.post(toolCall({ id: '0', tool: 'files__wait' }))
@@ -423,7 +423,7 @@ describe('a cancellation', () => {
   it.each([
     ['before its answer became a stream', '{}'],
     ['from a stream', withToken],
-  ])("is not implied by a disconnect %s", async (_, meta) => {
+  ])('is not implied by a disconnect %s', async (_, meta) => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const leaving = new AbortController()
@@ -436,7 +436,7 @@ describe('a cancellation', () => {
     expect(under.gateway.counters()).toMatchObject({ clientsLeft: 1, cancelled: 0 })
   })
 
-  it("caused by the end of the session sends the client an error", async () => {
+  it('caused by the end of the session sends the client an error', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const streamed = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -451,7 +451,7 @@ describe('a cancellation', () => {
 })
 
 describe('stop', () => {
-  it("answers the calls in flight, ends the streams and leaves no timer, listener or session", async () => {
+  it('answers the calls in flight, ends the streams and leaves no timer, listener or session', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const stream = await session.listen()
@@ -473,7 +473,7 @@ describe('stop', () => {
     expect((await session.post(request('3', 'ping'))).status).toBe(503)
   })
 
-  it("does not wait forever for a call that never ends", async () => {
+  it('does not wait forever for a call that never ends', async () => {
     const under = await startGateway({ limits: { stopMs: 20 }, ignoresCancellation: true })
     const session = await openSession(under.url)
     const answer = session.post(toolCall({ id: '1', tool: 'files__wait' }))

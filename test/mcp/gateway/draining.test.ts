@@ -17,13 +17,13 @@ const draining = {
   error: { code: -31_001, data: { code: 'draining', retry: 'elsewhere', retryAfterMs: 1000 } },
 }
 
-describe("a draining node", () => {
+describe('a draining node', () => {
   it.each<[Accepts, string, number, number]>([
     ['everything', 'initialize', 200, 200],
     ['known-sessions', 'initialize', 503, 200],
     ['endings', 'initialize', 503, 503],
     ['nothing', 'initialize', 503, 503],
-  ])("that accepts %s admits or refuses initialize and calls accordingly", async (accepts, _, opening, calling) => {
+  ])('that accepts %s admits or refuses initialize and calls accordingly', async (accepts, _, opening, calling) => {
     const { url, setAccepts } = await startGateway({ perform: echo })
     const session = await openSession(url)
     setAccepts(accepts)
@@ -36,7 +36,7 @@ describe("a draining node", () => {
     }
   })
 
-  it("still accepts cancellations and session deletes in its last phase", async () => {
+  it('still accepts cancellations and session deletes in its last phase', async () => {
     const { url, setAccepts, calls } = await startGateway()
     const session = await openSession(url)
     const called = session.post(call)
@@ -51,7 +51,7 @@ describe("a draining node", () => {
     expect(ended.status).toBe(204)
   })
 
-  it("ends calls in flight as unknown when it abandons its sessions, which stay usable", async () => {
+  it('ends calls in flight as unknown when it abandons its sessions, which stay usable', async () => {
     const { url, gateway, calls } = await startGateway()
     const session = await openSession(url)
     const called = session.post(call)

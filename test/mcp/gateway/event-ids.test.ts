@@ -48,7 +48,7 @@ const feedEvent = fc.record({
 })
 
 describe('an event id', () => {
-  it("of a call round-trips, with the request id byte for byte", () => {
+  it('of a call round-trips, with the request id byte for byte', () => {
     fc.assert(
       fc.property(callEvent, (id) => {
         expect(readEventId(printCallEventId(id))).toEqual({ kind: 'call', ...id })
@@ -56,7 +56,7 @@ describe('an event id', () => {
     )
   })
 
-  it("of a notification stream round-trips", () => {
+  it('of a notification stream round-trips', () => {
     fc.assert(
       fc.property(feedEvent, (id) => {
         const read = readEventId(printFeedEventId(id))
@@ -66,7 +66,7 @@ describe('an event id', () => {
     )
   })
 
-  it("is visible ASCII and fits in a header", () => {
+  it('is visible ASCII and fits in a header', () => {
     fc.assert(
       fc.property(fc.oneof(callEvent.map(printCallEventId), feedEvent.map(printFeedEventId)), (text) => {
         expect(text).toMatch(/^[!-~]{1,8192}$/)
@@ -74,7 +74,7 @@ describe('an event id', () => {
     )
   })
 
-  it("that is damaged never makes the parser throw", () => {
+  it('that is damaged never makes the parser throw', () => {
     fc.assert(
       fc.property(callEvent.map(printCallEventId), fc.nat(), fc.string({ maxLength: 3 }), (text, at, change) => {
         const damaged = text.slice(0, at % text.length) + change + text.slice((at % text.length) + 1)
@@ -99,7 +99,7 @@ describe('an event id', () => {
     's~a~b~c~n1:1',
     's~a~b~c~n1:1:x',
     `s~a~b~c${'~n:1:1'.repeat(positionsMax + 1)}`,
-  ])("%j is invalid", (text) => {
+  ])('%j is invalid', (text) => {
     expect(readEventId(text)).toBeUndefined()
   })
 })

@@ -43,7 +43,7 @@ function statusWithHost(url: string, host: string): Promise<number | undefined> 
 }
 
 describe('initialize', () => {
-  it("supports every revision that the SDK knows except 2024-10-07", () => {
+  it('supports every revision that the SDK knows except 2024-10-07', () => {
     expect(SUPPORTED_PROTOCOL_VERSIONS.filter((version) => version !== '2024-10-07')).toEqual(sessionRevisions)
   })
 
@@ -81,7 +81,7 @@ describe('initialize', () => {
     expect(answer.result).not.toHaveProperty('capabilities.prompts')
   })
 
-  it("fails with -32602 without a protocol version", async () => {
+  it('fails with -32602 without a protocol version', async () => {
     const { url, sessions } = await startGateway()
     expect(await (await post(url, request('1', 'initialize'))).json()).toMatchObject({
       id: 1,
@@ -101,7 +101,7 @@ describe('initialize', () => {
     expect((await post(url, initializeText())).status).toBe(200)
   })
 
-  it("waits for the node to catch up if it does not know the server yet", async () => {
+  it('waits for the node to catch up if it does not know the server yet', async () => {
     const { url, sessions, show } = await startGateway({ replicas: [] })
     expect((await post(`${url}/files`, initializeText())).status).toBe(404)
     sessions.catchingUp = () => Promise.reject(new OperatingError('no-leader', 'an election is under way'))
@@ -111,7 +111,7 @@ describe('initialize', () => {
     expect([answer.status, await answer.text()]).toEqual([200, expect.stringContaining('Only the sandbox.')])
   })
 
-  it("gets 503 without a quorum and creates no session", async () => {
+  it('gets 503 without a quorum and creates no session', async () => {
     const { url, sessions } = await startGateway()
     sessions.failure = new OperatingError('no-quorum', 'no majority answers')
     const refused = await post(url, initializeText())
@@ -121,7 +121,7 @@ describe('initialize', () => {
     expect(sessions.all()).toEqual([])
   })
 
-  it("gets a generic 500 on an internal error, and the log has the cause", async () => {
+  it('gets a generic 500 on an internal error, and the log has the cause', async () => {
     const { url, gateway, sessions, logged } = await startGateway()
     sessions.failure = new TypeError('secret detail')
     const failed = await post(url, initializeText())
@@ -133,7 +133,7 @@ describe('initialize', () => {
     ])
   })
 
-  it("leaves no session behind if its client disconnects before the commit", async () => {
+  it('leaves no session behind if its client disconnects before the commit', async () => {
     const { url, sessions, gateway } = await startGateway()
     const [begun, commit, client] = [deferred<void>(), deferred<void>(), new AbortController()]
     const open = sessions.open.bind(sessions)
@@ -162,7 +162,7 @@ describe('initialize', () => {
 })
 
 describe('a session', () => {
-  it("is required after initialize: 400 without the header, 404 for an unknown id", async () => {
+  it('is required after initialize: 400 without the header, 404 for an unknown id', async () => {
     const { url } = await startGateway()
     expect((await post(url, ping)).status).toBe(400)
     const unknown = await post(url, ping, { ...mcpHeaders, 'Mcp-Session-Id': 'nobody' })
@@ -170,7 +170,7 @@ describe('a session', () => {
     expect(await unknown.json()).toMatchObject({ jsonrpc: '2.0', id: null, error: { code: -32_000 } })
   })
 
-  it("is bound to the endpoint at which it was opened", async () => {
+  it('is bound to the endpoint at which it was opened', async () => {
     const { url } = await startGateway()
     const { id } = await openSession(`${url}/files`)
     const headers = { ...mcpHeaders, 'Mcp-Session-Id': id }
@@ -179,7 +179,7 @@ describe('a session', () => {
     expect((await post(`${url}/sql`, ping, headers)).status).toBe(404)
   })
 
-  it("ignores a trailing slash in the URL", async () => {
+  it('ignores a trailing slash in the URL', async () => {
     const { url } = await startGateway()
     for (const at of [url, `${url}/files`]) {
       const { id } = await openSession(`${at}/`)
@@ -188,7 +188,7 @@ describe('a session', () => {
     expect((await post(`${url}//`, initializeText())).status).toBe(404)
   })
 
-  it("ends on DELETE, together with its stream", async () => {
+  it('ends on DELETE, together with its stream', async () => {
     const { url, gateway } = await startGateway()
     const session = await openSession(url)
     const stream = await session.listen()
@@ -199,7 +199,7 @@ describe('a session', () => {
     expect(gateway.counters()).toMatchObject({ streams: 0, sessionsOpened: 1, sessionsClosed: 1 })
   })
 
-  it("is touched only while it has an open stream or a call in flight", async () => {
+  it('is touched only while it has an open stream or a call in flight', async () => {
     const under = await startGateway({ limits: { sessionIdleMs: 80 } })
     const { touched } = under.sessions
     const [listening, busy, idle] = [
@@ -227,7 +227,7 @@ describe('a session', () => {
     expect(touched).toEqual([])
   })
 
-  it("that is unknown on this node is looked up in the cluster", async () => {
+  it('that is unknown on this node is looked up in the cluster', async () => {
     const { url, sessions } = await startGateway()
     const { id } = await openSession(url)
     const record = sessions.find(id as SessionId)
@@ -243,7 +243,7 @@ describe('a session', () => {
     expect([refused.status, refused.headers.get('retry-after')]).toEqual([503, '3'])
   })
 
-  it("outlives its server, with empty lists until the server returns", async () => {
+  it('outlives its server, with empty lists until the server returns', async () => {
     const { url, show } = await startGateway({ perform: echo })
     const session = await openSession(`${url}/files`)
     show([])
@@ -253,7 +253,7 @@ describe('a session', () => {
     expect(await (await session.post(toolCall({ id: '2', tool: 'read' }))).json()).toHaveProperty('result')
   })
 
-  it("refuses an unknown protocol version", async () => {
+  it('refuses an unknown protocol version', async () => {
     const { url } = await startGateway()
     const session = await openSession(url)
     expect((await session.post(ping, { headers: { 'MCP-Protocol-Version': '1999-01-01' } })).status).toBe(400)
@@ -306,7 +306,7 @@ describe('a POST', () => {
     ['an id that is null', '{"jsonrpc":"2.0","id":null,"method":"ping"}', -32_600],
     ['params that are a list', '{"jsonrpc":"2.0","id":1,"method":"ping","params":[]}', -32_600],
     ['a million open brackets', '['.repeat(1_000_000), -32_700],
-  ])("with %s gets 400", async (_, body, code) => {
+  ])('with %s gets 400', async (_, body, code) => {
     const { url } = await startGateway()
     const session = await openSession(url)
     const response = await fetch(url, {
@@ -319,7 +319,7 @@ describe('a POST', () => {
     expect((await session.post(ping)).status).toBe(200)
   })
 
-  it("gets 413 above the size limit, even without a Content-Length", async () => {
+  it('gets 413 above the size limit, even without a Content-Length', async () => {
     const { url } = await startGateway({ limits: { bodyBytesMax: 1000 } })
     expect((await post(url, 'x'.repeat(1001))).status).toBe(413)
     expect((await post((await startGateway()).url, 'x'.repeat(4 * 1024 * 1024 + 1))).status).toBe(413)
@@ -334,7 +334,7 @@ describe('a POST', () => {
     expect(streamed.status).toBe(413)
   })
 
-  it("gets 408 if its body does not arrive", async () => {
+  it('gets 408 if its body does not arrive', async () => {
     const { url } = await startGateway({ limits: { bodyTimeoutMs: 50 } })
     const status = await new Promise((resolve) => {
       const req = httpRequest(url, { method: 'POST', headers: { ...mcpHeaders, 'Content-Length': 100 } }, (res) => {
@@ -347,7 +347,7 @@ describe('a POST', () => {
     expect(status).toBe(408)
   })
 
-  it("gets 503 while too many bytes are being read, and an aborted body frees its share", async () => {
+  it('gets 503 while too many bytes are being read, and an aborted body frees its share', async () => {
     const { url, origin, timers, gateway } = await startGateway({ limits: { bodiesBytesMax: 400 } })
     const before = timers.size
     const socket = connect(Number(new URL(origin).port), '127.0.0.1')
@@ -365,7 +365,7 @@ describe('a POST', () => {
     expect((await post(url, initializeText())).status).toBe(200)
   })
 
-  it("gets 503 while calls in flight hold too many bytes, until they end", async () => {
+  it('gets 503 while calls in flight hold too many bytes, until they end', async () => {
     const under = await startGateway({ limits: { bodiesBytesMax: 1000 } })
     const session = await openSession(under.url)
     const large = toolCall({ id: '1', tool: 'files__wait', args: `{"text":"${'x'.repeat(600)}"}` })
@@ -380,7 +380,7 @@ describe('a POST', () => {
     expect((await second).status).toBe(200)
   })
 
-  it("with a notification or response gets 202", async () => {
+  it('with a notification or response gets 202', async () => {
     const { url } = await startGateway()
     const session = await openSession(url)
     for (const body of [
@@ -395,8 +395,8 @@ describe('a POST', () => {
   })
 })
 
-describe("paths and methods", () => {
-  it("an unknown or invalid server name gets 404", async () => {
+describe('paths and methods', () => {
+  it('an unknown or invalid server name gets 404', async () => {
     const { url, gateway } = await startGateway()
     for (const path of ['/nobody', '/nobody/', '/quorate', '/a__b', '/%2e%2e'])
       expect([path, (await post(`${url}${path}`, initializeText())).status]).toEqual([path, 404])
@@ -405,7 +405,7 @@ describe("paths and methods", () => {
     for (const path of ['/mcp/a/b', '/mcpx', '/']) expect([path, gateway.serves(path)]).toEqual([path, false])
   })
 
-  it("methods other than POST, GET and DELETE get 405", async () => {
+  it('methods other than POST, GET and DELETE get 405', async () => {
     const { url } = await startGateway()
     const response = await fetch(url, { method: 'PUT' })
     expect([response.status, response.headers.get('allow')]).toEqual([405, 'POST, GET, DELETE'])
@@ -413,7 +413,7 @@ describe("paths and methods", () => {
 })
 
 describe('the standalone stream', () => {
-  it("requires Accept and a session, and is replaced by a newer one", async () => {
+  it('requires Accept and a session, and is replaced by a newer one', async () => {
     const { url, gateway } = await startGateway()
     const session = await openSession(url)
     expect((await fetch(url, { headers: { 'Mcp-Session-Id': session.id, Accept: 'application/json' } })).status).toBe(

@@ -33,7 +33,7 @@ const [alpha, beta] = [taskful('alpha'), taskful('beta')]
 const empty = { kind: 'result', result: asJsonText('{}') } as const
 
 describe('a list', () => {
-  it("is served after the node has caught up, or from local state if it cannot", async () => {
+  it('is served after the node has caught up, or from local state if it cannot', async () => {
     const { url, sessions, show } = await startGateway({ replicas: [filesReplica], limits: { catchUpMs: 50 } })
     const session = await openSession(url)
     const list = async (): Promise<string> => (await session.post(request('1', 'tools/list'))).text()
@@ -126,7 +126,7 @@ describe('initialize', () => {
   })
 })
 
-describe("a client with inline icons", () => {
+describe('a client with inline icons', () => {
   it("is accepted, and loses the icons if they exceed the record's limit", async () => {
     const { url, sessions } = await startWith()
     const infoWith = (icons: string): string => `{"name":"a", "icons":${icons},"version":"1"}`
@@ -139,7 +139,7 @@ describe("a client with inline icons", () => {
   })
 })
 
-describe("an endpoint with several servers", () => {
+describe('an endpoint with several servers', () => {
   it.each([
     [
       'completion/complete',
@@ -165,7 +165,7 @@ describe("an endpoint with several servers", () => {
     ['tasks/result', '{"taskId":"beta:1"}', 'beta', '{"taskId":"1"}'],
     ['tasks/cancel', '{"taskId":"beta:"}', 'beta', '{"taskId":""}'],
     ['tools/call', '{"name":"alpha__run","task":{"ttl":5}}', 'alpha', '{"name":"run","task":{"ttl":5}}'],
-  ])("%s with %s goes to %s", async (method, params, server, own) => {
+  ])('%s with %s goes to %s', async (method, params, server, own) => {
     const under = await startWith()
     expect(await send(under, request('1', method, params))).toEqual({ jsonrpc: '2.0', id: 1, result: {} })
     expect(under.received()).toEqual([[server, method, own]])
@@ -185,26 +185,26 @@ describe("an endpoint with several servers", () => {
     ['resources/unsubscribe', '{"uri":"no:x"}', -32_002, 'Resource not found'],
     ['server/discover', '{}', -32_601, 'Method not found'],
     ['constructor', '{}', -32_601, 'Method not found'],
-  ])("%s with %s is refused with %d", async (method, params, code, message) => {
+  ])('%s with %s is refused with %d', async (method, params, code, message) => {
     const under = await startWith()
     expect(await send(under, request('1', method, params))).toMatchObject({ id: 1, error: { code, message } })
     expect(under.calls).toEqual([])
   })
 
-  it("logging and task methods are not found if no server supports them", async () => {
+  it('logging and task methods are not found if no server supports them', async () => {
     const under = await startGateway()
     for (const method of ['logging/setLevel', 'tasks/list'])
       expect(await send(under, request('1', method, '{"level":"info"}'))).toMatchObject({ error: { code: -32_601 } })
   })
 
-  it("task ids in results are prefixed with the server", async () => {
+  it('task ids in results are prefixed with the server', async () => {
     const under = await startWith({ alpha: '{"taskId":"1","status":"working"}' })
     expect(await send(under, request('1', 'tasks/get', '{"taskId":"alpha:1"}'))).toMatchObject({
       result: { taskId: 'alpha:1' },
     })
   })
 
-  it("a group endpoint cannot reach the tasks of a server outside the group", async () => {
+  it('a group endpoint cannot reach the tasks of a server outside the group', async () => {
     const under = await startWith()
     const work = await openSession(`${under.url}/group/work`)
     for (const method of ['tasks/get', 'tasks/result', 'tasks/cancel'])
@@ -249,7 +249,7 @@ describe("an endpoint with several servers", () => {
     ['has no tasks', { kind: 'result', result: asJsonText('{"tasks":[]}') }],
     ['answers with something else', { kind: 'result', result: asJsonText('[{"tasks":[{"taskId":"6"}]}]') }],
     ['does not answer', { kind: 'not-sent', error: new OperatingError('server-unavailable', 'alpha is away') }],
-  ])("a server that %s is skipped in the task list", async (_what, outcome) => {
+  ])('a server that %s is skipped in the task list', async (_what, outcome) => {
     const under = await startGateway({
       replicas: [alpha, beta],
       perform: ({ call, end }) =>
@@ -261,7 +261,7 @@ describe("an endpoint with several servers", () => {
   })
 })
 
-describe("a single-server endpoint", () => {
+describe('a single-server endpoint', () => {
   it.each([
     ['tasks/list', '{"cursor":"own"}'],
     ['tasks/get', '{"taskId":"other:1"}'],
@@ -269,15 +269,15 @@ describe("a single-server endpoint", () => {
     ['logging/setLevel', '{"level":"loud"}'],
     ['vendor/own', '{"any":1.0}'],
     ['tools/call', '{"name":"unlisted"}'],
-  ])("passes %s with %s through unchanged", async (method, params) => {
+  ])('passes %s with %s through unchanged', async (method, params) => {
     const under = await startWith()
     expect(await send(under, request('"x"', method, params), '/alpha')).toEqual({ jsonrpc: '2.0', id: 'x', result: {} })
     expect(under.received()).toEqual([['alpha', method, params]])
   })
 })
 
-describe("a session setting", () => {
-  it("is in the session record by the time it is answered", async () => {
+describe('a session setting', () => {
+  it('is in the session record by the time it is answered', async () => {
     const under = await startWith()
     const session = await openSession(`${under.url}/alpha`)
     const record = () => under.sessions.find(session.id as SessionId)
@@ -292,7 +292,7 @@ describe("a session setting", () => {
     expect(record()?.subscriptions).toEqual([{ server: 'alpha', uri: 'alpha:///b' }])
   })
 
-  it("is not recorded if the server refuses it", async () => {
+  it('is not recorded if the server refuses it', async () => {
     const error = { kind: 'error', error: asJsonText('{"code":-32601,"message":"no"}') } as const
     const under = await startGateway({ replicas: [alpha], perform: ({ end }) => end(error) })
     const session = await openSession(`${under.url}/alpha`)
@@ -307,7 +307,7 @@ describe("a session setting", () => {
   it.each([
     ['no-quorum', -31_002, 'after'],
     ['outcome-unknown', -31_003, 'outcome-unknown'],
-  ] as const)("gets an error if writing the record fails with %s", async (code, rpc, retry) => {
+  ] as const)('gets an error if writing the record fails with %s', async (code, rpc, retry) => {
     const under = await startWith()
     const [one, all] = [await openSession(`${under.url}/alpha`), await openSession(under.url)]
     under.sessions.failure = new OperatingError(code, 'it is not written', { retry })
@@ -323,7 +323,7 @@ describe("a session setting", () => {
       })
   })
 
-  it("for all servers reaches those already called immediately, and the others before their next call", async () => {
+  it('for all servers reaches those already called immediately, and the others before their next call', async () => {
     const under = await startWith()
     const session = await openSession(under.url)
     const run = (server: string, id: string) =>
@@ -350,7 +350,7 @@ describe("a session setting", () => {
     ])
   })
 
-  it("sent ahead of a call stops that call if the client cancels in the meantime", async () => {
+  it('sent ahead of a call stops that call if the client cancels in the meantime', async () => {
     const under = await startGateway({ replicas: [alpha] })
     const session = await openSession(under.url)
     await session.post(request('1', 'logging/setLevel', '{"level":"error"}'))
@@ -362,7 +362,7 @@ describe("a session setting", () => {
     expect([level.call.method, under.calls.length]).toEqual(['logging/setLevel', 1])
   })
 
-  it("sent ahead of a call stops that call if the client cancels through another node", async () => {
+  it('sent ahead of a call stops that call if the client cancels through another node', async () => {
     const under = await startGateway({ replicas: [alpha], perform: ({ end }) => end({ kind: 'cancelled' }) })
     const session = await openSession(under.url)
     await session.post(request('1', 'logging/setLevel', '{"level":"error"}'))
@@ -381,7 +381,7 @@ describe("a session setting", () => {
     ])
   })
 
-  it("for all servers is sent to the pinned ones, and succeeds even if they fail", async () => {
+  it('for all servers is sent to the pinned ones, and succeeds even if they fail', async () => {
     const under = await startGateway({
       replicas: [alpha, beta],
       perform: ({ end }) => end({ kind: 'not-sent', error: new OperatingError('server-unavailable', 'away') }),
@@ -401,7 +401,7 @@ describe("a session setting", () => {
   })
 })
 
-describe("client notifications and responses", () => {
+describe('client notifications and responses', () => {
   const related = (id: string): string => `"_meta":{"io.modelcontextprotocol/related-task":{"taskId":"${id}"}}`
 
   it.each<[string, string, object | null]>([
@@ -445,7 +445,7 @@ describe("client notifications and responses", () => {
     expect(under.control).toEqual(message === null ? [] : [{ session: session.id, message }])
   })
 
-  it("pass through unchanged on a single-server endpoint, addressed to that server", async () => {
+  it('pass through unchanged on a single-server endpoint, addressed to that server', async () => {
     const under = await startWith()
     const session = await openSession(`${under.url}/alpha`)
     await session.post(`{"jsonrpc":"2.0","id":"q","result":{${related('alpha:1')}}}`)
@@ -456,7 +456,7 @@ describe("client notifications and responses", () => {
     ])
   })
 
-  it("a cancellation of a local request is not broadcast", async () => {
+  it('a cancellation of a local request is not broadcast', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const answer = session.post(request('5', 'tools/call', '{"name":"files__wait"}'))

@@ -4,7 +4,7 @@ import { toJsonText } from '../../../src/std/json-text.ts'
 import { waitFor } from '../../wait.ts'
 import { openSession, startGateway, toolCall } from './gateway-under-test.ts'
 
-it("cleans up pipelined streams whose client disconnects before their turn", async () => {
+it('cleans up pipelined streams whose client disconnects before their turn', async () => {
   const { gateway, origin, url, timers } = await startGateway()
   const { id } = await openSession(url)
   const idle = timers.size
@@ -19,7 +19,7 @@ it("cleans up pipelined streams whose client disconnects before their turn", asy
   expect(timers.size).toBe(idle)
 })
 
-it("does not pause a call for a pipelined response that the client cannot read yet", async () => {
+it('does not pause a call for a pipelined response that the client cannot read yet', async () => {
   const { calls, gateway, origin, url } = await startGateway({ limits: { streamHoldBytes: 1000, streamStalledMs: 50 } })
   const { id } = await openSession(url)
   const { host, hostname, port } = new URL(origin)

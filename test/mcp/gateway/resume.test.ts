@@ -56,7 +56,7 @@ describe('the stream of a call', () => {
     expect(new Set(events.map(({ id }) => id)).size).toBe(events.length)
   })
 
-  it("starts with an id in a position event for a client of an older revision", async () => {
+  it('starts with an id in a position event for a client of an older revision', async () => {
     const under = await startGateway()
     const session = await openSession(under.url, '2025-06-18')
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -70,7 +70,7 @@ describe('the stream of a call', () => {
     expect(events.map(({ id }) => id?.split('~')[3])).toEqual(['0', '1', 'end'])
   })
 
-  it("names the node of a retry", async () => {
+  it('names the node of a retry', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken }))
@@ -82,22 +82,19 @@ describe('the stream of a call', () => {
     expect(events.map(({ id }) => id?.split('~')[1])).toEqual(['n2', 'n9', 'n9'])
   })
 
-  it.each(['x'.repeat(600), '界'.repeat(300)])(
-    "has no event ids if the request id is too long",
-    async (id) => {
-      const under = await startGateway()
-      const session = await openSession(under.url)
-      const response = await session.post(toolCall({ id: `"${id}"`, tool: 'files__wait', meta: withToken }))
-      const call = await waitFor('the call', () => under.calls[0])
-      expect(call.call.origin?.isKept).toBe(false)
-      call.end(done)
-      expect(idEventsOf(await response.text())).toMatchObject([{ id: undefined, message: { id } }])
-    },
-  )
+  it.each(['x'.repeat(600), '界'.repeat(300)])('has no event ids if the request id is too long', async (id) => {
+    const under = await startGateway()
+    const session = await openSession(under.url)
+    const response = await session.post(toolCall({ id: `"${id}"`, tool: 'files__wait', meta: withToken }))
+    const call = await waitFor('the call', () => under.calls[0])
+    expect(call.call.origin?.isKept).toBe(false)
+    call.end(done)
+    expect(idEventsOf(await response.text())).toMatchObject([{ id: undefined, message: { id } }])
+  })
 })
 
-describe("a client that resumes on another node", () => {
-  it("gets the events after its last one and the response, with its request id", async () => {
+describe('a client that resumes on another node', () => {
+  it('gets the events after its last one and the response, with its request id', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const answer = new OpenStream(await session.post(toolCall({ id: '"ä"', tool: 'files__wait', meta: withToken })))
@@ -121,7 +118,7 @@ describe("a client that resumes on another node", () => {
     expect(second.gateway.counters()).toMatchObject({ resumed: 1, activeCalls: 0 })
   })
 
-  it("gets the whole retained backlog at once", async () => {
+  it('gets the whole retained backlog at once', async () => {
     const count = Math.floor(resumableCallsDefaults.callBytesMax / (note(1).length + 100))
     const [first, second] = await startTwo({
       resume({ onEvent }) {
@@ -141,7 +138,7 @@ describe("a client that resumes on another node", () => {
     await stream.cancel()
   })
 
-  it("can resume again each time its stream breaks", async () => {
+  it('can resume again each time its stream breaks', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const answer = new OpenStream(await session.post(toolCall({ id: '1', tool: 'files__wait', meta: withToken })))
@@ -161,7 +158,7 @@ describe("a client that resumes on another node", () => {
   })
 
   it.each(['unknown', 'not-sent', 'rejected'] as const)(
-    "gets an unknown outcome if resuming ends as %s",
+    'gets an unknown outcome if resuming ends as %s',
     async (kind) => {
       const [first, second] = await startTwo({
         resume: ({ end }) => end({ kind, error: new OperatingError('server-unavailable', 'node n2 is gone') }),
@@ -178,7 +175,7 @@ describe("a client that resumes on another node", () => {
     },
   )
 
-  it("has its setting recorded although the response arrives there", async () => {
+  it('has its setting recorded although the response arrives there', async () => {
     const [under, other] = await startTwo({ resume: ({ end }) => end({ kind: 'result', result: asJsonText('{}') }) })
     const session = await openSession(under.url)
     const params = '{"uri":"file:///a","_meta":{"progressToken":1}}'
@@ -190,7 +187,7 @@ describe("a client that resumes on another node", () => {
     await waitFor('the record', () => under.sessions.all()[0]?.subscriptions.length === 1)
   })
 
-  it("can cancel the call there", async () => {
+  it('can cancel the call there', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken })))
@@ -204,7 +201,7 @@ describe("a client that resumes on another node", () => {
     await stream.cancel()
   })
 
-  it.each(['2025-06-18', '2025-11-25'])("after cancelling (%s) gets no response there either", async (version) => {
+  it.each(['2025-06-18', '2025-11-25'])('after cancelling (%s) gets no response there either', async (version) => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url, version)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -214,7 +211,7 @@ describe("a client that resumes on another node", () => {
     expect(second.resumed).toEqual([])
   })
 
-  it("after receiving the response gets 204", async () => {
+  it('after receiving the response gets 204', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -224,7 +221,7 @@ describe("a client that resumes on another node", () => {
     expect(second.resumed).toEqual([])
   })
 
-  it("gets prefixed task ids in the remaining messages", async () => {
+  it('gets prefixed task ids in the remaining messages', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const body = toolCall({ id: '1', tool: 'files__wait', args: '{}', meta: withToken }).replace(
@@ -240,7 +237,7 @@ describe("a client that resumes on another node", () => {
     await stream.cancel()
   })
 
-  it("is refused for an invalid event id, an unknown session, or too many calls", async () => {
+  it('is refused for an invalid event id, an unknown session, or too many calls', async () => {
     const under = await startGateway({ limits: { sessionCallsMax: 1 } })
     const session = await openSession(under.url)
     expect((await session.listen({ from: '17' })).status).toBe(400)
@@ -253,8 +250,8 @@ describe("a client that resumes on another node", () => {
   })
 })
 
-describe("a stopping node", () => {
-  it("tells clients to resume forwarded calls elsewhere", async () => {
+describe('a stopping node', () => {
+  it('tells clients to resume forwarded calls elsewhere', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -269,7 +266,7 @@ describe("a stopping node", () => {
     expect(eventsOf(await rest.text())).toHaveLength(1)
   })
 
-  it("answers a call that it executes itself with an error", async () => {
+  it('answers a call that it executes itself with an error', async () => {
     const under = await startGateway({ node: executingNode })
     const session = await openSession(under.url)
     const response = await session.post(toolCall({ id: '7', tool: 'files__wait', meta: withToken }))
@@ -308,7 +305,7 @@ describe('the stream of a session', () => {
     await waitFor('its end', () => second.inbox.readings.every(({ isOpen }) => !isOpen))
   })
 
-  it("keeps at most positionsMax positions and drops the least recently updated", async () => {
+  it('keeps at most positionsMax positions and drops the least recently updated', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     const stream = new OpenStream(await session.listen())
@@ -338,7 +335,7 @@ describe('the stream of a session', () => {
     await stream.cancel()
   })
 
-  it("announces to a resuming client only the lists that changed in the meantime", async () => {
+  it('announces to a resuming client only the lists that changed in the meantime', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -389,7 +386,7 @@ describe('the stream of a session', () => {
     await Promise.all([unchanged.cancel(), again.cancel()])
   })
 
-  it("does not announce a change again on a node that learns of it late", async () => {
+  it('does not announce a change again on a node that learns of it late', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -409,7 +406,7 @@ describe('the stream of a session', () => {
     await there.cancel()
   })
 
-  it("announces a change to a resuming client even if the node cannot catch up", async () => {
+  it('announces a change to a resuming client even if the node cannot catch up', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = new OpenStream(await session.listen())
@@ -441,7 +438,7 @@ describe('the stream of a session', () => {
     }
   })
 
-  it("ends with its session, whichever node closed it", async () => {
+  it('ends with its session, whichever node closed it', async () => {
     const [first, second] = await startTwo()
     const session = await openSession(first.url)
     const stream = await sessionAt(second.url, session.id).listen()
@@ -454,7 +451,7 @@ describe('the stream of a session', () => {
     expect(first.sessions.find(session.id as SessionId)).toBeUndefined()
   })
 
-  it("is limited by streamsMax", async () => {
+  it('is limited by streamsMax', async () => {
     const under = await startGateway({ limits: { streamsMax: 1 } })
     const [one, two] = [await openSession(under.url), await openSession(under.url)]
     const stream = await one.listen()

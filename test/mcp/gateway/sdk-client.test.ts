@@ -22,7 +22,7 @@ async function connectClient(url: string, changed: string[] = []): Promise<Clien
 
 const reconnection = { initialReconnectionDelay: 10, maxReconnectionDelay: 10, reconnectionDelayGrowFactor: 1 }
 
-describe("the SDK client", () => {
+describe('the SDK client', () => {
   it('initializes, pings, lists and calls on /mcp', async () => {
     const under = await startGateway({ perform: echo })
     const client = await connectClient(under.url)
@@ -98,7 +98,7 @@ describe("the SDK client", () => {
   })
 
   it.each(['2025-11-25', '2025-06-18', '2025-03-26'])(
-    "of revision %s resumes a stream that broke before its first message, with no other error",
+    'of revision %s resumes a stream that broke before its first message, with no other error',
     async (version) => {
       const under = await startGateway({
         resume: ({ end }) => end({ kind: 'result', result: asJsonText('{"content":[]}') }),
@@ -129,7 +129,7 @@ describe("the SDK client", () => {
     },
   )
 
-  it("cancels only its own call and stays usable", async () => {
+  it('cancels only its own call and stays usable', async () => {
     const under = await startGateway()
     const [one, two] = [await connectClient(under.url), await connectClient(under.url)]
     const cancellation = new AbortController()
@@ -168,7 +168,7 @@ describe("the SDK client", () => {
 describe('list_changed', () => {
   const moreTools = { ...filesReplica, offer: offer({ ...filesReplica.offer, tools: tools('read') }) }
 
-  it("is sent once per changed list, to the sessions that see it", async () => {
+  it('is sent once per changed list, to the sessions that see it', async () => {
     const under = await startGateway()
     const [all, files, sql]: [string[], string[], string[]] = [[], [], []]
     await connectClient(under.url, all)
@@ -188,7 +188,7 @@ describe('list_changed', () => {
     ])
   })
 
-  it("reaches a session that starts listening later, even for a list that changed back", async () => {
+  it('reaches a session that starts listening later, even for a list that changed back', async () => {
     const under = await startGateway()
     const session = await openSession(under.url)
     under.show([moreTools])

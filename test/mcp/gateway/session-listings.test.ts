@@ -34,7 +34,7 @@ const result =
   ({ end }: PerformedCall): void =>
     end({ kind: 'result', result: asJsonText(text) })
 
-it("a per-session connection answers lists byte for byte and receives its own cursors", async () => {
+it('a per-session connection answers lists byte for byte and receives its own cursors', async () => {
   const page = '{ "nextCursor":"a \\u00e9", "tools":[{"name":"conditional","x":1.0}],"_meta":{"é":-0.0} }'
   const test = await start({ perform: result(page) })
   const session = await open(test, '/mcp/many')
@@ -47,7 +47,7 @@ it("a per-session connection answers lists byte for byte and receives its own cu
   expect(test.calls[0]?.call.origin?.session).toBe(session.id)
 })
 
-it("with isolation session, it also answers a client that accepts no server requests", async () => {
+it('with isolation session, it also answers a client that accepts no server requests', async () => {
   const each = replica({ server: 'each', node: 'n2', isolation: 'session', offer: offer({ tools: tools('a') }) })
   const test = await start({ replicas: [each], perform: result('{"tools":[7]}') })
   expect(await list(await open(test, '/mcp/each', {}))).toContain('{"tools":[7]}')
@@ -58,7 +58,7 @@ it.each([
   ['resources', 'resources/list'],
   ['resourceTemplates', 'resources/templates/list'],
   ['prompts', 'prompts/list'],
-])("a per-session connection answers for %s", async (kind, method) => {
+])('a per-session connection answers for %s', async (kind, method) => {
   const test = await start({ perform: result(`{"${kind}":[7]}`) })
   const session = await open(test, '/mcp/many')
   expect(await (await session.post(request('7', method))).text()).toContain(`{"${kind}":[7]}`)
@@ -76,7 +76,7 @@ it.each([
 })
 
 it.each(['not-sent', 'rejected', 'unknown'] as const)(
-  "the catalog answers with all its pages if the call ends as %s",
+  'the catalog answers with all its pages if the call ends as %s',
   async (kind) => {
     const error = new OperatingError('server-unavailable', 'gone')
     const test = await start({ perform: ({ end }) => end({ kind, error }) })
@@ -91,14 +91,14 @@ it.each(['not-sent', 'rejected', 'unknown'] as const)(
   },
 )
 
-it("the catalog answers if the server is too slow, and the call is cancelled", async () => {
+it('the catalog answers if the server is too slow, and the call is cancelled', async () => {
   const test = await start({ limits: { sessionListMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(pageOf(await list(session)).tools).toHaveLength(listingPageEntries)
   expect(test.calls[0]?.signal.aborted).toBe(true)
 })
 
-it("a later page that times out gets a retryable error", async () => {
+it('a later page that times out gets a retryable error', async () => {
   const test = await start({ limits: { sessionPageMs: 20 } })
   const session = await open(test, '/mcp/many')
   expect(JSON.parse(await list(session, '{"cursor":"own"}'))).toMatchObject({
@@ -111,7 +111,7 @@ it("a later page that times out gets a retryable error", async () => {
   expect(test.calls[0]?.signal.aborted).toBe(true)
 })
 
-it("the catalog answers when the session is at its call limit", async () => {
+it('the catalog answers when the session is at its call limit', async () => {
   const test = await start({ limits: { sessionCallsMax: 0 } })
   const session = await open(test, '/mcp/many')
   expect(pageOf(await list(session)).tools).toHaveLength(listingPageEntries)
@@ -124,7 +124,7 @@ it("a server's error passes through unchanged", async () => {
   expect(await list(session)).toBe(`{"jsonrpc":"2.0","id":7,"error":${error}}`)
 })
 
-it("a server cursor that looks like a catalog cursor still returns to the server", async () => {
+it('a server cursor that looks like a catalog cursor still returns to the server', async () => {
   for (const cursor of ['catalog~dG9vbHM6MDp0b29sMA', 'own~catalog~x', 'own~']) {
     const test = await start({ perform: result(JSON.stringify({ tools: [], nextCursor: cursor })) })
     const session = await open(test, '/mcp/many')
@@ -144,13 +144,13 @@ it("a cancelled list request gets no response, and the server receives the clien
   expect(test.calls[0]?.signal.reason).toBe('{"requestId":7,"reason":"é"}')
 })
 
-it("a list request cancelled through another node gets no response", async () => {
+it('a list request cancelled through another node gets no response', async () => {
   const test = await start({ perform: ({ end }) => end({ kind: 'cancelled' }) })
   const session = await open(test, '/mcp/many')
   expect(await list(session)).not.toContain('result')
 })
 
-it("the fallback uses the current catalog", async () => {
+it('the fallback uses the current catalog', async () => {
   const test = await start()
   const session = await open(test, '/mcp/many')
   const listed = list(session)

@@ -100,7 +100,7 @@ function post({ origin }: UnderTest, path: string, body: string): Promise<Respon
 describe.each([
   ['the same node', ['n1']],
   ['another node', ['n1', 'n2']],
-])("an HTTP+SSE client that posts to %s", (_, names) => {
+])('an HTTP+SSE client that posts to %s', (_, names) => {
   const start = async (options: GatewayUnderTestOptions = {}) => {
     const nodes = await startCluster(names, options)
     const [streams, posts] = [nodes[0], nodes.at(-1)]
@@ -108,7 +108,7 @@ describe.each([
     return { streams, posts }
   }
 
-  it("initializes, lists and calls, and gets progress before the result", async () => {
+  it('initializes, lists and calls, and gets progress before the result', async () => {
     const { streams, posts } = await start()
     const client = await connect(streams, posts)
     expect(client.getServerVersion()).toEqual({ name: 'quorate', version: '0.0.1' })
@@ -127,7 +127,7 @@ describe.each([
     expect(streams.sessions.all()).toMatchObject([{ path: '/mcp', transport: 'sse', protocolVersion: '2025-11-25' }])
   })
 
-  it("gets its ids back byte for byte, in completion order, without event ids", async () => {
+  it('gets its ids back byte for byte, in completion order, without event ids', async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     expect((await post(posts, path, initializeText())).status).toBe(202)
@@ -146,7 +146,7 @@ describe.each([
     expect(text).not.toMatch(/^id:/m)
   })
 
-  it("receives server requests, and its responses and cancellations are passed on", async () => {
+  it('receives server requests, and its responses and cancellations are passed on', async () => {
     const { streams, posts } = await start()
     const client = await connect(streams, posts)
     const aborted = new AbortController()
@@ -161,7 +161,7 @@ describe.each([
     await waitFor('the cancel', () => performed.signal.aborted)
   })
 
-  it("receives nothing more for a call that it cancelled", async () => {
+  it('receives nothing more for a call that it cancelled', async () => {
     const { streams, posts } = await start({ ignoresCancellation: true })
     const { stream, path } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -177,7 +177,7 @@ describe.each([
     expect(await stream.until((text) => text.includes('"id":2'))).not.toContain('late')
   })
 
-  it("receives notifications outside calls, with translated names", async () => {
+  it('receives notifications outside calls, with translated names', async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -189,7 +189,7 @@ describe.each([
     expect(await stream.until((text) => text.includes('tools/list_changed'))).toContain('prompts/list_changed')
   })
 
-  it("is told only of list changes that follow the initialize response", async () => {
+  it('is told only of list changes that follow the initialize response', async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     streams.show([filesReplica])
@@ -205,7 +205,7 @@ describe.each([
     ])
   })
 
-  it("counts as active work until its call ends, although no HTTP request is open", async () => {
+  it('counts as active work until its call ends, although no HTTP request is open', async () => {
     let active = 0
     const during: GatewayUnderTestOptions['during'] = async (work) => {
       active += 1
@@ -221,7 +221,7 @@ describe.each([
     await waitFor('the end', () => active === 0)
   })
 
-  it("ends its session and its calls by closing its stream", async () => {
+  it('ends its session and its calls by closing its stream', async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -234,7 +234,7 @@ describe.each([
     expect(streams.gateway.counters().streams).toBe(0)
   })
 
-  it("is refused while the cluster cannot open sessions, and succeeds afterwards", async () => {
+  it('is refused while the cluster cannot open sessions, and succeeds afterwards', async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     streams.sessions.failure = new OperatingError('no-quorum', 'no majority answers')
@@ -246,7 +246,7 @@ describe.each([
     await stream.until((text) => text.includes('"serverInfo"'))
   })
 
-  it("has its calls cancelled when its stream ends, even if the session cannot be closed yet", async () => {
+  it('has its calls cancelled when its stream ends, even if the session cannot be closed yet', async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -281,7 +281,7 @@ describe.each([
     expect([sessions.all(), streams.notificationQueues.counters.queues]).toEqual([[], 0])
   })
 
-  it("gets unknown outcomes for its calls before a stopping node ends its stream", async () => {
+  it('gets unknown outcomes for its calls before a stopping node ends its stream', async () => {
     const { streams, posts } = await start()
     const { stream, path } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -293,7 +293,7 @@ describe.each([
     expect((await post(posts, path, request('2', 'ping'))).status).toBe(404)
   })
 
-  it("gets the responses to its calls before the end of its session closes the stream", async () => {
+  it('gets the responses to its calls before the end of its session closes the stream', async () => {
     const { streams, posts } = await start()
     const { stream, path, id } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -312,7 +312,7 @@ describe('the rules of HTTP+SSE', () => {
     return { under, ...opened }
   }
 
-  it("a failed handoff gets 503 if it can be retried and 502 if its outcome is unknown", async () => {
+  it('a failed handoff gets 503 if it can be retried and 502 if its outcome is unknown', async () => {
     const [streams, posts] = (await startCluster(['n1', 'n2'])) as [TestNode, TestNode]
     const { path } = await openStream(streams)
     await post(posts, path, initializeText())
@@ -327,7 +327,7 @@ describe('the rules of HTTP+SSE', () => {
     expect(await posted()).toEqual([503, '1'])
   })
 
-  it("a handoff is subject to the body limits", async () => {
+  it('a handoff is subject to the body limits', async () => {
     const limits = { bodiesBytesMax: 1000, bodyBytesMax: 900 }
     const [streams] = (await startCluster(['n1', 'n2'], { limits })) as [TestNode]
     const { path, id } = await openStream(streams)
@@ -343,7 +343,7 @@ describe('the rules of HTTP+SSE', () => {
     expect(await size(200)).toBe(202)
   })
 
-  it("no message is accepted before initialize", async () => {
+  it('no message is accepted before initialize', async () => {
     const [under] = (await startCluster(['n1'])) as [TestNode]
     const { path } = await openStream(under)
     expect((await post(under, path, request('1', 'ping'))).status).toBe(404)
@@ -351,14 +351,14 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, request('1', 'ping'))).status).toBe(202)
   })
 
-  it("the idle timeout is two minutes, or the general one if that is shorter", async () => {
+  it('the idle timeout is two minutes, or the general one if that is shorter', async () => {
     const { under } = await begun()
     expect(under.sessions.all()).toMatchObject([{ idleMs: 120_000 }])
     const other = await begun({ sessionIdleMs: 90_000 })
     expect(other.under.sessions.all()).toMatchObject([{ idleMs: 90_000 }])
   })
 
-  it("an open stream keeps its session alive", async () => {
+  it('an open stream keeps its session alive', async () => {
     const { under, id } = await begun({ sseSessionIdleMs: 1000 })
     await waitFor('uses', () => under.sessions.touched.filter((touched) => touched === id).length > 3)
   })
@@ -396,7 +396,7 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, body)).status).toBe(status)
   })
 
-  it("a session cannot be used through the other transport", async () => {
+  it('a session cannot be used through the other transport', async () => {
     const { under, id } = await begun()
     const headers = { 'Content-Type': 'application/json', Accept: 'application/json, text/event-stream' }
     const body = request('1', 'ping')
@@ -407,7 +407,7 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, body)).status).toBe(404)
   })
 
-  it("refuses foreign origins, streams beyond the limit, and requests late in a drain", async () => {
+  it('refuses foreign origins, streams beyond the limit, and requests late in a drain', async () => {
     const { under, path } = await begun({ sseStreamsMax: 1 })
     const get = (headers: Record<string, string>) =>
       fetch(`${under.origin}/sse`, { headers: { Accept: 'text/event-stream', ...headers } })
@@ -419,14 +419,14 @@ describe('the rules of HTTP+SSE', () => {
     expect((await post(under, path, request('1', 'ping'))).status).toBe(503)
   })
 
-  it("a stream that is never initialized is closed and leaves nothing behind", async () => {
+  it('a stream that is never initialized is closed and leaves nothing behind', async () => {
     const [under] = (await startCluster(['n1'], { limits: { sessionIdleMs: 80 } })) as [TestNode]
     const { stream } = await openStream(under)
     await stream.until(() => false)
     expect([under.gateway.counters().streams, under.notificationQueues.counters.queues]).toEqual([0, 0])
   })
 
-  it("a stream closed before initialize leaves nothing behind", async () => {
+  it('a stream closed before initialize leaves nothing behind', async () => {
     const [under] = (await startCluster(['n1'], { limits: { sessionIdleMs: 4000 } })) as [TestNode]
     const { stream } = await openStream(under)
     expect(under.gateway.counters().streams).toBe(1)

@@ -14,7 +14,7 @@ import type { ServerName } from '../../../src/model/ids.ts'
 const files = 'files' as ServerName
 const related = (id: string): string => `"_meta":{"x":1.0,"io.modelcontextprotocol/related-task":{"taskId":"${id}"}}`
 
-describe("task ids sent to the client", () => {
+describe('task ids sent to the client', () => {
   it.each<[string, ResultKind, string, string]>([
     [
       'a task that was made',
@@ -69,7 +69,7 @@ describe("task ids sent to the client", () => {
   })
 })
 
-describe("task ids sent to the server", () => {
+describe('task ids sent to the server', () => {
   it.each([
     ['tasks/get', '{"taskId":"files:a:b","x":1}', '{"taskId":"a:b","x":1}'],
     ['tasks/result', '{"taskId":"sql:1"}', '{"taskId":"sql:1"}'],
@@ -88,7 +88,7 @@ describe("task ids sent to the server", () => {
 })
 
 describe('translation', () => {
-  it("leaves text without task ids unchanged", () => {
+  it('leaves text without task ids unchanged', () => {
     fc.assert(
       fc.property(fc.json(), (json) => {
         fc.pre(!json.includes('taskId'))
@@ -99,7 +99,7 @@ describe('translation', () => {
     )
   })
 
-  it("round-trips any task id", () => {
+  it('round-trips any task id', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (own) => {
         const shown = JSON.parse(resultToClient(files, 'task', toJsonText({ taskId: own }))) as { taskId: string }

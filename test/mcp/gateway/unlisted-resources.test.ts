@@ -30,7 +30,10 @@ const result =
     end({ kind: 'result', result: asJsonText(text) })
 const silence: Behaviour = () => undefined
 
-function start(behaviour: Readonly<Record<string, Behaviour>>, options: GatewayUnderTestOptions = {}): Promise<UnderTest> {
+function start(
+  behaviour: Readonly<Record<string, Behaviour>>,
+  options: GatewayUnderTestOptions = {},
+): Promise<UnderTest> {
   return startGateway({ replicas, perform: (call) => behaviour[call.call.server]?.(call), ...options })
 }
 
@@ -46,9 +49,9 @@ const log = (text: string): string =>
   `{"jsonrpc":"2.0","method":"notifications\\/message","params":{"level":"info","data":"${text}"}}`
 const withToken = '{"uri":"far:x","_meta":{"progressToken":"t"}}'
 
-describe("an unlisted resource", () => {
+describe('an unlisted resource', () => {
   it.each([-32_002, -32_602, -32_603, -32_601, -32_001, 0])(
-    "is read from the first server that has it, by priority and name, when others return %d",
+    'is read from the first server that has it, by priority and name, when others return %d',
     async (code) => {
       const under = await start({ main: error(code), alpha: result('{ "contents":[1.0]}') })
       expect(await read(under)).toBe('{"jsonrpc":"2.0","id":7,"result":{ "contents":[1.0]}}')
@@ -57,13 +60,16 @@ describe("an unlisted resource", () => {
     },
   )
 
-  it.each(['not-sent', 'rejected', 'unknown'] as const)("is read from the next server if a call ends as %s", async (kind) => {
-    const away = new OperatingError('server-unavailable', 'server main is away')
-    const under = await start({ main: ({ end }) => end({ kind, error: away }), alpha: result('{"contents":[1]}') })
-    expect(await read(under)).toContain('"result":{"contents":[1]}')
-  })
+  it.each(['not-sent', 'rejected', 'unknown'] as const)(
+    'is read from the next server if a call ends as %s',
+    async (kind) => {
+      const away = new OperatingError('server-unavailable', 'server main is away')
+      const under = await start({ main: ({ end }) => end({ kind, error: away }), alpha: result('{"contents":[1]}') })
+      expect(await read(under)).toContain('"result":{"contents":[1]}')
+    },
+  )
 
-  it("is read from the next server after empty contents, which are returned if no server has more", async () => {
+  it('is read from the next server after empty contents, which are returned if no server has more', async () => {
     const nothing = result('{"contents":[ ],"x":1.0}')
     const other = await start({ main: nothing, alpha: result('{"contents":[{"uri":"far:x","text":""}]}') })
     expect(await read(other)).toContain('"text":""')
@@ -81,18 +87,18 @@ describe("an unlisted resource", () => {
     expect(calledServers(under)).toEqual(['main', 'alpha', 'beta'])
   })
 
-  it("is not found if no server has resources", async () => {
+  it('is not found if no server has resources', async () => {
     const under = await start({}, { replicas: replicas.filter(({ server: name }) => name === 'deaf') })
     expect(await read(under)).toContain('"code":-32002')
     expect(under.calls).toEqual([])
   })
 
-  it("goes to the only server with resources, whose error passes through unchanged", async () => {
+  it('goes to the only server with resources, whose error passes through unchanged', async () => {
     const under = await start({ alpha: error(-32_602) }, { replicas: [server('alpha', reading)] })
     expect(await read(under)).toBe('{"jsonrpc":"2.0","id":7,"error":{"code":-32602,"message":"no", "data":{"x":1.0}}}')
   })
 
-  it("gets the first inconclusive error if no server returns it", async () => {
+  it('gets the first inconclusive error if no server returns it', async () => {
     const under = await start({ main: error(-32_002), alpha: error(-32_603, 'the disk is gone'), beta: error(0) })
     expect(await read(under)).toBe(
       '{"jsonrpc":"2.0","id":7,"error":{"code":-32603,"message":"the disk is gone", "data":{"x":1.0}}}',
@@ -108,19 +114,19 @@ describe("an unlisted resource", () => {
     })
   })
 
-  it("belongs to a server that requires a URL elicitation", async () => {
+  it('belongs to a server that requires a URL elicitation', async () => {
     const under = await start({ main: error(-32_042), alpha: result('{}') })
     expect(await read(under)).toContain('"code":-32042')
     expect(calledServers(under)).toEqual(['main'])
   })
 
-  it("is requested from the next server if one is slow, and the slow call is cancelled", async () => {
+  it('is requested from the next server if one is slow, and the slow call is cancelled', async () => {
     const under = await start({ main: silence, alpha: result('{"contents":[7]}') }, { limits: { searchNextMs: 20 } })
     expect(await read(under)).toContain('"contents":[7]')
     expect(under.calls.map(({ signal }) => signal.aborted)).toEqual([true, false])
   })
 
-  it("is read from a slow server if no other has it", async () => {
+  it('is read from a slow server if no other has it', async () => {
     const under = await start(
       { main: silence, alpha: error(-32_002), beta: error(-32_002) },
       { limits: { searchNextMs: 20 } },
@@ -131,7 +137,7 @@ describe("an unlisted resource", () => {
     expect(await answer).toContain('"contents":[7]')
   })
 
-  it("is searched for a limited time and on a limited number of servers", async () => {
+  it('is searched for a limited time and on a limited number of servers', async () => {
     const late = await start({}, { limits: { searchNextMs: 5, searchMs: 50 } })
     expect(JSON.parse(await read(late))).toMatchObject({
       error: { code: -31_003, message: 'timed out looking for a server that has the resource' },
@@ -142,7 +148,7 @@ describe("an unlisted resource", () => {
     expect(calledServers(few)).toEqual(['main', 'alpha'])
   })
 
-  it("belongs to the first server that reports progress, and the client sees only that call", async () => {
+  it('belongs to the first server that reports progress, and the client sees only that call', async () => {
     const under = await start(
       {
         main({ onEvent }) {
@@ -177,7 +183,7 @@ describe("an unlisted resource", () => {
     expect(alpha?.signal.aborted).toBe(false)
   })
 
-  it("belongs to a server whose log messages exceed the buffer", async () => {
+  it('belongs to a server whose log messages exceed the buffer', async () => {
     const under = await start({ main: ({ onEvent }) => onEvent(log('x'.repeat(65_536))) })
     const session = await openSession(under.url)
     const answer = new OpenStream(await session.post(request('7', 'resources/read', withToken)))
@@ -196,7 +202,7 @@ describe("an unlisted resource", () => {
     expect(under.calls.map(({ signal }) => signal.reason)).toEqual(Array(3).fill('{"requestId":7,"reason":"é"}'))
   })
 
-  it("stops being searched when its client disconnects", async () => {
+  it('stops being searched when its client disconnects', async () => {
     const under = await start({})
     const session = await openSession(under.url)
     const gone = new AbortController()
@@ -206,7 +212,7 @@ describe("an unlisted resource", () => {
     expect(calledServers(under)).toEqual(['main'])
   })
 
-  it("has its calls cancelled if the client disconnects before it is found", async () => {
+  it('has its calls cancelled if the client disconnects before it is found', async () => {
     const under = await start({}, { limits: { searchNextMs: 5 } })
     const session = await openSession(under.url)
     const gone = new AbortController()
@@ -228,21 +234,21 @@ describe("an unlisted resource", () => {
     await waitFor('those of the search to go', () => under.timers.size === before, 500)
   })
 
-  it("stops being searched when it is cancelled through another node", async () => {
+  it('stops being searched when it is cancelled through another node', async () => {
     const under = await start({ main: ({ end }) => end({ kind: 'cancelled' }) })
     expect(await read(under)).not.toContain('result')
     expect(calledServers(under)).toEqual(['main'])
   })
 })
 
-describe("a subscription to an unlisted resource", () => {
+describe('a subscription to an unlisted resource', () => {
   /** Like most servers, this one accepts a subscription to any URI. */
   const reads =
     (behaviour: Behaviour): Behaviour =>
     (call) =>
       (call.call.method === 'resources/read' ? behaviour : result('{}'))(call)
 
-  it("goes to the first server that can read it, and is ended there even if the lists change", async () => {
+  it('goes to the first server that can read it, and is ended there even if the lists change', async () => {
     const [has, hasNothing] = [reads(result('{"contents":[7]}')), reads(error(-32_002))]
     const under = await start({ main: hasNothing, beta: has, alpha: has })
     const session = await openSession(under.url)
@@ -263,7 +269,7 @@ describe("a subscription to an unlisted resource", () => {
     expect(under.sessions.all()[0]?.subscriptions).toEqual([])
   })
 
-  it("goes to only one server, however long that server takes", async () => {
+  it('goes to only one server, however long that server takes', async () => {
     const under = await start(
       {
         main: (call) => (call.call.method === 'resources/read' ? result('{"contents":[7]}') : silence)(call),
@@ -284,13 +290,13 @@ describe("a subscription to an unlisted resource", () => {
     ])
   })
 
-  it("is not made if it was cancelled through another node", async () => {
+  it('is not made if it was cancelled through another node', async () => {
     const under = await start({ main: reads(({ end }) => end({ kind: 'cancelled' })) })
     expect(await read(under, 'resources/subscribe')).not.toContain('result')
     expect(under.calls.map(({ call }) => call.method)).toEqual(['resources/read'])
   })
 
-  it("is not made if no server can read the resource", async () => {
+  it('is not made if no server can read the resource', async () => {
     const under = await start({ main: reads(result('{"contents":[]}')), beta: reads(error(-32_602)) })
     expect(await read(under, 'resources/subscribe')).toContain('"code":-32002')
     expect(under.sessions.all()[0]?.subscriptions).toEqual([])

@@ -46,7 +46,7 @@ describe('the catalog', () => {
     )
   })
 
-  it("shows the listings of the ready replica with the smallest node id", () => {
+  it('shows the listings of the ready replica with the smallest node id', () => {
     const catalog = buildCatalog([
       replica({ server: 'files', node: 'n3', offer: offer({ tools: tools('three') }) }),
       replica({ server: 'files', node: 'n2', offer: offer({ tools: tools('two') }) }),
@@ -58,7 +58,7 @@ describe('the catalog', () => {
 
   const past = offer({ tools: tools('read'), initialize: '{"capabilities":{"tools":{}},"instructions":"Read."}' })
 
-  it("keeps the last lists of a server without a ready replica", () => {
+  it('keeps the last lists of a server without a ready replica', () => {
     const catalog = buildCatalog([
       replica({ server: 'files', node: 'n1', status: 'starting' }),
       replica({ server: 'files', node: 'n2', status: 'failed', offer: past }),
@@ -68,7 +68,7 @@ describe('the catalog', () => {
     expect(catalog.servers.get(name('files'))?.node).toBe('n2')
   })
 
-  it("hides those lists if configured, but keeps the capabilities and instructions", () => {
+  it('hides those lists if configured, but keeps the capabilities and instructions', () => {
     const catalog = buildCatalog([
       replica({ server: 'files', node: 'n1', status: 'failed', offer: past, whenUnavailable: 'hide' }),
     ])
@@ -87,7 +87,7 @@ describe('the catalog', () => {
     expect(catalog.servers.get(name('files'))?.tools.page(null)).toBe(`{"tools":[${tool}]}`)
   })
 
-  it("finds a tool by its public name even if the original name contains two underscores", () => {
+  it('finds a tool by its public name even if the original name contains two underscores', () => {
     const catalog = buildCatalog([
       replica({ server: 'files', node: 'n1', offer: offer({ tools: tools('deep__read') }) }),
     ])
@@ -95,7 +95,7 @@ describe('the catalog', () => {
     expect(catalog.all.tools.find('deep__read')).toBeUndefined()
   })
 
-  it("gives a contested public name to the first server and reports the other, which keeps it on its own endpoint", () => {
+  it('gives a contested public name to the first server and reports the other, which keeps it on its own endpoint', () => {
     const catalog = buildCatalog([
       replica({ server: 'a_', node: 'n1', offer: offer({ tools: tools('b') }) }),
       replica({ server: 'a', node: 'n1', offer: offer({ tools: tools('_b') }) }),
@@ -107,7 +107,7 @@ describe('the catalog', () => {
     expect(catalog.servers.get(name('a_'))?.tools.find('b')).toBeDefined()
   })
 
-  it("resolves a URI that two servers list by priority, then by name, and reports the collision", () => {
+  it('resolves a URI that two servers list by priority, then by name, and reports the collision', () => {
     const shared = offer({ resources: '[{"uri":"x://1"}]' })
     const at = (server: string, priority: number): Replica => replica({ server, node: 'n1', priority, offer: shared })
     expect(buildCatalog([at('a', 1), at('b', 2)]).all.resources.find('x://1')?.server).toBe('b')
@@ -118,7 +118,7 @@ describe('the catalog', () => {
     ])
   })
 
-  it("omits and reports invalid entries, and keeps the rest", () => {
+  it('omits and reports invalid entries, and keeps the rest', () => {
     const catalog = buildCatalog([
       replica({
         server: 'odd',
@@ -141,7 +141,7 @@ describe('the catalog', () => {
     expect(catalog.faults[0]).toMatchObject({ server: 'odd', node: 'n1' })
   })
 
-  it("never throws on arbitrary JSON or non-JSON text", () => {
+  it('never throws on arbitrary JSON or non-JSON text', () => {
     fc.assert(
       fc.property(fc.oneof(fc.json(), fc.string()), fc.array(fc.jsonValue()), (text, entries) => {
         const list = JSON.stringify(entries)
@@ -159,7 +159,7 @@ describe('the catalog', () => {
 })
 
 describe('a public name', () => {
-  it("is truncated to 64 characters with a hash that keeps long names distinct", () => {
+  it('is truncated to 64 characters with a hash that keeps long names distinct', () => {
     const server = name('s'.repeat(48))
     const long = Array.from({ length: 50 }, (_, at) => publicName(server, `a_rather_long_tool_name_${at}`))
     for (const text of long) expect(text).toMatch(/^s{48}__a_rat_[0-9a-f]{8}$/)
@@ -168,12 +168,12 @@ describe('a public name', () => {
     expect(publicName(server, 'a_rather_long_tool_name_0')).toBe(long[0])
   })
 
-  it("is unchanged up to 64 characters", () => {
+  it('is unchanged up to 64 characters', () => {
     expect(publicName(name('files'), 'x'.repeat(57))).toBe(`files__${'x'.repeat(57)}`)
     expect(publicName(name('files'), 'x'.repeat(58))).toMatch(/^files__x{48}_[0-9a-f]{8}$/)
   })
 
-  it("is not truncated inside a surrogate pair", () => {
+  it('is not truncated inside a surrogate pair', () => {
     const cut = literalName(name('files'), `${'x'.repeat(47)}${'😀'.repeat(9)}`)
     expect(cut).toMatch(/^files__x{47}_[0-9a-f]{8}$/)
   })
@@ -183,7 +183,7 @@ describe('a page', () => {
   const many = tools(...Array.from({ length: 2 * listingPageEntries + 1 }, (_, at) => `t${at}`))
   const listing = buildCatalog([replica({ server: 's', node: 'n1', offer: offer({ tools: many }) })]).all.tools
 
-  it("follows the previous one without gaps or repeats, in bytewise order", () => {
+  it('follows the previous one without gaps or repeats, in bytewise order', () => {
     const seen: string[] = []
     let cursor: string | null = null
     do {
@@ -197,7 +197,7 @@ describe('a page', () => {
   })
 
   it.each(['', 'rubbish', '!!', Buffer.from('prompts:s__t1').toString('base64url')])(
-    "is refused for an invalid cursor: %j",
+    'is refused for an invalid cursor: %j',
     (cursor) => expect(listing.page(cursor)).toBeUndefined(),
   )
 
@@ -240,7 +240,7 @@ describe('the owner of a URI', () => {
   it.each([
     ['one template', [`x:${'{+a}-'.repeat(12)}!`], 5000],
     ['many of them', Array.from({ length: 200 }, (_, at) => `x:{+a}-{+b}-{+c}!${at}`), 380],
-  ])("is found in bounded time for pathological patterns: %s", (_, templates, length) => {
+  ])('is found in bounded time for pathological patterns: %s', (_, templates, length) => {
     const resourceTemplates = JSON.stringify(templates.map((uriTemplate) => ({ uriTemplate })))
     const slow = buildCatalog([replica({ server: 's', node: 'n1', offer: offer({ resourceTemplates }) })])
     const before = performance.now()
@@ -266,12 +266,12 @@ describe('the difference of two catalogs', () => {
     expect(catalogDiff(build({}).all, build(changes).all)).toEqual(expected)
   })
 
-  it("is empty when the same listings come from another node", () => {
+  it('is empty when the same listings come from another node', () => {
     expect(catalogDiff(build({}).all, build({}, 'n2').all)).toEqual(none)
   })
 })
 
-describe("names on a shared endpoint", () => {
+describe('names on a shared endpoint', () => {
   const replicas = [
     replica({
       server: 'a',
@@ -293,13 +293,13 @@ describe("names on a shared endpoint", () => {
     ['always', ['a__only', 'a__read', 'b__more', 'b__read', 'c__only']],
     ['conditional', ['a__only', 'a__read', 'b__read', 'c__only', 'more']],
     ['never', ['more', 'only', 'read']],
-  ] as const)("%s: are prefixed with the server according to the policy", (naming, expected) => {
+  ] as const)('%s: are prefixed with the server according to the policy', (naming, expected) => {
     const catalog = buildCatalog(replicas, naming)
     expect(names(catalog)).toEqual(expected)
     for (const shown of catalog.all.tools.entries) expect(JSON.parse(shown.text)).toMatchObject({ name: shown.name })
   })
 
-  it("never: collisions are resolved by priority, then by server name, and reported", () => {
+  it('never: collisions are resolved by priority, then by server name, and reported', () => {
     const catalog = buildCatalog(replicas, 'never')
     expect(catalog.all.tools.find('read')).toMatchObject({ server: 'b', own: 'read' })
     expect(catalog.all.tools.find('only')).toMatchObject({ server: 'a', own: 'only' })
@@ -309,7 +309,7 @@ describe("names on a shared endpoint", () => {
     ])
   })
 
-  it.each(['always', 'conditional', 'never'] as const)("%s: have at most 64 characters and stay distinct", (naming) => {
+  it.each(['always', 'conditional', 'never'] as const)('%s: have at most 64 characters and stay distinct', (naming) => {
     const long = 'x'.repeat(70)
     const catalog = buildCatalog(
       [replica({ server: 's', node: 'n1', offer: offer({ tools: tools(`${long}1`, `${long}2`) }) })],
@@ -320,7 +320,7 @@ describe("names on a shared endpoint", () => {
     expect(catalog.collisions).toEqual([])
   })
 
-  it("are prefixed in a group only if two of its servers share the name", () => {
+  it('are prefixed in a group only if two of its servers share the name', () => {
     const { groups } = buildCatalog(replicas)
     expect([...groups.keys()]).toEqual(['g', 'h'])
     expect([...(groups.get('g')?.servers ?? [])]).toEqual(['a', 'b'])
@@ -330,14 +330,14 @@ describe("names on a shared endpoint", () => {
     expect(groups.get('h')?.prompts.find('p')).toBeUndefined()
   })
 
-  it("a group stays known while none of its servers is ready", () => {
+  it('a group stays known while none of its servers is ready', () => {
     const { groups } = buildCatalog([replica({ server: 'a', node: 'n1', status: 'starting', groups: ['g'] })])
     expect([...(groups.get('g')?.servers ?? [])]).toEqual(['a'])
     expect(groups.get('g')?.tools.entries).toEqual([])
   })
 })
 
-describe("the capabilities of an endpoint", () => {
+describe('the capabilities of an endpoint', () => {
   const declaring = (server: string, capabilities: string): Replica =>
     replica({
       server,
@@ -367,7 +367,10 @@ describe("the capabilities of an endpoint", () => {
     const all = { tools: { listChanged: true }, resources: { listChanged: true }, prompts: { listChanged: true } }
     expect(buildCatalog([]).all.capabilities).toEqual(all)
     const catalog = buildCatalog([
-      declaring('a', '{"tools":{},"resources":{"subscribe":true},"tasks":{"list":{},"requests":{"tools":{"call":{}}}}}'),
+      declaring(
+        'a',
+        '{"tools":{},"resources":{"subscribe":true},"tasks":{"list":{},"requests":{"tools":{"call":{}}}}}',
+      ),
       declaring(
         'b',
         '{"completions":{},"logging":{},"experimental":{"z":{}},"tasks":{"cancel":{},"requests":{"sampling":{}}}}',
@@ -384,7 +387,7 @@ describe("the capabilities of an endpoint", () => {
     expect(catalog.servers.get(name('c'))?.capabilities).toEqual(all)
   })
 
-  it("cannot pollute prototypes", () => {
+  it('cannot pollute prototypes', () => {
     const { all } = buildCatalog([
       declaring('a', '{"tasks":{"list":{}}}'),
       declaring('b', '{"tasks":{"__proto__":{"polluted":true}}}'),
@@ -394,7 +397,7 @@ describe("the capabilities of an endpoint", () => {
   })
 })
 
-describe("the target of a completion", () => {
+describe('the target of a completion', () => {
   const { all } = buildCatalog([
     replica({
       server: 'a',

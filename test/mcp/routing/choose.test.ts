@@ -43,7 +43,7 @@ function nodes(view: View, router = routingOver(view).router): readonly string[]
 }
 
 describe('the choice of a replica', () => {
-  it("rotates, with the other replicas as fallbacks", () => {
+  it('rotates, with the other replicas as fallbacks', () => {
     const view = viewFromN1(three)
     const { router } = routingOver(view)
     expect(Array.from({ length: 4 }, () => nodes(view, router))).toEqual([
@@ -54,7 +54,7 @@ describe('the choice of a replica', () => {
     ])
   })
 
-  it("rotates separately for each server", () => {
+  it('rotates separately for each server', () => {
     const view = viewFromN1([...three, ...['n1', 'n2'].map((node) => replica({ server: 'sql', node }))])
     const { router } = routingOver(view)
     nodes(view, router)
@@ -103,13 +103,13 @@ describe('the choice of a replica', () => {
         ['n2', 'n3', 'n1'],
       ],
     ],
-  ])("rotates with draining nodes last when %s", (_, draining, turns) => {
+  ])('rotates with draining nodes last when %s', (_, draining, turns) => {
     const view = viewFromN1(three, ['n2', 'n3'], everyone, draining)
     const { router } = routingOver(view)
     expect(turns.map(() => nodes(view, router))).toEqual(turns)
   })
 
-  it("uses a draining node if there is no other", () => {
+  it('uses a draining node if there is no other', () => {
     const only = three.filter((each) => each.node === 'n2')
     expect(nodes(viewFromN1(only, ['n2', 'n3'], everyone, ['n2']))).toEqual(['n2'])
     expect(nodes(viewFromN1(three.slice(1), ['n2'], everyone, ['n2']))).toEqual(['n2'])
@@ -125,7 +125,7 @@ describe('the choice of a replica', () => {
     ],
     ['a replica of an older generation', three, ['n2', 'n3'], [member('n1'), member('n2', 2), member('n3')]],
     ['a node that is not in the directory', three, ['n2', 'n3'], [member('n1'), member('n3')]],
-  ])("excludes %s", (_, replicas, reachable, members) => {
+  ])('excludes %s', (_, replicas, reachable, members) => {
     expect(nodes(viewFromN1(replicas, reachable, [...members]))).toEqual(['n1', 'n3'])
   })
 
@@ -146,11 +146,11 @@ describe('the choice of a replica', () => {
       [replica({ server: 'files', node: 'n1', status: 'starting' }), replica({ server: 'files', node: 'n2' })],
       'server files has no available replica: starting on node n1; node n2 is unreachable from node n1',
     ],
-  ])("explains the failure when %s", (_, replicas, sentence) => {
+  ])('explains the failure when %s', (_, replicas, sentence) => {
     expect(nodes(viewFromN1(replicas, []))).toBe(sentence)
   })
 
-  it("returns a retryable error for a server whose node has just restarted", () => {
+  it('returns a retryable error for a server whose node has just restarted', () => {
     const view = viewFromN1([replica({ server: 'files', node: 'n2' })], ['n2'], [member('n1'), member('n2', 2)])
     const why = 'failed on node n2 (its node has restarted and has not reported it yet)'
     expect(order(routingOver(view).router)).toMatchObject({
@@ -159,7 +159,7 @@ describe('the choice of a replica', () => {
     })
   })
 
-  it("is refreshed only when the catalog version changes", () => {
+  it('is refreshed only when the catalog version changes', () => {
     const state = { catalogVersion: 1, members: () => everyone, replicas: (): readonly Replica[] => [] }
     const view = new View({
       self: 'n1' as NodeId,
@@ -182,7 +182,7 @@ describe('the choice of a replica for a session', () => {
   }
   const sessions = Array.from({ length: 300 }, (_, at) => `session-${at}`)
 
-  it("is the same on every node", () => {
+  it('is the same on every node', () => {
     const fromN3 = new View({
       self: 'n3' as NodeId,
       state: { catalogVersion: 1, members: () => everyone, replicas: () => three.toReversed() },
@@ -193,7 +193,7 @@ describe('the choice of a replica for a session', () => {
     for (const session of sessions) expect(chosen(viewFromN1(three), session)).toEqual(chosen(fromN3, session))
   })
 
-  it("spreads sessions over the nodes and moves only those of a lost node", () => {
+  it('spreads sessions over the nodes and moves only those of a lost node', () => {
     const before = sessions.map((session) => chosen(viewFromN1(three), session)[0])
     const after = sessions.map((session) => chosen(viewFromN1(three, ['n3']), session)[0])
     for (const node of ['n1', 'n2', 'n3']) expect(before.filter((each) => each === node).length).toBeGreaterThan(70)
@@ -201,7 +201,7 @@ describe('the choice of a replica for a session', () => {
     expect(after).not.toContain('n2')
   })
 
-  it("is the pinned node, unless it is unavailable or is draining while another is not", () => {
+  it('is the pinned node, unless it is unavailable or is draining while another is not', () => {
     for (const session of sessions.slice(0, 20)) {
       expect(chosen(viewFromN1(three), session, 'n2')[0]).toBe('n2')
       expect(chosen(viewFromN1(three, ['n2', 'n3'], everyone, ['n2']), session, 'n2').at(-1)).toBe('n2')
@@ -211,7 +211,7 @@ describe('the choice of a replica for a session', () => {
     }
   })
 
-  it("avoids draining nodes for a session without a pin", () => {
+  it('avoids draining nodes for a session without a pin', () => {
     for (const session of sessions.slice(0, 50)) {
       const nodesInOrder = chosen(viewFromN1(three, ['n2', 'n3'], everyone, ['n1', 'n2']), session)
       expect(nodesInOrder[0]).toBe('n3')

@@ -37,7 +37,7 @@ function make() {
   }
 }
 
-it("a client task is forgotten when its session or connection ends, and when it expires", () => {
+it('a client task is forgotten when its session or connection ends, and when it expires', () => {
   const { tasks, connect, begin, toldOf, wait } = make()
   const [one, two] = [connect(), connect()]
   const question = begin(one, a, '1')
@@ -52,7 +52,7 @@ it("a client task is forgotten when its session or connection ends, and when it 
   expect(toldOf(two, b, '1')).toBe(0)
 })
 
-it("the oldest client task is evicted at the limit, and tasks with invalid or huge ids are not tracked", () => {
+it('the oldest client task is evicted at the limit, and tasks with invalid or huge ids are not tracked', () => {
   const { tasks, connect, begin, toldOf } = make()
   const one = connect()
   const odd = [begin(one, a, 7), begin(one, a, 'x'.repeat(2000)), begin(one, a, 'y', toJsonText('t'.repeat(2000)))]
@@ -61,7 +61,7 @@ it("the oldest client task is evicted at the limit, and tasks with invalid or hu
   expect(['1', '2', '3', '4'].map((id) => toldOf(one, a, id))).toEqual([0, 1, 1, 1])
 })
 
-it("a reused task id refers to the newer task", () => {
+it('a reused task id refers to the newer task', () => {
   const { connect, begin, toldOf } = make()
   const [one, two] = [connect(), connect()]
   begin(one, a, '1')

@@ -22,21 +22,21 @@ function make(): { owners: ElicitationOwners; wait: (ms: number) => void; owners
   }
 }
 
-it("an elicitation belongs to the last session whose call failed with it", () => {
+it('an elicitation belongs to the last session whose call failed with it', () => {
   const { owners, ownersOf } = make()
   owners.refused(refusal('1', '2'), a)
   owners.refused(refusal('2'), b)
   expect(ownersOf('1', '2', '3')).toEqual([a, b, undefined])
 })
 
-it("the oldest elicitations are evicted at the limit", () => {
+it('the oldest elicitations are evicted at the limit', () => {
   const { owners, ownersOf } = make()
   owners.refused(refusal('1', '2', '3'), a)
   owners.refused(refusal('1', '4'), b)
   expect(ownersOf('1', '2', '3', '4')).toEqual([b, undefined, a, b])
 })
 
-it("an elicitation is forgotten when it expires or its session ends", () => {
+it('an elicitation is forgotten when it expires or its session ends', () => {
   const { owners, ownersOf, wait } = make()
   owners.refused(refusal('1'), a)
   wait(600)
@@ -53,7 +53,7 @@ it.each([
   ['no data', { code: -32_042, message: '' }],
   ['data that are no list', { code: -32_042, message: '', data: { elicitations: { elicitationId: '1' } } }],
   ['an id that is none', { code: -32_042, message: '', data: { elicitations: [{ elicitationId: 1 }, null, '1'] } }],
-])("an error with %s records no elicitation", (_what, error) => {
+])('an error with %s records no elicitation', (_what, error) => {
   const { owners, ownersOf } = make()
   owners.refused(toJsonText(error), a)
   expect(ownersOf('1')).toEqual([undefined])

@@ -50,8 +50,8 @@ const answered = async (call: ReturnType<UnderTest['call']>) => resultOf(await c
 const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
   test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
 
-describe("a server-initiated request", () => {
-  it("arrives in the call with an id that names this node, and is otherwise unchanged", async () => {
+describe('a server-initiated request', () => {
+  it('arrives in the call with an id that names this node, and is otherwise unchanged', async () => {
     const { test, a } = await start()
     const { call, first, id } = await asked(test, a)
     expect(nodeOfServerRequest(id)).toBe(testNode)
@@ -76,7 +76,7 @@ describe("a server-initiated request", () => {
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', error } })
   })
 
-  it("can be answered only once, and only by the session that received it", async () => {
+  it('can be answered only once, and only by the session that received it', async () => {
     const { test, a, b } = await start()
     const { call, id } = await asked(test, a)
     test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"b"}') })
@@ -109,7 +109,7 @@ describe("a server-initiated request", () => {
     expect(await answered(call)).toMatchObject({ progress: [{ progressToken: 7, progress: 1, message: 'typing' }] })
   })
 
-  it("that the server cancels is cancelled at the client, and a late response is dropped", async () => {
+  it('that the server cancels is cancelled at the client, and a late response is dropped', async () => {
     const { test, a } = await start()
     const heard: Heard[] = []
     const call = test.call(name, 'withdraw', {}, { session: a, heard })
@@ -127,7 +127,7 @@ describe("a server-initiated request", () => {
     expect(await answered(call)).toEqual({ answer: 'none' })
   })
 
-  it("sent after its call is queued for the session and can still be answered", async () => {
+  it('sent after its call is queued for the session and can still be answered', async () => {
     const { test, a } = await start()
     await test.call(name, 'later', { delayMs: 20 }, { session: a })
     const notifySession = await waitFor('the mail', () =>
@@ -157,7 +157,7 @@ describe("a server-initiated request", () => {
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
 
-  it("extends the deadline of an older call too, since either may have caused it", async () => {
+  it('extends the deadline of an older call too, since either may have caused it', async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const askedAt = performance.now()
@@ -194,7 +194,7 @@ describe("a server-initiated request", () => {
     expect(heard).toHaveLength(1)
   })
 
-  it("goes to a call with an attached caller even if another call is newer", async () => {
+  it('goes to a call with an attached caller even if another call is newer', async () => {
     const { test, a } = await start()
     const waiting: Heard[] = []
     const left: Heard[] = []
@@ -213,7 +213,7 @@ describe("a server-initiated request", () => {
     expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
-  it("is cancelled when too many newer ones are pending", async () => {
+  it('is cancelled when too many newer ones are pending', async () => {
     const { test, a } = await start({}, { serverRequestsMax: 2 })
     const calls = [await asked(test, a), await asked(test, a), await asked(test, a)]
     const [first] = calls
@@ -223,7 +223,7 @@ describe("a server-initiated request", () => {
     expect(test.upstreams.figures().serverRequests).toBe(2)
   })
 
-  it("on a shared process is rejected, because it cannot be attributed", async () => {
+  it('on a shared process is rejected, because it cannot be attributed', async () => {
     const { test, a } = await start({ isolation: 'shared' })
     const heard: Heard[] = []
     const outcome = await test.call(name, 'ask', question, { session: a, heard })
@@ -232,7 +232,7 @@ describe("a server-initiated request", () => {
   })
 })
 
-describe("the deadline of a call", () => {
+describe('the deadline of a call', () => {
   it('is extended by progress', async () => {
     const { test, a } = await start({ timeoutMs: 200 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
@@ -241,7 +241,7 @@ describe("the deadline of a call", () => {
     expect(outcome.kind).toBe('result')
   })
 
-  it("is not extended beyond timeoutMaxMs", async () => {
+  it('is not extended beyond timeoutMaxMs', async () => {
     const { test, a } = await start({ timeoutMs: 200, timeoutMaxMs: 400 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
     const meta = { progressToken: 't' }
@@ -252,7 +252,7 @@ describe("the deadline of a call", () => {
     expect(Number(took)).toBeGreaterThanOrEqual(400)
   })
 
-  it("is not extended by progress if the caller set the timeout", async () => {
+  it('is not extended by progress if the caller set the timeout', async () => {
     const { test, a } = await start()
     // The first call opens the connection.
     await test.call(name, 'who', {}, { session: a })
@@ -280,7 +280,7 @@ describe('a task', () => {
     },
   )
 
-  it("on a shared process is invisible to other sessions", async () => {
+  it('on a shared process is invisible to other sessions', async () => {
     const { test, a, b } = await start({ isolation: 'shared' })
     await test.call(name, '', {}, { session: a, params: '{"name":"task","task":{},"_meta":{"progressToken":1}}' })
     const asked = (method: string, session: SessionId) =>
@@ -294,7 +294,7 @@ describe('a task', () => {
   })
 })
 
-describe("a client task", () => {
+describe('a client task', () => {
   const sampling = { method: 'sampling/createMessage', params: { task: { ttl: 1 }, _meta: { progressToken: 'mine' } } }
   const task = (taskId: string) => asJsonText(`{"task":{"taskId":"${taskId}","status":"working","ttl":null}}`)
   const status = (taskId: string, more = '') =>
@@ -326,7 +326,7 @@ describe("a client task", () => {
     return { test, a, other, serverRequestId: ids.get(name) as ServerRequestId, heardBy }
   }
 
-  it("reports its progress and status only to the server that requested it", async () => {
+  it('reports its progress and status only to the server that requested it', async () => {
     const { test, a, other, serverRequestId: token, heardBy } = await startTwo()
     const b = addSession(test, 'b', askable)
     const progress = (session: SessionId, value: number): void =>

@@ -8,7 +8,7 @@ subscriptions.add(a, 'x://folder')
 subscriptions.add(b, 'x://folder/')
 subscriptions.add(b, 'x://folder/file')
 
-it("an update reaches the subscribers of the resource and of its parents", () => {
+it('an update reaches the subscribers of the resource and of its parents', () => {
   const heard = (uri: string): string[] =>
     subscriptions.subscribersOf(uri).map(({ session, uri: of }) => `${session} ${of}`)
   expect(heard('x://folder/file#1')).toEqual(['b x://folder/file', 'a x://folder', 'b x://folder/'])
@@ -16,7 +16,7 @@ it("an update reaches the subscribers of the resource and of its parents", () =>
   expect(heard('x://folders/file')).toEqual([])
 })
 
-it("subscribers are found quickly for pathological URIs", () => {
+it('subscribers are found quickly for pathological URIs', () => {
   for (let length = 16_000; length < 16_100; length += 1)
     expect(subscriptions.subscribersOf(`x://${'/'.repeat(length)}`)).toEqual([])
   expect(subscriptions.subscribersOf(`x://${'a'.repeat(16 * 1024 * 1024)}`)).toEqual([])

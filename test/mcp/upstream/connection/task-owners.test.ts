@@ -16,7 +16,7 @@ function begun(id: number, session: SessionId, taskId: string): AnsweredCall {
   }
 }
 
-it.each(['short', 'x'.repeat(100_000)])("a task belongs to its session, however long its id is", (taskId) => {
+it.each(['short', 'x'.repeat(100_000)])('a task belongs to its session, however long its id is', (taskId) => {
   const owners = new TaskOwners(10)
   owners.answered(begun(1, a, taskId))
   expect([owners.isForeign(taskId, a), owners.isForeign(taskId, b), owners.isForeign(`${taskId}y`, b)]).toEqual([

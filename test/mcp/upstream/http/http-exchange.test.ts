@@ -4,7 +4,7 @@ import { expect, it } from 'vitest'
 import { HttpExchange } from '../../../../src/mcp/upstream/http/http-exchange.ts'
 import { listen } from '../raw-http-server.ts'
 
-it("an endless response does not starve the event loop", async () => {
+it('an endless response does not starve the event loop', async () => {
   const events = 'data: y\n\n'.repeat(8000)
   const server = await listen((_request, response) => {
     void (async () => {

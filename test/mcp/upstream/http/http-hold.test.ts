@@ -19,11 +19,11 @@ async function start(headers?: Record<string, string>): Promise<{ flood: Flood; 
   return { flood, test }
 }
 
-describe("a paused HTTP call", () => {
+describe('a paused HTTP call', () => {
   it.each([
     ['', {}],
     [', also on a connection that ends with it', { connection: 'close' }],
-  ])("blocks only its own stream and continues without loss when released%s", async (_, headers) => {
+  ])('blocks only its own stream and continues without loss when released%s', async (_, headers) => {
     const { flood, test } = await start(headers)
     const heard: Heard[] = []
     let flow: Flow | null = null
@@ -48,7 +48,7 @@ describe("a paused HTTP call", () => {
     expect(heard.map(({ params }) => params?.['at'])).toEqual(Array.from({ length: floodEvents }, (_, at) => at + 1))
   })
 
-  it("is unpaused on cancellation, so that a server which must finish sending first is not blocked", async () => {
+  it('is unpaused on cancellation, so that a server which must finish sending first is not blocked', async () => {
     const { flood, test } = await start()
     const cancelling = new AbortController()
     const outcome = test.call('http', 'flood', {}, { signal: cancelling.signal, flows: (flow) => flow.hold() })

@@ -41,7 +41,7 @@ async function start(options: {
 }
 
 describe('the link to a Streamable HTTP server', () => {
-  it("uses request ids that differ between links, because some servers match responses by id alone", async () => {
+  it('uses request ids that differ between links, because some servers match responses by id alone', async () => {
     const calls: { id: Message['id']; name: string | undefined }[] = []
     const responses = new Map<Message['id'], ServerResponse>()
     const test = await start({
@@ -62,7 +62,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(outcomes).toEqual(names.map((name) => ({ kind: 'result', result: JSON.stringify({ name }) })))
   })
 
-  it("opens the GET stream before the first call, because servers drop requests that have no stream", async () => {
+  it('opens the GET stream before the first call, because servers drop requests that have no stream', async () => {
     const listening = new Set<unknown>()
     let sessions = 0
     const test = await start({
@@ -82,7 +82,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(outcome).toEqual({ kind: 'result', result: '{"isListening":true}' })
   })
 
-  it("keeps the session of a server that answers GET with 404", async () => {
+  it('keeps the session of a server that answers GET with 404', async () => {
     let sessions = 0
     let pings = 0
     const test = await start({
@@ -105,7 +105,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(sessions).toBe(2)
   })
 
-  it("accepts a response that starts with a byte order mark", async () => {
+  it('accepts a response that starts with a byte order mark', async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -163,7 +163,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(test.liveTimers()).toBe(0)
   })
 
-  it("keeps responding to server requests without leaking slots", async () => {
+  it('keeps responding to server requests without leaking slots', async () => {
     const answered = new Map<string, () => void>()
     let asked = 0
     const test = await start({
@@ -187,7 +187,7 @@ describe('the link to a Streamable HTTP server', () => {
     }
   })
 
-  it("queues responses above the concurrency limit and drops none", async () => {
+  it('queues responses above the concurrency limit and drops none', async () => {
     const answers: { id: Message['id']; response: ServerResponse }[] = []
     const test = await start({
       limits: { notificationsInFlightMax: 2 },
@@ -216,7 +216,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(test.log.lines.filter(({ event }) => event === 'upstream-message-dropped')).toEqual([])
   })
 
-  it("retries a response after a disconnect or transient status, but not after a refusal", async () => {
+  it('retries a response after a disconnect or transient status, but not after a refusal', async () => {
     const tries: Message['id'][] = []
     const test = await start({
       limits: { resumeDelayMs: 5 },
@@ -251,7 +251,7 @@ describe('the link to a Streamable HTTP server', () => {
       { notificationsInFlightMax: 1, answersWaitingBytesMax: 1 },
       'does not accept responses',
     ],
-  ])("reconnects after a response %s", async (_what, limits, reason) => {
+  ])('reconnects after a response %s', async (_what, limits, reason) => {
     let sessions = 0
     const test = await start({
       limits: { resumeDelayMs: 5, notifyTimeoutMs: 50, ...limits },
@@ -272,7 +272,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect((await call).kind).toBe('unknown')
   })
 
-  it("sends DELETE even after the link has ended, since the server may still have the session", async () => {
+  it('sends DELETE even after the link has ended, since the server may still have the session', async () => {
     const heard: string[] = []
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
@@ -292,7 +292,7 @@ describe('the link to a Streamable HTTP server', () => {
   })
 
   it.each(['keep-alive', 'close', 'close, te'])(
-    "survives a connection reset while a call is paused (Connection: %s)",
+    'survives a connection reset while a call is paused (Connection: %s)',
     async (connection) => {
       let stream: ServerResponse | null = null
       const test = await start({
@@ -311,7 +311,7 @@ describe('the link to a Streamable HTTP server', () => {
     },
   )
 
-  it("backs off when the GET stream keeps ending immediately", async () => {
+  it('backs off when the GET stream keeps ending immediately', async () => {
     const gets: number[] = []
     await start({
       limits: { listenDelayMinMs: 2 },
@@ -329,7 +329,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(last - first).toBeGreaterThan(150)
   })
 
-  it("does not wait for lists after losing its session during the handshake", async () => {
+  it('does not wait for lists after losing its session during the handshake', async () => {
     let sessions = 0
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
@@ -346,7 +346,7 @@ describe('the link to a Streamable HTTP server', () => {
     await test.stop()
   })
 
-  it("matches ids and progress tokens that the server returns as strings", async () => {
+  it('matches ids and progress tokens that the server returns as strings', async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -362,7 +362,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(heard.map(({ params }) => params)).toEqual([{ progressToken: 'mine', progress: 1 }])
   })
 
-  it("drops progress for a call that did not request it, even if the server guesses the token", async () => {
+  it('drops progress for a call that did not request it, even if the server guesses the token', async () => {
     const test = await start({
       answer({ id, method }, response) {
         if (method !== 'tools/call') return false
@@ -377,7 +377,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(notifications).toEqual([])
   })
 
-  it("detects a dead server through the GET stream, without any call", async () => {
+  it('detects a dead server through the GET stream, without any call', async () => {
     const test = await start({
       answer({ method }, response) {
         if (method === 'GET') sendEvent(response)
@@ -390,7 +390,7 @@ describe('the link to a Streamable HTTP server', () => {
     expect(reason).toContain('is unreachable')
   })
 
-  it("refetches the lists after its GET stream breaks, because it may have missed a change", async () => {
+  it('refetches the lists after its GET stream breaks, because it may have missed a change', async () => {
     const streams: ServerResponse[] = []
     let name = 'first'
     const test = await start({
@@ -417,33 +417,30 @@ describe('the link to a Streamable HTTP server', () => {
   it.each([
     ['goes on with', 'knows', 1],
     ['renews', 'has forgotten', 2],
-  ])(
-    "%s a session whose GET stream gets 400 if a ping shows that the server %s it",
-    async (_, says, to) => {
-      let sessions = 0
-      let pings = 0
-      const test = await start({
-        answer({ id, method }, response) {
-          if (method === 'initialize') response.setHeader('mcp-session-id', `session-${(sessions += 1)}`)
-          if (method === 'GET') response.writeHead(sessions === 1 ? 400 : 405).end()
-          else if (method === 'ping') {
-            pings += 1
-            if (says === 'knows') answerResult(response, id, {})
-            else response.writeHead(400).end()
-          } else if (method === 'tools/call') answerResult(response, id, {})
-          else return false
-          return true
-        },
-      })
-      await waitFor('the ping and what follows', () => pings === 1 && sessions === to)
-      expect((await test.call('http', 'x')).kind).toBe('result')
-      expect([pings, sessions]).toEqual([1, to])
-      expect(test.statuses.map((status) => status.status)).toEqual(['starting', 'ready'])
-    },
-  )
+  ])('%s a session whose GET stream gets 400 if a ping shows that the server %s it', async (_, says, to) => {
+    let sessions = 0
+    let pings = 0
+    const test = await start({
+      answer({ id, method }, response) {
+        if (method === 'initialize') response.setHeader('mcp-session-id', `session-${(sessions += 1)}`)
+        if (method === 'GET') response.writeHead(sessions === 1 ? 400 : 405).end()
+        else if (method === 'ping') {
+          pings += 1
+          if (says === 'knows') answerResult(response, id, {})
+          else response.writeHead(400).end()
+        } else if (method === 'tools/call') answerResult(response, id, {})
+        else return false
+        return true
+      },
+    })
+    await waitFor('the ping and what follows', () => pings === 1 && sessions === to)
+    expect((await test.call('http', 'x')).kind).toBe('result')
+    expect([pings, sessions]).toEqual([1, to])
+    expect(test.statuses.map((status) => status.status)).toEqual(['starting', 'ready'])
+  })
 })
 
-describe("an HTTP error whose body is a JSON-RPC error", () => {
+describe('an HTTP error whose body is a JSON-RPC error', () => {
   const refused = async (status: number, body: unknown, type = 'application/json; charset=utf-8'): Promise<unknown> => {
     const test = await start({
       answer({ id, method }, response) {
@@ -469,7 +466,7 @@ describe("an HTTP error whose body is a JSON-RPC error", () => {
     ['in another type', { jsonrpc: '2.0', id: 'ID', error }, 'text/html'],
     ['too long', { jsonrpc: '2.0', id: 'ID', error: { ...error, data: 'x'.repeat(70_000) } }, 'application/json'],
     ['no error', { jsonrpc: '2.0', id: 'ID' }, 'application/json'],
-  ])("is treated as a plain refusal if the body is %s", async (_, body, type) => {
+  ])('is treated as a plain refusal if the body is %s', async (_, body, type) => {
     expect(await refused(400, body, type)).toMatchObject({
       kind: 'rejected',
       error: { code: 'server-failed', said: undefined },
@@ -477,7 +474,7 @@ describe("an HTTP error whose body is a JSON-RPC error", () => {
   })
 
   it.each([{ id: null }, {}])(
-    "without a request id can be retried elsewhere and is passed to the client",
+    'without a request id can be retried elsewhere and is passed to the client',
     async (id) => {
       expect(await refused(429, { jsonrpc: '2.0', ...id, error })).toMatchObject({
         kind: 'rejected',
@@ -491,7 +488,7 @@ describe("an HTTP error whose body is a JSON-RPC error", () => {
   )
 })
 
-describe("a refused per-session initialize", () => {
+describe('a refused per-session initialize', () => {
   const said = '{"code":-32601,"message":"Only for clients with roots","data":{"x":1.0}, "more":[]}'
 
   it.each([

@@ -46,7 +46,7 @@ class MemoryEvents implements EventStore {
   }
 }
 
-describe("a broken stream from the SDK server", () => {
+describe('a broken stream from the SDK server', () => {
   /**
    * The link that must receive the first notification before the first cut. Until then, there is no id to resume from.
    */
@@ -90,7 +90,7 @@ describe("a broken stream from the SDK server", () => {
     return { url, posts: () => posts, gets }
   }
 
-  it("is resumed without missed events, duplicates or a repeated request", async () => {
+  it('is resumed without missed events, duplicates or a repeated request', async () => {
     const { url, posts, gets } = await serveSdk()
     const test = use(openLink(url))
     await test.begin()
@@ -155,7 +155,7 @@ function send(response: ServerResponse, text: string): ServerResponse {
 
 const result = (id: Message['id']): string => `data: ${JSON.stringify({ jsonrpc: '2.0', id, result: {} })}\n\n`
 
-describe("a stream that ends before its response", () => {
+describe('a stream that ends before its response', () => {
   it("is resumed after its last event, with the server's retry delay, each time it ends", async () => {
     const { test, gets } = await serveRaw({
       post: (_, response) => send(response, 'id: a\nretry: 60\ndata: \n\n').end(),
@@ -172,7 +172,7 @@ describe("a stream that ends before its response", () => {
     for (const [at, get] of gets.entries()) expect(get.at - (gets[at - 1]?.at ?? before)).toBeGreaterThanOrEqual(55)
   })
 
-  it("is resumed from a non-ASCII event id", async () => {
+  it('is resumed from a non-ASCII event id', async () => {
     const { test, gets } = await serveRaw({
       post: (_, response) => send(response, 'id: é 事件 1\ndata:\n\n').end(),
       get: ({ response }) => send(response, result(2)).end(),
@@ -184,7 +184,7 @@ describe("a stream that ends before its response", () => {
   it.each([
     ['without ids', 'data: {"jsonrpc":"2.0","method":"x"}\n\n', 'disconnected before responding (UND_ERR_SOCKET)', 0],
     ['with an id', 'id: a\ndata:\n\n', 'disconnected before responding, and could not be resumed (HTTP status 405)', 1],
-  ])("%s that cannot be resumed has an unknown outcome immediately", async (_, event, clause, tries) => {
+  ])('%s that cannot be resumed has an unknown outcome immediately', async (_, event, clause, tries) => {
     const { test, gets } = await serveRaw({
       post(_message, response) {
         send(response, event)
@@ -197,7 +197,7 @@ describe("a stream that ends before its response", () => {
     expect(test.ends).toEqual([])
   })
 
-  it("is given up after a limited number of failed resumptions", async () => {
+  it('is given up after a limited number of failed resumptions', async () => {
     const { test, gets } = await serveRaw({
       limits: { resumeFailuresMax: 3 },
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -210,7 +210,7 @@ describe("a stream that ends before its response", () => {
     expect(gets).toHaveLength(4)
   })
 
-  it("survives transient failures", async () => {
+  it('survives transient failures', async () => {
     const { test, gets } = await serveRaw({
       limits: { resumeFailuresMax: 2 },
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -225,7 +225,7 @@ describe("a stream that ends before its response", () => {
     expect(gets).toHaveLength(7)
   })
 
-  it("because its server died has an unknown outcome within 3 s with the default limits", async () => {
+  it('because its server died has an unknown outcome within 3 s with the default limits', async () => {
     const { test, close } = await serveRaw({
       limits: { resumeDelayMs: 500 },
       post: (_, response) => send(response, 'id: a\ndata: {"jsonrpc":"2.0","method":"x"}\n\n'),
@@ -242,7 +242,7 @@ describe("a stream that ends before its response", () => {
     recordDuration(performance.now() - before, 3000)
   })
 
-  it("ends the link if the session is lost, and the call is not repeated", async () => {
+  it('ends the link if the session is lost, and the call is not repeated', async () => {
     const { test } = await serveRaw({
       session: 'one',
       post: (_, response) => send(response, 'id: a\ndata:\n\n').end(),
@@ -252,7 +252,7 @@ describe("a stream that ends before its response", () => {
     expect(test.ends).toEqual([{ kind: 'session-lost', reason: 'no longer recognizes the session' }])
   })
 
-  it("is not resumed after an oversized message", async () => {
+  it('is not resumed after an oversized message', async () => {
     const { test, gets } = await serveRaw({
       limits: { messageBytesMax: 1000 },
       post: (_, response) => send(response, `id: a\ndata:\n\nid: b\ndata: ${'x'.repeat(5000)}\n\n`),
@@ -262,7 +262,7 @@ describe("a stream that ends before its response", () => {
     expect(gets).toEqual([])
   })
 
-  it("is read but not resumed once it has its response", async () => {
+  it('is read but not resumed once it has its response', async () => {
     const { test, gets } = await serveRaw({
       post(_, response) {
         send(response, `id: a\n${result(2)}id: b\ndata: {"jsonrpc":"2.0","method":"late"}\n\n`)
@@ -275,7 +275,7 @@ describe("a stream that ends before its response", () => {
     expect(gets).toEqual([])
   })
 
-  it("can be cancelled and is then not resumed", async () => {
+  it('can be cancelled and is then not resumed', async () => {
     const { test, gets, said } = await serveRaw({
       limits: { resumeDelayMs: 30 },
       // Delay the acknowledgement until the next resumption would have been due and would have arrived.
@@ -298,7 +298,7 @@ describe("a stream that ends before its response", () => {
   })
 })
 
-it("a request that is still waiting for a connection when its link closes is not sent", async () => {
+it('a request that is still waiting for a connection when its link closes is not sent', async () => {
   const taken: Message[] = []
   const { test } = await serveRaw({
     limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 },
@@ -312,7 +312,7 @@ it("a request that is still waiting for a connection when its link closes is not
 })
 
 describe('the standalone stream', () => {
-  it("is resumed after its last event, and reopened if that is refused", async () => {
+  it('is resumed after its last event, and reopened if that is refused', async () => {
     const begun: ServerResponse[] = []
     const { test, gets } = await serveRaw({
       post: () => undefined,

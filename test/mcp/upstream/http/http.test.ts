@@ -65,7 +65,7 @@ async function control(what: string): Promise<string[]> {
 }
 
 describe('a Streamable HTTP server', () => {
-  it("becomes ready, serves calls with ordered progress, and gets a DELETE on stop", async () => {
+  it('becomes ready, serves calls with ordered progress, and gets a DELETE on stop', async () => {
     const test = await start()
     const { offer } = await test.ready('http')
     expect((JSON.parse(offer?.tools ?? '') as { name: string }[]).map((tool) => tool.name)).toContain('count')
@@ -80,7 +80,7 @@ describe('a Streamable HTTP server', () => {
     expect(await control('events')).toEqual(['session', 'started -', 'finished -', 'deleted'])
   })
 
-  it("receives the configured, session and version headers, and no configured value is logged", async () => {
+  it('receives the configured, session and version headers, and no configured value is logged', async () => {
     const test = await start({ headers: { Authorization: 'Bearer open-sesame', Accept: 'text/html', 'X-Zone': 'a' } })
     await test.ready('http')
     const { headers } = resultOf(await test.call('http', 'headers')).structuredContent
@@ -95,7 +95,7 @@ describe('a Streamable HTTP server', () => {
     expect(JSON.stringify(test.log.lines)).not.toContain('open-sesame')
   })
 
-  it("has its log messages delivered to the call whose stream carried them", async () => {
+  it('has its log messages delivered to the call whose stream carried them', async () => {
     const test = await start()
     await test.ready('http')
     const [one, two]: [Heard[], Heard[]] = [[], []]
@@ -108,7 +108,7 @@ describe('a Streamable HTTP server', () => {
     expect(said(two)).toEqual([['notifications/message', { level: 'info', data: 'to two' }]])
   })
 
-  it("has its list changes picked up", async () => {
+  it('has its list changes picked up', async () => {
     const test = await start({ limits: { relistDelayMs: 10 } })
     await test.ready('http')
     await waitFor('the new tool', async () => {
@@ -132,7 +132,7 @@ describe('a Streamable HTTP server', () => {
     expect((await other).kind).toBe('result')
   })
 
-  it("receives a cancellation only for the cancelled call", async () => {
+  it('receives a cancellation only for the cancelled call', async () => {
     const test = await start()
     await test.ready('http')
     const controller = new AbortController()
@@ -149,7 +149,7 @@ describe('a Streamable HTTP server', () => {
     expect(events).not.toContain('cancelled y')
   })
 
-  it("receives all of a hundred simultaneous cancellations", async () => {
+  it('receives all of a hundred simultaneous cancellations', async () => {
     const test = await start({ limits: { notificationsInFlightMax: 1 } })
     await test.ready('http')
     const labels = Array.from({ length: 100 }, (_, at) => `many-${at}`)
@@ -170,7 +170,7 @@ describe('a Streamable HTTP server', () => {
     expect(test.log.lines.map((line) => line.event)).not.toContain('upstream-message-dropped')
   })
 
-  it("receives a cancellation that immediately follows its request", async () => {
+  it('receives a cancellation that immediately follows its request', async () => {
     const test = await start()
     await test.ready('http')
     for (let round = 0; round < 10; round += 1) {
@@ -197,7 +197,7 @@ describe('a Streamable HTTP server', () => {
     expect(outcome.kind).toBe('unknown')
   })
 
-  it("that lost the session gets a new one, and the affected calls are retried", async () => {
+  it('that lost the session gets a new one, and the affected calls are retried', async () => {
     const test = await start()
     await test.ready('http')
     await control('forget')
@@ -208,7 +208,7 @@ describe('a Streamable HTTP server', () => {
     expect(test.statuses.map((status) => status.status)).toEqual(['starting', 'ready'])
   })
 
-  it("that reports a lost session with 400 gets a new one, but not for an ordinary 400", async () => {
+  it('that reports a lost session with 400 gets a new one, but not for an ordinary 400', async () => {
     let sessions = 0
     let wasSessionLost = false
     const { url, close } = await listen((request, response) => {
@@ -242,7 +242,7 @@ describe('a Streamable HTTP server', () => {
     }
   })
 
-  it("that loses every session gets its calls rejected and its renewals backed off", async () => {
+  it('that loses every session gets its calls rejected and its renewals backed off', async () => {
     const initialized: number[] = []
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
@@ -266,7 +266,7 @@ describe('a Streamable HTTP server', () => {
     }
   })
 
-  it("that has sent no headers gets the cancellation after a delay, so that it cannot overtake the request", async () => {
+  it('that has sent no headers gets the cancellation after a delay, so that it cannot overtake the request', async () => {
     const arrivals = new Map<string, number>()
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method = '' }) => {
@@ -290,7 +290,7 @@ describe('a Streamable HTTP server', () => {
     }
   })
 
-  it("that never answers initialize gets no cancellation, which the protocol forbids", async () => {
+  it('that never answers initialize gets no cancellation, which the protocol forbids', async () => {
     const methods: string[] = []
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ method = '' }) => {
@@ -312,7 +312,7 @@ describe('a Streamable HTTP server', () => {
     }
   })
 
-  it("that dies during a call ends it as unknown, fails, and becomes ready when it returns", async () => {
+  it('that dies during a call ends it as unknown, fails, and becomes ready when it returns', async () => {
     const test = await start()
     await test.ready('http')
     const call = test.call('http', 'hang')
@@ -341,26 +341,29 @@ describe('a Streamable HTTP server', () => {
   it.each([
     ['by the connection that sessions share', false],
     ['by that of a session', true],
-  ])("that returns is reconnected as quickly after many outages as after the first, %s", async (_whose, hasSessions) => {
-    const { url, away, close } = await listenToCalls(hasSessions)
-    try {
-      const delays = { restartDelayMinMs: 100, restartDelayMaxMs: 600_000 }
-      const test = await start({ url, limits: { ...delays, httpHealthyAfterMs: 0 } })
-      const session = addSession(test, 'a')
-      const ends = (kind: string): Promise<true> =>
-        waitFor(kind, async () => (await test.call('http', 'x', {}, { session })).kind === kind)
-      for (let times = 1; times <= 12; times += 1) {
-        expect(await ends('result')).toBe(true)
-        const comeBack = away()
-        await ends('not-sent')
-        comeBack()
+  ])(
+    'that returns is reconnected as quickly after many outages as after the first, %s',
+    async (_whose, hasSessions) => {
+      const { url, away, close } = await listenToCalls(hasSessions)
+      try {
+        const delays = { restartDelayMinMs: 100, restartDelayMaxMs: 600_000 }
+        const test = await start({ url, limits: { ...delays, httpHealthyAfterMs: 0 } })
+        const session = addSession(test, 'a')
+        const ends = (kind: string): Promise<true> =>
+          waitFor(kind, async () => (await test.call('http', 'x', {}, { session })).kind === kind)
+        for (let times = 1; times <= 12; times += 1) {
+          expect(await ends('result')).toBe(true)
+          const comeBack = away()
+          await ends('not-sent')
+          comeBack()
+        }
+      } finally {
+        await close()
       }
-    } finally {
-      await close()
-    }
-  })
+    },
+  )
 
-  it("that keeps failing right after each return is retried with growing backoff", async () => {
+  it('that keeps failing right after each return is retried with growing backoff', async () => {
     const { url, away, close } = await listenToCalls(true)
     try {
       const limits = { restartDelayMinMs: 1, restartDelayMaxMs: 500, httpHealthyAfterMs: 600_000 }
@@ -379,7 +382,7 @@ describe('a Streamable HTTP server', () => {
     }
   })
 
-  it("that refuses per-session connections is retried with backoff, and a subscription triggers the reconnect", async () => {
+  it('that refuses per-session connections is retried with backoff, and a subscription triggers the reconnect', async () => {
     let takesSessions = false
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method, params }) => {
@@ -414,7 +417,7 @@ describe('a Streamable HTTP server', () => {
     [429, 'rejected', 'refused with HTTP status 429'],
     [500, 'unknown', 'answered with HTTP status 500'],
     [503, 'unknown', 'answered with HTTP status 503'],
-  ])("that returns status %i ends the call as %s without exposing the body", async (status, kind, message) => {
+  ])('that returns status %i ends the call as %s without exposing the body', async (status, kind, message) => {
     const test = await start()
     await test.ready('http')
     await control(`status/${status}`)
@@ -426,7 +429,7 @@ describe('a Streamable HTTP server', () => {
   it.each([
     ['/mcp', '/mcp/'],
     ['/mcp/?a=1', '/mcp?a=1'],
-  ])("configured as %s but served at %s is redirected once and then called directly", async (asked, own) => {
+  ])('configured as %s but served at %s is redirected once and then called directly', async (asked, own) => {
     const paths: string[] = []
     const { url, close } = await listen((request, response) => {
       void (async () => {
@@ -472,7 +475,7 @@ describe('a Streamable HTTP server', () => {
     ['a JSON body over the limit', 'application/json', `"${'x'.repeat(3000)}"`, 'a message of more than 2000 bytes'],
     ['an event over the limit', 'text/event-stream', `data: "${'x'.repeat(3000)}"\n\n`, 'a message of more than 2000'],
     ['an endless line', 'text/event-stream', `data: ${'x'.repeat(3000)}`, 'a message of more than 2000 bytes'],
-  ])("that returns %s fails with the cause", async (_what, type, body, reason) => {
+  ])('that returns %s fails with the cause', async (_what, type, body, reason) => {
     const { url, close } = await listen((_request, response) => {
       response.writeHead(200, { 'content-type': type }).end(body)
     })
@@ -490,7 +493,7 @@ describe('a Streamable HTTP server', () => {
     ['http://host.invalid/mcp', {}, /^server http is unreachable \((ENOTFOUND|EAI_AGAIN)\)$/],
     ['https://127.0.0.1:PORT/mcp', {}, /^server http is unreachable \(\w+\)$/],
     ['http://127.0.0.1:PORT/mcp', { 'X-Bad': 'a\nb' }, /^server http is unreachable \(UND_ERR_INVALID_ARG\)$/],
-  ])("at %s with headers %o fails with the cause and does not block startup", async (url, headers, reason) => {
+  ])('at %s with headers %o fails with the cause and does not block startup', async (url, headers, reason) => {
     const closed = await listen(() => undefined)
     await closed.close()
     const notFound = Object.assign(new Error('not found'), { code: 'ENOTFOUND' })
@@ -506,7 +509,7 @@ describe('a Streamable HTTP server', () => {
     expect(failed.reason).toMatch(reason)
   })
 
-  it("leaves no handle behind after stop, even with calls and cancellations in flight", async () => {
+  it('leaves no handle behind after stop, even with calls and cancellations in flight', async () => {
     const count = () => process.getActiveResourcesInfo().filter((name) => /^(TCP|TLS|GetAddrInfo)/.test(name))
     const before = count()
     const test = await start()

@@ -64,8 +64,8 @@ function makeServer(): Server {
   return server
 }
 
-describe("an HTTP+SSE server", () => {
-  it("is detected, opens a session and answers requests on its stream", async () => {
+describe('an HTTP+SSE server', () => {
+  it('is detected, opens a session and answers requests on its stream', async () => {
     const { url, heard, sessions } = await serveSdk()
     const test = use(openLink(url, { headers: { Authorization: 'Bearer x' } }))
     expect(await test.begin()).toMatchObject({ kind: 'answer', message: { result: { serverInfo: { name: 'old' } } } })
@@ -84,7 +84,7 @@ describe("an HTTP+SSE server", () => {
     await waitFor('the end of the session', () => sessions.size === 0)
   })
 
-  it("receives the responses to its requests", async () => {
+  it('receives the responses to its requests', async () => {
     const { url } = await serveSdk()
     const test = use(openLink(url))
     await test.begin()
@@ -94,7 +94,7 @@ describe("an HTTP+SSE server", () => {
     expect((await called).kind).toBe('answer')
   })
 
-  it("is not probed for Streamable HTTP if the transport is configured or already detected", async () => {
+  it('is not probed for Streamable HTTP if the transport is configured or already detected', async () => {
     const { url, heard } = await serveSdk()
     const configured = use(openLink(url, { transport: 'sse' }))
     expect((await configured.begin()).kind).toBe('answer')
@@ -108,7 +108,7 @@ describe("an HTTP+SSE server", () => {
     expect(heard[before]).toMatchObject({ method: 'GET', url: '/sse' })
   })
 
-  it("is probed again when the detected transport stops working", async () => {
+  it('is probed again when the detected transport stops working', async () => {
     let isOld = true
     const old = await serveSdk()
     const { url } = await serve((request, response) => {
@@ -146,14 +146,14 @@ describe("an HTTP+SSE server", () => {
     expect(old.heard).toEqual([])
   })
 
-  it.each([401, 403, 406, 500])("is not tried if the POST is refused with %d", async (status) => {
+  it.each([401, 403, 406, 500])('is not tried if the POST is refused with %d', async (status) => {
     const { url, heard } = await serve((_, response) => response.writeHead(status).end())
     const test = use(openLink(url))
     expect((await test.begin()).kind).toBe(status === 500 ? 'unknown' : 'rejected')
     expect(heard).toHaveLength(1)
   })
 
-  it("is not tried if the refusal is a JSON-RPC response to initialize", async () => {
+  it('is not tried if the refusal is a JSON-RPC response to initialize', async () => {
     const { url, heard } = await serve((_, response) => {
       const error = { code: -32_602, message: 'Unsupported protocol version' }
       response.writeHead(400, { 'content-type': 'application/json' })
@@ -164,19 +164,22 @@ describe("an HTTP+SSE server", () => {
     expect(heard).toHaveLength(1)
   })
 
-  it.each([400, 404, 405])("is tried if the POST is refused with %d, and both refusals are reported", async (status) => {
-    const { url } = await serve((request, response) =>
-      response.writeHead(request.method === 'GET' ? 403 : status).end(),
-    )
-    const test = use(openLink(url))
-    expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
-    expect(test.ends).toEqual([
-      {
-        kind: 'dead',
-        reason: `refused Streamable HTTP with HTTP status ${status}, and refused its event stream with HTTP status 403`,
-      },
-    ])
-  })
+  it.each([400, 404, 405])(
+    'is tried if the POST is refused with %d, and both refusals are reported',
+    async (status) => {
+      const { url } = await serve((request, response) =>
+        response.writeHead(request.method === 'GET' ? 403 : status).end(),
+      )
+      const test = use(openLink(url))
+      expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
+      expect(test.ends).toEqual([
+        {
+          kind: 'dead',
+          reason: `refused Streamable HTTP with HTTP status ${status}, and refused its event stream with HTTP status 403`,
+        },
+      ])
+    },
+  )
 })
 
 /** A raw server. `post` handles each posted message and can write to `stream`. */
@@ -205,8 +208,8 @@ async function serveRaw(
   return { url, heard, test, stream: () => stream as unknown as ServerResponse }
 }
 
-describe("a failing HTTP+SSE server", () => {
-  it("ends the link when its stream closes, with the cause", async () => {
+describe('a failing HTTP+SSE server', () => {
+  it('ends the link when its stream closes, with the cause', async () => {
     const { test, stream } = await serveRaw(() => false)
     await test.begin()
     void test.request('tools/call')
@@ -221,7 +224,7 @@ describe("a failing HTTP+SSE server", () => {
     [404, 'session-lost', ''],
     [502, 'unknown', 'server s answered with HTTP status 502'],
     [0, 'unknown', 'server s disconnected while receiving the request (UND_ERR_SOCKET)'],
-  ])("that answers a POST with %d ends the request as %s", async (status, kind, text) => {
+  ])('that answers a POST with %d ends the request as %s', async (status, kind, text) => {
     const { test } = await serveRaw(({ method }, { response }) => {
       if (method !== 'tools/call') return false
       if (status === 0) response.destroy()
@@ -233,7 +236,7 @@ describe("a failing HTTP+SSE server", () => {
     expect(test.ends.map((end) => end.kind)).toEqual(status === 404 ? ['session-lost'] : [])
   })
 
-  it("that lost the session still delivers responses in flight, and the rest end with the stream", async () => {
+  it('that lost the session still delivers responses in flight, and the rest end with the stream', async () => {
     const { test, stream } = await serveRaw(({ method }, { response }) => {
       if (method !== 'second') return false
       response.writeHead(404).end()
@@ -251,7 +254,7 @@ describe("a failing HTTP+SSE server", () => {
   })
 
   it.each(['http://127.0.0.2:1/messages', 'https://evil.example/messages', '//evil.example/x', 'http://[/'])(
-    "that announces the endpoint %s is sent nothing",
+    'that announces the endpoint %s is sent nothing',
     async (endpoint) => {
       const { test, heard } = await serveRaw(
         () => false,
@@ -263,14 +266,14 @@ describe("a failing HTTP+SSE server", () => {
     },
   )
 
-  it("that does not return an event stream fails immediately", async () => {
+  it('that does not return an event stream fails immediately', async () => {
     const { url } = await serve((_, response) => response.setHeader('content-type', 'text/html').end('<html>'))
     const test = use(openLink(url, { transport: 'sse' }))
     expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
     expect(test.ends).toEqual([{ kind: 'dead', reason: 'did not respond with text/event-stream' }])
   })
 
-  it("that is unreachable leaves the request unsent", async () => {
+  it('that is unreachable leaves the request unsent', async () => {
     const { url, close } = await listen(() => undefined)
     await close()
     const test = use(openLink(url, { transport: 'sse' }))
@@ -278,14 +281,14 @@ describe("a failing HTTP+SSE server", () => {
     expect(test.ends.map((end) => end.kind)).toEqual(['dead'])
   })
 
-  it("whose GET cannot be built reports the failure only after open has returned", async () => {
+  it('whose GET cannot be built reports the failure only after open has returned', async () => {
     const test = use(openLink('http://127.0.0.1:1/sse', { transport: 'sse', headers: { 'X-Name': '\u2603' } }))
     expect(test.ends).toEqual([])
     expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
     expect(test.ends).toEqual([{ kind: 'dead', reason: 'is unreachable (UND_ERR_INVALID_ARG)' }])
   })
 
-  it("receives a cancellation after its request, however slow the acknowledgement is", async () => {
+  it('receives a cancellation after its request, however slow the acknowledgement is', async () => {
     const said: string[] = []
     const cancelled: unknown[] = []
     const open: ServerResponse[] = []
@@ -310,7 +313,7 @@ describe("a failing HTTP+SSE server", () => {
     await waitFor('the end of the slow POST', () => open[0]?.closed)
   })
 
-  it("never receives a request that was abandoned before the endpoint was known", async () => {
+  it('never receives a request that was abandoned before the endpoint was known', async () => {
     const { url, heard } = await serve((_, response) => sendEvent(response))
     const test = use(openLink(url, { transport: 'sse' }))
     void test.request('initialize')
@@ -318,7 +321,7 @@ describe("a failing HTTP+SSE server", () => {
     await waitFor('the stream', () => heard.length === 1)
   })
 
-  it("is not sent the requests that still wait for a connection when the link closes", async () => {
+  it('is not sent the requests that still wait for a connection when the link closes', async () => {
     const taken: unknown[] = []
     const { url } = await serveRaw(({ id, method }) => method === 'tools/call' && taken.push(id) > 0)
     const test = use(openLink(url, { transport: 'sse', limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 } }))
@@ -329,7 +332,7 @@ describe("a failing HTTP+SSE server", () => {
     expect(await calls[3]).toMatchObject({ kind: 'not-sent', text: 'server s was stopped' })
   })
 
-  it("that responds before acknowledging leaves nothing open", async () => {
+  it('that responds before acknowledging leaves nothing open', async () => {
     const open: ServerResponse[] = []
     const { test } = await serveRaw(({ id, method }, { response, stream }) => {
       if (method !== 'tools/call') return false

@@ -8,7 +8,7 @@ const rules = (given: Partial<OfferedNames> = {}): OfferedNames => ({ tools: [],
 const allowance = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>
   new ListingFilter({ allow: rules(given.allow), deny: rules(given.deny) })
 
-describe("the listing filter", () => {
+describe('the listing filter', () => {
   it.each([
     [[], [], true],
     [['read_file'], [], true],
@@ -58,7 +58,7 @@ describe("the listing filter", () => {
     expect(under.allows('resources', uri)).toBe(expected)
   })
 
-  it("matches like the equivalent regular expression", () => {
+  it('matches like the equivalent regular expression', () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '*', '.'), maxLength: 8 })
     fc.assert(
       fc.property(text, text, (pattern, name) => {
@@ -70,12 +70,12 @@ describe("the listing filter", () => {
     )
   })
 
-  it("is fast for a pathological pattern", () => {
+  it('is fast for a pathological pattern', () => {
     const name = 'a'.repeat(50_000)
     expect(allowance({ deny: { tools: [`${'a*'.repeat(400)}b`] } }).allows('tools', name)).toBe(true)
   })
 
-  it("keeps the text of the remaining entries unchanged", () => {
+  it('keeps the text of the remaining entries unchanged', () => {
     const offer = {
       initialize: asJsonText('{"capabilities":{}}'),
       tools: asJsonText('[{"name":"a", "n":1.0}, {"name" : "b"},{"name":"c","x":[1, 2]}]'),
@@ -93,13 +93,13 @@ describe("the listing filter", () => {
     expect(allowance({}).offered(offer)).toBe(offer)
   })
 
-  it("removes entries without a valid name", () => {
+  it('removes entries without a valid name', () => {
     const tools = asJsonText('[{"name":{"toString":1}},{"name":7},{},{"name":"a"}]')
     expect(allowance({ deny: { tools: ['b'] } }).listed('tools', tools)).toBe('[{"name":"a"}]')
   })
 })
 
-describe("a call that names a hidden entry", () => {
+describe('a call that names a hidden entry', () => {
   const of = allowance({ deny: { tools: ['rm'], resources: ['x://secret/*'], prompts: ['p'] } })
   const refused = (method: string, params: unknown): unknown => {
     const outcome = of.refusal({ method, params: toJsonText(params) })
@@ -117,7 +117,7 @@ describe("a call that names a hidden entry", () => {
     ['resources/subscribe', { uri: 'x://secret/1' }, { code: -32_002 }],
     ['completion/complete', { ref: { type: 'ref/prompt', name: 'p' } }, { code: -32_602 }],
     ['completion/complete', { ref: { type: 'ref/resource', uri: 'x://secret/{id}' } }, { code: -32_002 }],
-  ])("%s %j gets the error for a missing entry", (method, params, expected) => {
+  ])('%s %j gets the error for a missing entry', (method, params, expected) => {
     expect(refused(method, params)).toMatchObject(expected)
   })
 
@@ -129,7 +129,7 @@ describe("a call that names a hidden entry", () => {
     ['completion/complete', { ref: 'p' }],
     ['tasks/get', { taskId: 'rm' }],
     ['constructor', { name: 'rm' }],
-  ])("%s %j is not refused", (method, params) => {
+  ])('%s %j is not refused', (method, params) => {
     expect(of.refusal({ method, params: toJsonText(params) })).toBeNull()
   })
 
@@ -143,12 +143,12 @@ describe("a call that names a hidden entry", () => {
     ['completion/complete', '{"ref":{"type":"ref/prompt","name":"q"},"Ref":{"type":"ref/prompt","name":"p"}}'],
     ['completion/complete', '{"ref":{"type":"ref/prompt","name":"q","Name":"p"}}'],
     ['completion/complete', '{"ref":{"type":"ref/resource","Type":"ref/prompt","uri":"x://open","name":"p"}}'],
-  ])("%s %s is refused, because the server could read a different name", (method, params) => {
+  ])('%s %s is refused, because the server could read a different name', (method, params) => {
     const outcome = of.refusal({ method, params: asJsonText(params) })
     expect(outcome).toMatchObject({ kind: 'error', error: expect.stringContaining('-32602') as string })
   })
 
-  it("is refused if the hidden name is a duplicate member written with escapes", () => {
+  it('is refused if the hidden name is a duplicate member written with escapes', () => {
     const params = asJsonText(String.raw`{"name":"ls","name":"\u0072m"}`)
     expect(of.refusal({ method: 'tools/call', params })).not.toBeNull()
   })

@@ -9,7 +9,7 @@ import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 import { waitFor } from '../../../wait.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 
-it("settled waits for the changes announced before it, but not for later ones", async () => {
+it('settled waits for the changes announced before it, but not for later ones', async () => {
   const fires: (() => void)[] = []
   const asked: Deferred<ListReply>[] = []
   const tracker = new ListingTracker({
@@ -58,7 +58,7 @@ it("settled waits for the changes announced before it, but not for later ones", 
   expect(fires).toHaveLength(3)
 })
 
-it("constantly changing lists are refetched in a burst of ten, then every ten seconds", async () => {
+it('constantly changing lists are refetched in a burst of ten, then every ten seconds', async () => {
   const clock = new ManualClock()
   const askedAtMs: number[] = []
   const tracker = new ListingTracker({

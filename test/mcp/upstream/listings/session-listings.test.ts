@@ -71,7 +71,7 @@ async function changesUntilAnother(test: UnderTest, session: SessionId): Promise
   return changesTold(test).length - 1
 }
 
-describe("per-session lists", () => {
+describe('per-session lists', () => {
   it("come from the session's connection and are filtered", async () => {
     const test = await start({ deny: { tools: ['bare', 'own *'], resources: [], prompts: [] } })
     const session = open(test)
@@ -87,7 +87,7 @@ describe("per-session lists", () => {
     ['whole', whole, 1],
     // A client that got one page is assumed to fetch the rest, so the node fetches three more pages too.
     ['page by page', { conditional: true }, 4],
-  ])("are announced once per change after they were listed %s", async (_how, roots, listed) => {
+  ])('are announced once per change after they were listed %s', async (_how, roots, listed) => {
     const test = await start()
     const session = open(test, roots)
     await list(test, session)
@@ -104,7 +104,7 @@ describe("per-session lists", () => {
     )
   })
 
-  it("are announced to a client that accepts no server requests too", async () => {
+  it('are announced to a client that accepts no server requests too', async () => {
     const test = await start()
     const session = addSession(test, 'a', { path: `/mcp/${name}`, capabilities: {} })
     await play(test, session, { growOwn: true })
@@ -112,7 +112,7 @@ describe("per-session lists", () => {
     expect(test.mails.map((notifySession) => notifySession.session)).toEqual([session])
   })
 
-  it("leave changes of the shared listings to the catalog", async () => {
+  it('leave changes of the shared listings to the catalog', async () => {
     const test = await start()
     const session = open(test)
     await list(test, session)
@@ -130,14 +130,14 @@ describe("per-session lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
 
-  it("are rejected if they exceed the size limit", async () => {
+  it('are rejected if they exceed the size limit', async () => {
     const test = await start()
     const session = open(test)
     await play(test, session, { growOwn: true, named: 'x'.repeat(defaultLimits.offerBytesMax) })
     expect(await list(test, session)).toEqual(['rejected'])
   })
 
-  it("are announced if they arrived too late", async () => {
+  it('are announced if they arrived too late', async () => {
     const test = await start()
     const session = open(test, { ...whole, listsAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['unknown'])
@@ -147,7 +147,7 @@ describe("per-session lists", () => {
   it.each([
     ['whole', whole],
     ['page by page', { conditional: true }],
-  ])("that were listed %s before are announced if they arrive too late the next time", async (_how, roots) => {
+  ])('that were listed %s before are announced if they arrive too late the next time', async (_how, roots) => {
     const test = await start()
     const session = open(test, { ...roots, listsAfterMs: 60 })
     await list(test, session)
@@ -156,7 +156,7 @@ describe("per-session lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
 
-  it("stay known to a client that cancels its next list request", async () => {
+  it('stay known to a client that cancels its next list request', async () => {
     const test = await start()
     const session = open(test, whole)
     await list(test, session)
@@ -186,7 +186,7 @@ describe("per-session lists", () => {
     expect(await changesUntilAnother(test, session)).toBe(0)
   })
 
-  it("are not announced on a shared endpoint", async () => {
+  it('are not announced on a shared endpoint', async () => {
     const test = await start()
     const session = open(test, whole, '/mcp')
     const other = addSession(test, 'b', { path: `/mcp/${name}`, capabilities: { roots: whole } })
@@ -239,7 +239,7 @@ it("a session's lists are checked again if its connection is replaced during a f
   lists.stop()
 })
 
-it("forgetting a session drops its known lists and cancels its pending check", async () => {
+it('forgetting a session drops its known lists and cancels its pending check', async () => {
   const test = { upstream: upstreamThat(itsTools), mails: [] as string[] }
   const timers = new Set<object>()
   const lists = listsOf(test, timers)

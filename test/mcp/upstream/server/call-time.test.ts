@@ -3,7 +3,7 @@ import { resumableCallsDefaults } from '../../../../src/mcp/calls/resumable-call
 import { defaultLimits } from '../../../../src/mcp/gateway/shared/limits.ts'
 import { callTime, timeOf } from '../../../../src/mcp/upstream/server/supervised-upstream.ts'
 
-describe("the timeout of a call", () => {
+describe('the timeout of a call', () => {
   const server = { timeoutMs: 60_000, timeoutMaxMs: 600_000 }
 
   it.each([
@@ -19,7 +19,7 @@ describe("the timeout of a call", () => {
 })
 
 describe('the outcome of a call', () => {
-  it("is retained whenever its client may have received an event id", () => {
+  it('is retained whenever its client may have received an event id', () => {
     expect(resumableCallsDefaults.keepAfterMs * 2).toBeLessThanOrEqual(defaultLimits.streamAfterMs)
   })
 })

@@ -71,7 +71,7 @@ const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
 const subscriptionsTo = (...uris: string[]) => uris.map((uri) => ({ server: name, uri }))
 const pinned = { pins: new Map([[name, testNode]]) }
 
-describe("a stdio server with isolation auto", () => {
+describe('a stdio server with isolation auto', () => {
   it("starts a process, with the client's handshake, for each session that accepts server requests, and shares one among the rest", async () => {
     const test = await start()
     expect(test.upstreams.statuses().get(name)?.isolation).toBe('asking')
@@ -97,7 +97,7 @@ describe("a stdio server with isolation auto", () => {
     expect([...test.upstreams.figures().own]).toEqual([[name, 2]])
   })
 
-  it("starts a process for every session if it supports tasks", async () => {
+  it('starts a process for every session if it supports tasks', async () => {
     const test = await start({}, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     expect(test.statuses.map(({ isolation }) => isolation)).toEqual(['asking', 'session'])
     const [c, d] = [addSession(test, 'c'), addSession(test, 'd')]
@@ -106,15 +106,15 @@ describe("a stdio server with isolation auto", () => {
     expect((await who(test)).client).toMatchObject({ clientInfo: { name: 'quorate' } })
   })
 
-  it("shares one process if it is configured as shared", async () => {
+  it('shares one process if it is configured as shared', async () => {
     const test = await start({ isolation: 'shared' })
     const [a, b] = [addSession(test, 'a', askable), addSession(test, 'b', askable)]
     expect((await who(test, a)).pid).toBe((await who(test, b)).pid)
   })
 })
 
-describe("a per-session process", () => {
-  it("ends with its session, and its calls have an unknown outcome", async () => {
+describe('a per-session process', () => {
+  it('ends with its session, and its calls have an unknown outcome', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const { pid } = await who(test, a)
@@ -139,7 +139,7 @@ describe("a per-session process", () => {
     expect((await who(test, a)).pid).not.toBe(pid)
   })
 
-  it("is evicted at the limit if it is least recently used, and a call is refused if all are busy", async () => {
+  it('is evicted at the limit if it is least recently used, and a call is refused if all are busy', async () => {
     const test = await start({ isolation: 'session', isolatedMax: 2 })
     const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
     const [first, second] = [await who(test, a), await who(test, b)]
@@ -156,7 +156,7 @@ describe("a per-session process", () => {
     expect((await Promise.all(calls)).map(({ kind }) => kind)).toEqual(['result', 'result'])
   })
 
-  it("that cannot be opened leaves the call unsent and reports the cause", async () => {
+  it('that cannot be opened leaves the call unsent and reports the cause', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a', { protocolVersion: '1999-01-01' })
     const outcome = await test.call(name, 'who', {}, { session: a })
@@ -167,7 +167,7 @@ describe("a per-session process", () => {
     expect([...test.upstreams.figures().own]).toEqual([[name, 0]])
   })
 
-  it("that fails to start is not respawned by every call", async () => {
+  it('that fails to start is not respawned by every call', async () => {
     const test = await start({ isolation: 'session' }, { limits: { restartDelayMinMs: 300, restartDelayMaxMs: 300 } })
     const [a, b] = [addSession(test, 'a', { protocolVersion: '1999-01-01' }), addSession(test, 'b')]
     const messages: string[] = []
@@ -184,7 +184,7 @@ describe("a per-session process", () => {
     expect(pids()).toHaveLength(4)
   })
 
-  it("is not opened while isolatedMax others are still closing", async () => {
+  it('is not opened while isolatedMax others are still closing', async () => {
     const test = await start(
       { isolation: 'session', isolatedMax: 1 },
       { env: { SESSIONS_STAYS: '1' }, limits: { exitGraceMs: 1500 } },
@@ -202,7 +202,7 @@ describe("a per-session process", () => {
     )
   })
 
-  it("without subscriptions is evicted before one that has them", async () => {
+  it('without subscriptions is evicted before one that has them', async () => {
     const test = await start({ isolation: 'session', isolatedMax: 2 })
     const [a, b, c] = [addSession(test, 'a'), addSession(test, 'b'), addSession(test, 'c')]
     const [first, second] = [await who(test, a), await who(test, b)]
@@ -212,7 +212,7 @@ describe("a per-session process", () => {
     expect(isAlive(first.pid)).toBe(true)
   })
 
-  it("that is still opening neither delays a cancellation nor receives the cancelled call", async () => {
+  it('that is still opening neither delays a cancellation nor receives the cancelled call', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const controller = new AbortController()
@@ -222,7 +222,7 @@ describe("a per-session process", () => {
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
   })
 
-  it("that died is restarted by the next call, with the recorded log level and subscriptions", async () => {
+  it('that died is restarted by the next call, with the recorded log level and subscriptions', async () => {
     const test = await start({ isolation: 'session' })
     const subscribed = {
       level: 'warning',
@@ -261,7 +261,7 @@ describe("a per-session process", () => {
     expect(pids()).toHaveLength(3)
   })
 
-  it("ends once it is idle after the session is pinned to another node", async () => {
+  it('ends once it is idle after the session is pinned to another node', async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
     const heard: Heard[] = []
@@ -274,7 +274,7 @@ describe("a per-session process", () => {
     await waitFor('the other to end', () => !isAlive(busy.pid))
   })
 
-  it("is started after a node restart if the session has subscriptions", async () => {
+  it('is started after a node restart if the session has subscriptions', async () => {
     const subscribed = { subscriptions: subscriptionsTo('a://1') }
     const servers = [{ ...stdioServer(name, { SESSIONS_RECORD: record }), isolation: 'session' as const }]
     const test = await startUpstreams(servers)
@@ -303,24 +303,21 @@ describe("a per-session process", () => {
     ['shows the same', 0],
     ['is behind', -3_600_000],
     ['is ahead', 3_600_000],
-  ])(
-    "stays without calls while its session is active, when the leader's clock %s",
-    async (_, aheadMs) => {
-      const test = await start({ isolation: 'session' })
-      test.leader.aheadMs = aheadMs
-      const usedAt = Date.now() + aheadMs
-      // Ten minutes ahead, to allow for slow process starts.
-      const a = addSession(test, 'a', { idleMs: 150, usedAt: usedAt + 600_000 })
-      const b = addSession(test, 'b', { idleMs: 150 })
-      const [used, unused] = [await who(test, a), await who(test, b)]
-      await waitFor('the unused one to end', () => !isAlive(unused.pid))
-      expect(isAlive(used.pid)).toBe(true)
-      addSession(test, 'a', { idleMs: 150, usedAt })
-      await waitFor('the other to end', () => !isAlive(used.pid))
-    },
-  )
+  ])("stays without calls while its session is active, when the leader's clock %s", async (_, aheadMs) => {
+    const test = await start({ isolation: 'session' })
+    test.leader.aheadMs = aheadMs
+    const usedAt = Date.now() + aheadMs
+    // Ten minutes ahead, to allow for slow process starts.
+    const a = addSession(test, 'a', { idleMs: 150, usedAt: usedAt + 600_000 })
+    const b = addSession(test, 'b', { idleMs: 150 })
+    const [used, unused] = [await who(test, a), await who(test, b)]
+    await waitFor('the unused one to end', () => !isAlive(unused.pid))
+    expect(isAlive(used.pid)).toBe(true)
+    addSession(test, 'a', { idleMs: 150, usedAt })
+    await waitFor('the other to end', () => !isAlive(used.pid))
+  })
 
-  it("is not started for a notification before the first call, and does not receive it later", async () => {
+  it('is not started for a notification before the first call, and does not receive it later', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: null } as const
@@ -341,7 +338,7 @@ describe("a per-session process", () => {
     expect((await who(test, b)).said).toEqual(['notifications/initialized'])
   })
 
-  it("does not receive a notification that names a hidden entry, since it might execute it", async () => {
+  it('does not receive a notification that names a hidden entry, since it might execute it', async () => {
     const test = await start({ isolation: 'session', deny: { tools: ['rm'], resources: [], prompts: [] } })
     const a = addSession(test, 'a')
     await who(test, a)
@@ -353,7 +350,7 @@ describe("a per-session process", () => {
     expect((await who(test, a)).said).toEqual(['notifications/initialized', 'vendor/x'])
   })
 
-  it("has messages in a call delivered to that call, and the others queued unchanged for the session", async () => {
+  it('has messages in a call delivered to that call, and the others queued unchanged for the session', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const heard: Heard[] = []
@@ -376,14 +373,14 @@ describe("a per-session process", () => {
   })
 })
 
-describe("a log message on a shared process", () => {
+describe('a log message on a shared process', () => {
   const message = { method: 'notifications/message', params: { level: 'error', data: 1 } }
 
   it.each([
     ['the newest call of the session whose calls are under way', 'a', 1],
     ['nobody while those of another are too', 'b', 0],
     ["nobody while an operator's is too", undefined, 0],
-  ])("is delivered to %s", async (_whom, sayer, count) => {
+  ])('is delivered to %s', async (_whom, sayer, count) => {
     const test = await start({ isolation: 'shared' })
     const a = addSession(test, 'a')
     addSession(test, 'b')
@@ -399,7 +396,7 @@ describe("a log message on a shared process", () => {
   })
 })
 
-describe("a session that lost its process", () => {
+describe('a session that lost its process', () => {
   /** Returns a pinned session whose process was killed while idle. */
   const bereft = async (test: UnderTest, session: Parameters<typeof addSession>[2] = {}): Promise<SessionId> => {
     const a = addSession(test, 'a', session)
@@ -412,21 +409,21 @@ describe("a session that lost its process", () => {
     return a
   }
 
-  it("is told once, by its next call, and then starts afresh", async () => {
+  it('is told once, by its next call, and then starts afresh', async () => {
     const test = await start({ isolation: 'session' })
     const a = await bereft(test)
     await tellLoss(test, a)
     expect((await who(test, a)).pid).toBe((await who(test, a)).pid)
   })
 
-  it("is told if the process was on another node", async () => {
+  it('is told if the process was on another node', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a', { pins: new Map([[name, 'elsewhere' as typeof testNode]]) })
     await tellLoss(test, a)
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
   })
 
-  it("is still told if the first attempt to open a new process fails", async () => {
+  it('is still told if the first attempt to open a new process fails', async () => {
     const test = await start({ isolation: 'session' })
     const pins = new Map([[name, 'elsewhere' as typeof testNode]])
     const a = addSession(test, 'a', { pins, protocolVersion: '1999-01-01' })
@@ -439,7 +436,7 @@ describe("a session that lost its process", () => {
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
   })
 
-  it("is told by the first stateful call, not by stateless ones before it", async () => {
+  it('is told by the first stateful call, not by stateless ones before it', async () => {
     const test = await start({ isolation: 'session' })
     const a = await bereft(test)
     for (const [method, params] of [
@@ -451,7 +448,7 @@ describe("a session that lost its process", () => {
     await tellLoss(test, a)
   })
 
-  it("is not told again if a failed call already reported the loss", async () => {
+  it('is not told again if a failed call already reported the loss', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     await who(test, a)
@@ -460,12 +457,12 @@ describe("a session that lost its process", () => {
     await who(test, a)
   })
 
-  it("is not told if it had its own process only because it accepts server requests", async () => {
+  it('is not told if it had its own process only because it accepts server requests', async () => {
     const test = await start()
     expect((await who(test, await bereft(test, askable))).client).toMatchObject(askable)
   })
 
-  it("gets an unknown outcome for a lost task on every request", async () => {
+  it('gets an unknown outcome for a lost task on every request', async () => {
     const test = await start({}, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     await waitFor('what it keeps', () => test.upstreams.statuses().get(name)?.isolation === 'session')
     const get = (session: SessionId) =>
@@ -483,7 +480,7 @@ describe("a session that lost its process", () => {
     expect((await get(a)).kind).toBe('result')
   })
 
-  it("gets an unknown outcome for a lost task on a shared process too, unlike a new session", async () => {
+  it('gets an unknown outcome for a lost task on a shared process too, unlike a new session', async () => {
     const test = await start({ isolation: 'shared' }, { env: { SESSIONS_CAPABILITIES: '{"tasks":{}}' } })
     const ask = (session: SessionId) =>
       test.call(name, '', {}, { session, method: 'tasks/get', params: '{"taskId":"task-1"}' })

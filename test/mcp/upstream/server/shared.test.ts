@@ -72,8 +72,8 @@ function dropped({ server, test }: { server: AskingServer; test: UnderTest }): n
 }
 const levelsOf = (heard: Heard[]) => heard.map(({ params }) => params?.['level'])
 
-describe("a server-initiated request on a shared connection", () => {
-  it("for a URL elicitation routes its completion to the same session, on any stream", async () => {
+describe('a server-initiated request on a shared connection', () => {
+  it('for a URL elicitation routes its completion to the same session, on any stream', async () => {
     const { server, test, a } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
@@ -108,7 +108,7 @@ describe("a server-initiated request on a shared connection", () => {
     ])
   })
 
-  it("stays pending for as long as its call, even if the server is unreachable in between", async () => {
+  it('stays pending for as long as its call, even if the server is unreachable in between', async () => {
     const { server, test, a } = await start(false)
     const { heard, outcome, call } = await open({ server, test }, 'one', { session: a })
     call.send({ id: 'first', method: 'elicitation/create', params: {} })
@@ -151,7 +151,7 @@ describe("a server-initiated request on a shared connection", () => {
     for (const { call } of [two, one]) call.end()
   })
 
-  it("goes to the client of the call whose stream carried it", async () => {
+  it('goes to the client of the call whose stream carried it', async () => {
     const { server, test, a, b } = await start(false)
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
@@ -168,7 +168,7 @@ describe("a server-initiated request on a shared connection", () => {
     expect([(await one.outcome).kind, (await two.outcome).kind]).toEqual(['result', 'result'])
   })
 
-  it("about a client task goes to that client, on any stream", async () => {
+  it('about a client task goes to that client, on any stream', async () => {
     const { server, test, a, b } = await start(false)
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
@@ -244,7 +244,7 @@ it("a server-initiated request on the GET stream extends the deadlines of its co
   expect((await outcome).kind).toBe('result')
 })
 
-describe("log messages on a shared connection", () => {
+describe('log messages on a shared connection', () => {
   it("are dropped outside a call's stream, even while a call is in flight", async () => {
     const { server, test, a } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
@@ -261,7 +261,7 @@ describe("log messages on a shared connection", () => {
     await waitFor('the level of the other', () => whats(server, /setLevel/).includes('logging/setLevel info'))
   })
 
-  it("are requested at the most verbose level and filtered per session", async () => {
+  it('are requested at the most verbose level and filtered per session', async () => {
     const { server, test, a, b, c } = await start(false)
     expect((await test.call(name, '', {}, { session: a, ...setLevel('error') })).kind).toBe('result')
     expect((await test.call(name, '', {}, { session: b, ...setLevel('debug') })).kind).toBe('result')
@@ -282,7 +282,7 @@ describe("log messages on a shared connection", () => {
     expect(whats(server, /setLevel/)[2]).toBe('logging/setLevel info')
   })
 
-  it("are all delivered while no session has set a level", async () => {
+  it('are all delivered while no session has set a level', async () => {
     const { server, test, c } = await start(false)
     const { heard, call } = await open({ server, test }, 'one', { session: c })
     call.send(log('debug'))
@@ -293,7 +293,7 @@ describe("log messages on a shared connection", () => {
     expect([levelsOf(heard), test.mails]).toEqual([['debug', 'info'], []])
   })
 
-  it("follow the level in the session record, even if it was set through another node", async () => {
+  it('follow the level in the session record, even if it was set through another node', async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { level: 'debug' })
     const { heard, call } = await open({ server, test }, 'one', { session: d })
@@ -303,7 +303,7 @@ describe("log messages on a shared connection", () => {
     expect(whats(server, /setLevel/)).toEqual(['logging/setLevel debug'])
   })
 
-  it("drop the level of a session that ended while changing it", async () => {
+  it('drop the level of a session that ended while changing it', async () => {
     const { server, test, a, b } = await start(false)
     await test.call(name, '', {}, { session: a, ...setLevel('debug') })
     const cancelling = new AbortController()
@@ -329,8 +329,8 @@ describe("log messages on a shared connection", () => {
   })
 })
 
-describe("subscriptions on a shared connection", () => {
-  it("are renewed only after a pending unsubscribe has been answered", async () => {
+describe('subscriptions on a shared connection', () => {
+  it('are renewed only after a pending unsubscribe has been answered', async () => {
     const released = deferred<void>()
     const { server, test, a, b } = await start(false, {}, { unsubscribed: released.promise })
     await test.call(name, '', {}, { session: a, ...subscribe('a://1') })
@@ -348,7 +348,7 @@ describe("subscriptions on a shared connection", () => {
     ])
   })
 
-  it("are removed if the session ends while subscribing, and refused for an ended session", async () => {
+  it('are removed if the session ends while subscribing, and refused for an ended session', async () => {
     const { server, test, a } = await start(false)
     const call = test.call(name, '', {}, { session: a, ...subscribe('a://1') })
     test.sessions.delete(a)
@@ -361,7 +361,7 @@ describe("subscriptions on a shared connection", () => {
     expect(level).toMatchObject({ kind: 'rejected', error: { code: 'not-found' } })
   })
 
-  it("use one upstream subscription per resource and notify every subscribed session", async () => {
+  it('use one upstream subscription per resource and notify every subscribed session', async () => {
     const { server, test, a, b, c } = await start(false)
     for (const session of [a, b, a])
       expect((await test.call(name, '', {}, { session, ...subscribe('x://1') })).kind).toBe('result')
@@ -383,7 +383,7 @@ describe("subscriptions on a shared connection", () => {
     expect(whats(server, /unsubscribe/)).toEqual(['resources/unsubscribe x://1', 'resources/unsubscribe x://2'])
   })
 
-  it("to a URI that ends with a separator cover the resources below it", async () => {
+  it('to a URI that ends with a separator cover the resources below it', async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://all/') })
     for (const uri of ['x://all', 'x://allways', 'x://all/one/two']) server.announce(updated(uri))
@@ -391,7 +391,7 @@ describe("subscriptions on a shared connection", () => {
     expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://all/one/two'])
   })
 
-  it("are restored with the log level after a reconnect", async () => {
+  it('are restored with the log level after a reconnect', async () => {
     const { server, test, a } = await start(true, { isolation: 'shared' })
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     await test.call(name, '', {}, { session: a, ...setLevel('debug') })
@@ -410,7 +410,7 @@ describe("subscriptions on a shared connection", () => {
     })
   })
 
-  it("are created from the record only for sessions pinned to this node", async () => {
+  it('are created from the record only for sessions pinned to this node', async () => {
     const { server, test } = await start(false)
     const subscriptions = [
       { server: name, uri: 'x://1' },
@@ -427,7 +427,7 @@ describe("subscriptions on a shared connection", () => {
     expect(whats(server, /subscribe/)).toEqual(['resources/subscribe x://1'])
   })
 
-  it("end here when the session is pinned to another node", async () => {
+  it('end here when the session is pinned to another node', async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     test.upstreams.pinned({ session: a, server: name, node: 'elsewhere' as typeof testNode })
@@ -436,7 +436,7 @@ describe("subscriptions on a shared connection", () => {
     expect(mailsTo(test, a)).toEqual([])
   })
 
-  it("follow local changes while the record lags behind", async () => {
+  it('follow local changes while the record lags behind', async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     await test.call(name, '', {}, { session: a, ...unsubscribe('x://1') })
@@ -448,7 +448,7 @@ describe("subscriptions on a shared connection", () => {
     expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://2'])
   })
 
-  it("made through another node stay when the session adds more here", async () => {
+  it('made through another node stay when the session adds more here', async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { subscriptions: [{ server: name, uri: 'x://1' }] })
     await test.call(name, '', {}, { session: d, ...subscribe('x://2') })
@@ -457,7 +457,7 @@ describe("subscriptions on a shared connection", () => {
     await waitFor('the mail', () => mailsTo(test, d).length === 2)
   })
 
-  it("adopted from the record end when the record drops them", async () => {
+  it('adopted from the record end when the record drops them', async () => {
     const { server, test } = await start(false)
     const subscribed = { subscriptions: [{ server: name, uri: 'x://1' }] }
     const [d, e] = [addSession(test, 'd', subscribed), addSession(test, 'e', subscribed)]
@@ -469,7 +469,7 @@ describe("subscriptions on a shared connection", () => {
   })
 })
 
-describe("an HTTP server with sessions", () => {
+describe('an HTTP server with sessions', () => {
   it("gets one session per client, with that client's handshake, and a DELETE when it ends", async () => {
     const { server, test, a, c } = await start(true)
     expect(test.upstreams.statuses().get(name)?.isolation).toBe('session')
@@ -488,7 +488,7 @@ describe("an HTTP server with sessions", () => {
     expect(left.session).toBe(one.call.session)
   })
 
-  it("has GET stream messages queued for the session, and call stream messages delivered to the call", async () => {
+  it('has GET stream messages queued for the session, and call stream messages delivered to the call', async () => {
     const { server, test, a } = await start(true)
     const { heard, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the mail', () => {
@@ -504,7 +504,7 @@ describe("an HTTP server with sessions", () => {
     ])
   })
 
-  it("that loses one gets a new one with the log level and subscriptions, and the affected calls are retried", async () => {
+  it('that loses one gets a new one with the log level and subscriptions, and the affected calls are retried', async () => {
     const { server, test } = await start(true)
     const d = addSession(test, 'd', { level: 'error', subscriptions: [{ server: name, uri: 'x://1' }] })
     const first = await open({ server, test }, 'one', { session: d })
@@ -522,7 +522,7 @@ describe("an HTTP server with sessions", () => {
   })
 })
 
-it("per-session connections receive notifications even while nearly as many others are closing", async () => {
+it('per-session connections receive notifications even while nearly as many others are closing', async () => {
   const { server, test } = await start(true, { isolatedMax: 20, timeoutMs: 60_000 })
   const enter = (prefix: string, length: number) =>
     Promise.all(

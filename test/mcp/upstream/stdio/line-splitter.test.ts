@@ -16,7 +16,7 @@ function split(chunks: readonly Uint8Array[]): { lines: string[]; cut: string[] 
 }
 
 describe('a stream of lines', () => {
-  it("is split into the same lines however it is chunked", () => {
+  it('is split into the same lines however it is chunked', () => {
     // Single-byte and multi-byte characters, lines from empty to over the limit, and both line endings.
     const line = fc.string({ unit: fc.constantFrom('a', 'b', 'ä', '\u{1F600}'), maxLength: 16 })
     const text = fc.array(fc.tuple(line, fc.constantFrom('\n', '\r\n')), { maxLength: 12 })
@@ -38,7 +38,7 @@ describe('a stream of lines', () => {
     )
   })
 
-  it("yields a final line without a terminator", () => {
+  it('yields a final line without a terminator', () => {
     expect(split([Buffer.from('one\ntw'), Buffer.from('o')]).lines).toEqual(['one', 'two'])
   })
 })

@@ -17,7 +17,7 @@ vi.mock('node:fs', async (importOriginal) => {
   return { ...original, readdirSync: readdir }
 })
 
-it("polling a group that outlives its leader does not scan all processes each time", async () => {
+it('polling a group that outlives its leader does not scan all processes each time', async () => {
   const leader = spawn('sh', ['-c', 'sleep 60 & exit 0'], { detached: true, stdio: 'ignore' })
   const group = leader.pid ?? 0
   await waitFor('the leader to be gone', () => startTimeOf(group) === null)

@@ -63,7 +63,7 @@ function startEndlessWriter(records: ChildRecords, events: Partial<ChildEvents>)
 }
 
 describe('the processes of a server', () => {
-  it("that write endlessly do not starve the event loop", async () => {
+  it('that write endlessly do not starve the event loop', async () => {
     const read = { bytes: 0, inTurn: 0, mostInTurn: 0 }
     const child = startEndlessWriter(new ChildRecords(dataDir), {
       output(chunk) {
@@ -83,12 +83,12 @@ describe('the processes of a server', () => {
     expect(read.mostInTurn).toBeLessThan(1024 * 1024)
   })
 
-  it("are killed immediately if their record cannot be written", async () => {
+  it('are killed immediately if their record cannot be written', async () => {
     const reason = await new Promise((ended) => startEndlessWriter(new ChildRecords('/dev/null'), { ended }))
     expect(reason).toBe('was killed by SIGKILL')
   })
 
-  it("run in their own group, are recorded while alive, and end on stop with all descendants", async () => {
+  it('run in their own group, are recorded while alive, and end on stop with all descendants', async () => {
     const test = await startUpstreams([stdioServer('leaking')], short, dataDir)
     await test.ready('leaking')
     const { server, grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -108,7 +108,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it("exit without a signal when stdin closes", async () => {
+  it('exit without a signal when stdin closes', async () => {
     const test = await startUpstreams([stdioServer('echo')], { exitGraceMs: 10_000 }, dataDir)
     await test.ready('echo')
     const before = performance.now()
@@ -120,7 +120,7 @@ describe('the processes of a server', () => {
     })
   })
 
-  it("exit without a signal when stdin closes during the handshake", async () => {
+  it('exit without a signal when stdin closes during the handshake', async () => {
     // The script never responds, and takes a moment to exit.
     const script = "console.error('here'); process.stdin.resume().on('end', () => setTimeout(() => undefined, 100))"
     const link = { kind: 'stdio', command: process.execPath, args: ['-e', script], env: {}, cwd: null } as const
@@ -131,7 +131,7 @@ describe('the processes of a server', () => {
     expect(exits).toMatchObject([{ fields: { code: 0, signal: null } }])
   })
 
-  it("get SIGKILL if they ignore SIGTERM", async () => {
+  it('get SIGKILL if they ignore SIGTERM', async () => {
     const test = await startUpstreams([stdioServer('leaking', { LEAK_STUBBORN: '1' })], short, dataDir)
     await test.ready('leaking')
     const { server, grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -142,7 +142,7 @@ describe('the processes of a server', () => {
     })
   })
 
-  it("that outlive a dead server are terminated before its restart and delay no call", async () => {
+  it('that outlive a dead server are terminated before its restart and delay no call', async () => {
     const test = await startUpstreams([stdioServer('leaking')], { ...short, drainMs: 100 }, dataDir)
     await test.ready('leaking')
     const { grandchild } = pidsOf(await test.call('leaking', 'pids'))
@@ -154,7 +154,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it("are gone after a stop during their start", async () => {
+  it('are gone after a stop during their start', async () => {
     const test = await startUpstreams([stdioServer('leaking'), stdioServer('echo')], short, dataDir)
     await waitFor('both to start', () => startedBy(test) === 2)
     const groups = childFiles().map((name) => Number.parseInt(name, 10))
@@ -164,7 +164,7 @@ describe('the processes of a server', () => {
     expect(childFiles()).toEqual([])
   })
 
-  it("are not started after a stop", async () => {
+  it('are not started after a stop', async () => {
     const test = await startUpstreams([stdioServer('leaking'), stdioServer('echo')], short, dataDir)
     await test.upstreams.stop()
     const started = startedBy(test)
@@ -172,7 +172,7 @@ describe('the processes of a server', () => {
     expect(startedBy(test)).toBe(started)
   })
 
-  it("start one per event loop turn, because each spawn blocks the thread", async () => {
+  it('start one per event loop turn, because each spawn blocks the thread', async () => {
     const names = ['echo', 'chatty', 'failing', 'leaking', 'slow']
     const test = await startUpstreams(
       names.map((name) => stdioServer(name)),
@@ -203,7 +203,7 @@ describe('the processes of a server', () => {
   })
 })
 
-it("a group counts as alive when the open-file limit prevents checking it", async () => {
+it('a group counts as alive when the open-file limit prevents checking it', async () => {
   const script = `import { openSync, writeSync } from 'node:fs'
     import { isGroupAlive } from '${path.resolve(import.meta.dirname, '../../../../src/mcp/upstream/stdio/process-group.ts')}'
     try { for (;;) openSync('/dev/null', 'r') } catch (error) { if (error.code !== 'EMFILE') throw error }
@@ -218,8 +218,8 @@ it("a group counts as alive when the open-file limit prevents checking it", asyn
   expect(output).toBe('true')
 })
 
-describe("the orphans of a killed node", () => {
-  it("are terminated by its next start, even if they ignore SIGTERM and a closed stdin", async () => {
+describe('the orphans of a killed node', () => {
+  it('are terminated by its next start, even if they ignore SIGTERM and a closed stdin', async () => {
     const { server, grandchild } = await leaveBehind('leaking')
     expect([isAlive(server), isAlive(grandchild)]).toEqual([true, true])
     const test = await startUpstreams([], short, dataDir)
@@ -231,7 +231,7 @@ describe("the orphans of a killed node", () => {
     })
   })
 
-  it("are terminated even if only descendants of a dead leader remain", async () => {
+  it('are terminated even if only descendants of a dead leader remain', async () => {
     const script = `require('node:child_process')
       .spawn(process.execPath, ['-e', 'setInterval(()=>{},1000)'], { stdio: 'ignore' })
       .once('spawn', function () { process.stdout.write(this.pid + '\\n') })
@@ -252,7 +252,7 @@ describe("the orphans of a killed node", () => {
     expect(childFiles()).toEqual([])
   })
 
-  it("are not confused with a process that reuses the pid, or with one from before a reboot", async () => {
+  it('are not confused with a process that reuses the pid, or with one from before a reboot', async () => {
     const stranger = spawn(process.execPath, ['-e', 'setInterval(()=>{},1000)'], { detached: true, stdio: 'ignore' })
     const group = stranger.pid ?? 0
     try {
@@ -271,7 +271,7 @@ describe("the orphans of a killed node", () => {
     }
   })
 
-  it("are not taken from damaged records, which are removed", async () => {
+  it('are not taken from damaged records, which are removed', async () => {
     mkdirSync(path.join(dataDir, 'children'))
     const damaged = ['', '{', '[]', '{"group":0,"server":"x","command":"y"}', '{"group":-1,"server":"x","command":"y"}']
     damaged.forEach((text, at) => writeFileSync(path.join(dataDir, 'children', `${at}.json`), text))

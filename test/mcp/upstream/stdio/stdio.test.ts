@@ -46,7 +46,7 @@ const failure = (test: UnderTest, text: string) =>
   waitFor(text, () => test.statuses.find(({ status, reason }) => status === 'failed' && reason.includes(text)))
 
 describe('a stdio server', () => {
-  it("becomes ready with all pages of its listings, unmodified", async () => {
+  it('becomes ready with all pages of its listings, unmodified', async () => {
     const test = await start([stdioServer('echo', { ECHO_PAGE_SIZE: '3' })])
     const { offer, reason } = await test.ready('echo')
     expect(reason).toBe('')
@@ -80,7 +80,7 @@ describe('a stdio server', () => {
     expect(sent).toBe(params.replaceAll('\n', ' ').replace('"t"', id))
   })
 
-  it("has its results and errors returned byte for byte", async () => {
+  it('has its results and errors returned byte for byte', async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     expect(await test.call('echo', 'big')).toEqual({
@@ -94,7 +94,7 @@ describe('a stdio server', () => {
     expect(await test.call('echo', 'wrong')).toMatchObject({ kind: 'result' })
   })
 
-  it("serves resources/read and prompts/get", async () => {
+  it('serves resources/read and prompts/get', async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     const read = await test.call('echo', '', {}, { method: 'resources/read', params: '{"uri":"echo://greeting"}' })
@@ -108,7 +108,7 @@ describe('a stdio server', () => {
     expect(got).toMatchObject({ kind: 'result', result: expect.stringContaining('hello x') as string })
   })
 
-  it("publishes a changed list and coalesces a burst of changes", async () => {
+  it('publishes a changed list and coalesces a burst of changes', async () => {
     const test = await start([stdioServer('echo')], { relistDelayMs: 20 })
     await test.ready('echo')
     await Promise.all(['one', 'two', 'three'].map((name) => test.call('echo', 'grow', { name })))
@@ -117,7 +117,7 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('echo', 'three')).content[0]?.text).toBe('grown')
   })
 
-  it("inherits only allowlisted and configured environment variables", async () => {
+  it('inherits only allowlisted and configured environment variables', async () => {
     process.env['QUORATE_SECRET'] = 'never to be seen by a child process'
     try {
       const test = await start([stdioServer('echo', { GIVEN: 'yes' })])
@@ -133,7 +133,7 @@ describe('a stdio server', () => {
     }
   })
 
-  it("delivers progress in order to two callers that use the same token", async () => {
+  it('delivers progress in order to two callers that use the same token', async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
     const one: Heard[] = []
@@ -152,7 +152,7 @@ describe('a stdio server', () => {
     expect(seen(two)).toEqual([1, 2, 3].map((step) => ['notifications/progress', 7, step, 3]))
   })
 
-  it("restores the original text of a progress token", async () => {
+  it('restores the original text of a progress token', async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
     const notifications: Heard[] = []
@@ -161,7 +161,7 @@ describe('a stdio server', () => {
     expect(notifications[0]?.text).toContain('"progressToken":"\\u0037"')
   })
 
-  it("receives a cancellation that affects no other call or server", async () => {
+  it('receives a cancellation that affects no other call or server', async () => {
     const records = ['a', 'b'].map((name) => path.join(folder, name))
     const [a = '', b = ''] = records
     const test = await start([
@@ -195,7 +195,7 @@ describe('a stdio server', () => {
     expect(readFileSync(b, 'utf8')).toBe('started x\nfinished x\n')
   })
 
-  it("receives a cancellation even when its stdin queue is full", async () => {
+  it('receives a cancellation even when its stdin queue is full', async () => {
     const record = path.join(folder, 'record')
     const test = await start([stdioServer('slow', { SLOW_RECORD: record })], { stdinQueueBytesMax: 1000 })
     await test.ready('slow')
@@ -215,7 +215,7 @@ describe('a stdio server', () => {
     await waitFor('the cancel', () => readFileSync(record, 'utf8').includes('cancelled x'))
   })
 
-  it("receives the requests of one event loop turn in a single write", async () => {
+  it('receives the requests of one event loop turn in a single write', async () => {
     const test = await start([stdioServer('chunks')])
     await test.ready('chunks')
     await Promise.all(Array.from({ length: 20 }, () => test.call('chunks', 'quiet')))
@@ -223,7 +223,7 @@ describe('a stdio server', () => {
     expect(structuredContent).toMatchObject({ chunks: expect.arrayContaining([20]) })
   })
 
-  it("has a timed-out call cancelled, with an unknown outcome", async () => {
+  it('has a timed-out call cancelled, with an unknown outcome', async () => {
     const record = path.join(folder, 'record')
     const test = await start([stdioServer('slow', { SLOW_RECORD: record })])
     await test.ready('slow')
@@ -233,13 +233,13 @@ describe('a stdio server', () => {
     await waitFor('the cancel', () => readFileSync(record, 'utf8').includes('cancelled t'))
   })
 
-  it("does not receive a call that is already cancelled", async () => {
+  it('does not receive a call that is already cancelled', async () => {
     const test = await start([stdioServer('echo')])
     await test.ready('echo')
     expect(await test.call('echo', 'echo', {}, { signal: AbortSignal.abort() })).toEqual({ kind: 'cancelled' })
   })
 
-  it("receives -32601 for every server request except ping", async () => {
+  it('receives -32601 for every server request except ping', async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const refusal = { code: -32601, message: 'Method not found' }
@@ -253,7 +253,7 @@ describe('a stdio server', () => {
     })
   })
 
-  it("has a log message delivered to the only in-flight call, and unmatched progress dropped", async () => {
+  it('has a log message delivered to the only in-flight call, and unmatched progress dropped', async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const notifications: Heard[] = []
@@ -261,7 +261,7 @@ describe('a stdio server', () => {
     expect(notifications.map(({ method }) => method)).toEqual(['notifications/message'])
   })
 
-  it("has progress dropped after the result", async () => {
+  it('has progress dropped after the result', async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
     const notifications: Heard[] = []
@@ -271,7 +271,7 @@ describe('a stdio server', () => {
     expect(notifications).toEqual([])
   })
 
-  it("may print non-protocol output, which is logged with a rate limit", async () => {
+  it('may print non-protocol output, which is logged with a rate limit', async () => {
     const test = await start([stdioServer('chatty')], { logLinesPerSecond: 20 })
     await test.ready('chatty')
     expect(resultOf(await test.call('chatty', 'babble', { lines: 5000 })).content[0]?.text).toBe('babbled')
@@ -285,7 +285,7 @@ describe('a stdio server', () => {
     ['an elicitation', `"method":"notifications/elicitation/complete","params":{"elicitationId":{"toString":1}}`],
     ['a question that it cancels', `"method":"notifications/cancelled","params":{"requestId":${abyss}}`],
     ['a question', `"id":${abyss},"method":"elicitation/create","params":{"message":"Who?"}`],
-  ])("keeps working after sending %s with an id that cannot be converted to a string", async (_what, members) => {
+  ])('keeps working after sending %s with an id that cannot be converted to a string', async (_what, members) => {
     const test = await start([stdioServer('chatty')])
     await test.ready('chatty')
     const line = `{"jsonrpc":"2.0",${members}}`
@@ -294,7 +294,7 @@ describe('a stdio server', () => {
       expect(resultOf(await test.call('chatty', 'say', { line }, options)).content[0]?.text).toBe('said')
   })
 
-  it("has its stderr logged by line, truncated, rate-limited and redacted", async () => {
+  it('has its stderr logged by line, truncated, rate-limited and redacted', async () => {
     const test = await start([stdioServer('chatty', { CHATTY_SECRET: 'correct-horse-battery' })], {
       logLinesPerSecond: 10,
     })
@@ -312,7 +312,7 @@ describe('a stdio server', () => {
     expect(JSON.stringify(test.log.lines)).not.toContain('correct-horse')
   })
 
-  it("is restarted when a line exceeds the limit, and the call outcome is unknown", async () => {
+  it('is restarted when a line exceeds the limit, and the call outcome is unknown', async () => {
     const test = await start([stdioServer('huge')], { messageBytesMax: 100_000, skippedBytesMax: 100_000 })
     await test.ready('huge')
     expect(resultOf(await test.call('huge', 'huge', { bytes: 99_000 })).content[0]?.text).toHaveLength(99_000)
@@ -323,7 +323,7 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('huge', 'ok')).content[0]?.text).toBe('ok')
   })
 
-  it("is restarted when it exits during calls, whose outcomes are immediately unknown", async () => {
+  it('is restarted when it exits during calls, whose outcomes are immediately unknown', async () => {
     const test = await start([stdioServer('failing')])
     await test.ready('failing')
     const silent = test.call('failing', 'silent')
@@ -336,14 +336,14 @@ describe('a stdio server', () => {
     expect(resultOf(await test.call('failing', 'ok')).content[0]?.text).toBe('ok')
   })
 
-  it("causes an unknown outcome by responding with neither result nor error", async () => {
+  it('causes an unknown outcome by responding with neither result nor error', async () => {
     const test = await start([stdioServer('failing')])
     await test.ready('failing')
     expect(await test.call('failing', 'bad')).toMatchObject({ kind: 'unknown' })
     expect((await test.call('failing', 'ok')).kind).toBe('result')
   })
 
-  it("has its restarts paused at the restart limit, with a reason", async () => {
+  it('has its restarts paused at the restart limit, with a reason', async () => {
     const starts = path.join(folder, 'starts')
     const test = await start([stdioServer('failing', { FAIL_AT_START: '1', FAIL_STARTS: starts })], { restartsMax: 3 })
     const failed = await failure(test, 'paused')
@@ -356,7 +356,7 @@ describe('a stdio server', () => {
     expect(messageOf(outcome)).toContain('exited with code 3')
   })
 
-  it("is restarted after the pause", async () => {
+  it('is restarted after the pause', async () => {
     const starts = path.join(folder, 'starts')
     const limits = { restartsMax: 1, restartsWindowMs: 2000 }
     const test = await start([stdioServer('failing', { FAIL_AT_START: '1', FAIL_STARTS: starts })], limits)
@@ -366,7 +366,7 @@ describe('a stdio server', () => {
     expect(performance.now() - sinceMs).toBeGreaterThan(limits.restartsWindowMs)
   })
 
-  it("has its restart count reset after a healthy period", async () => {
+  it('has its restart count reset after a healthy period', async () => {
     const test = await start([stdioServer('failing')], { restartsMax: 1, healthyAfterMs: 0 })
     for (let death = 1; death <= 4; death += 1) {
       await waitFor('ready', () => test.statuses.filter((status) => status.status === 'ready').length === death)
@@ -376,7 +376,7 @@ describe('a stdio server', () => {
     expect(test.statuses.filter((status) => status.reason.includes('paused'))).toEqual([])
   })
 
-  it("fails on a missing command or an unsupported revision without affecting other servers", async () => {
+  it('fails on a missing command or an unsupported revision without affecting other servers', async () => {
     const missing = stdioServer('missing')
     const test = await start([
       { ...missing, link: { kind: 'stdio', command: '/no/such/command', args: [], env: {}, cwd: null } },
@@ -394,18 +394,18 @@ describe('a stdio server', () => {
     expect((await failure(test, 'MCP')).reason).toBe('server odd uses MCP revision 1999-01-01, which is not supported')
   })
 
-  it("fails with a reason when its initialize result is too large", async () => {
+  it('fails with a reason when its initialize result is too large', async () => {
     const test = await start([stdioServer('huge', { HUGE_INSTRUCTION_BYTES: '2100000' })])
     expect((await failure(test, 'bytes')).reason).toBe(
       'server huge sent capabilities or a list of more than 2000000 bytes',
     )
   })
 
-  it("is restarted when it closes its stdin", async () => {
+  it('is restarted when it closes its stdin', async () => {
     const test = await start([stdioServer('failing')], { drainMs: 50 })
     await test.ready('failing')
     const disconnected = test.call('failing', 'deaf')
-    // The pipe breaks with the first message that meets it closed.
+    // The pipe breaks on the first write after it is closed.
     await waitFor('the pipe to break', async () => {
       await Promise.race([test.call('failing', 'silent', {}, { timeoutMs: 50 }), disconnected])
       return test.statuses.some((status) => status.reason === 'server failing closed its stdin')
@@ -414,7 +414,7 @@ describe('a stdio server', () => {
     await waitFor('the restart', () => test.statuses.filter((status) => status.status === 'ready').length === 2)
   })
 
-  it('that does not read gets a bounded queue; what waits was never sent, what is beyond is refused', async () => {
+  it('gets a bounded queue when it stops reading: queued calls are not-sent and the excess is rejected', async () => {
     const test = await start([stdioServer('failing')], { stdinQueueBytesMax: 1_000_000, exitGraceMs: 0 })
     await test.ready('failing')
     const stalled = test.call('failing', 'stall')
@@ -429,7 +429,7 @@ describe('a stdio server', () => {
     expect((await waiting).kind).toBe('not-sent')
   })
 
-  it("is restarted when it does not read the responses to its requests", async () => {
+  it('is restarted when it does not read the responses to its requests', async () => {
     const test = await start([stdioServer('failing')], { stdinQueueBytesMax: 50_000, answersWaitingBytesMax: 50_000 })
     await test.ready('failing')
     const outcome = await test.call('failing', 'nag')
@@ -438,7 +438,7 @@ describe('a stdio server', () => {
     await waitFor('the next process', async () => (await test.call('failing', 'ok')).kind === 'result')
   })
 
-  it("limits concurrent calls", async () => {
+  it('limits concurrent calls', async () => {
     const test = await start([stdioServer('failing')], { callsInFlightMax: 2 })
     await test.ready('failing')
     const controller = new AbortController()
@@ -449,7 +449,7 @@ describe('a stdio server', () => {
     expect((await test.call('failing', 'ok')).kind).toBe('result')
   })
 
-  it("yields not-here when it is not configured", async () => {
+  it('yields not-here when it is not configured', async () => {
     const test = await start([])
     expect(await test.call('nobody', 'x')).toMatchObject({ kind: 'not-sent', error: { code: 'not-here' } })
   })
