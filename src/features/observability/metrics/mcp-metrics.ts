@@ -45,7 +45,7 @@ export function addMcpMetrics(metrics: Metrics, sources: McpSources): void {
   metrics.gauge(
     'quorate_questions',
     "Server-initiated requests that wait for a client's response.",
-    () => figures().questions,
+    () => figures().serverRequests,
   )
   metrics.gauge('quorate_kept_calls', 'Resumable calls: running without a client, or ended.', 'state', () => ({
     unattended: resumable().unattended,
