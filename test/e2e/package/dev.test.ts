@@ -111,6 +111,23 @@ function urls(it: Launched): string[] {
 }
 
 describe('quorate dev', () => {
+  it("starts one replica of each stdio server in a client's file, unless the entry has a placement", async () => {
+    const echo = { command: 'node', args: [path.resolve(import.meta.dirname, '../../fixtures/echo.mjs')] }
+    const mcpServers = { plain: echo, everywhere: { ...echo, placement: { replicas: null } } }
+    writeFileSync(path.join(folder, 'mcp.json'), JSON.stringify({ mcpServers }))
+    const { http, peer, raft } = await roomyAddresses()
+    const env = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
+    const dev = launch(['--config', 'mcp.json'], env)
+    await ready(dev)
+    await waitFor('the summary', () => dev.stderr().includes('2 of 2 servers are ready'), 60_000)
+    expect(dev.stderr()).toContain('one replica (plain)')
+    const { servers } = JSON.parse((await cli(['server', 'list', '--json'], urls(dev)[0])).stdout)
+    expect(servers.map(({ name, replicas }) => [name, replicas.length])).toEqual([
+      ['everywhere', 3],
+      ['plain', 1],
+    ])
+  }, 120_000)
+
   it('runs a VS Code file without a secret and reports each failed server', async () => {
     const crash = (delayMs) => ({
       command: 'node',
