@@ -34,8 +34,17 @@ const readThrough = async (node: LocalNode, server: string) =>
 async function inSession(node: LocalNode, session: string, name: string, input = {}) {
   const response = await fetch(node.mcpUrl, {
     method: 'POST',
-    headers: { 'content-type': 'application/json', accept: 'application/json, text/event-stream', 'mcp-session-id': session },
-    body: JSON.stringify({ jsonrpc: '2.0', id: crypto.randomUUID(), method: 'tools/call', params: { name, arguments: input } }),
+    headers: {
+      'content-type': 'application/json',
+      accept: 'application/json, text/event-stream',
+      'mcp-session-id': session,
+    },
+    body: JSON.stringify({
+      jsonrpc: '2.0',
+      id: crypto.randomUUID(),
+      method: 'tools/call',
+      params: { name, arguments: input },
+    }),
   })
   return JSON.parse(/\{.*\}/.exec(await response.text())[0]).result.structuredContent
 }
@@ -50,7 +59,10 @@ describe('the published memory server', () => {
   it('gets one replica from server add, so that every read finds a write', async () => {
     const added = await cli('server', 'add', 'single', '--', ...memory())
     expect(added).toMatchObject({ code: 0, stderr: expect.stringContaining('one replica') })
-    expect(await serverWhen(n1, 'single', ({ status }) => status === 'ready')).toMatchObject({ desiredReplicas: 1, warnings: [] })
+    expect(await serverWhen(n1, 'single', ({ status }) => status === 'ready')).toMatchObject({
+      desiredReplicas: 1,
+      warnings: [],
+    })
     await call(n1, 'single__create_entities', note('kept'))
     for (const node of sixNodes()) expect(await readThrough(node, 'single')).toEqual(['kept'])
   })
@@ -59,7 +71,9 @@ describe('the published memory server', () => {
     const added = await cli('server', 'add', 'many', '--replicas', 'all', '--', ...memory())
     expect(added.stderr).not.toContain('one replica')
     for (const node of cluster.nodes) await hostsOf(node, 'many', 3)
-    expect((await cli('server', 'show', 'many')).stdout).toMatch(/^warning\t3 replicas .*create_entities.*--replicas 1/m)
+    expect((await cli('server', 'show', 'many')).stdout).toMatch(
+      /^warning\t3 replicas .*create_entities.*--replicas 1/m,
+    )
   })
 
   it('shows each session its own writes through every node, and spreads sessions', async () => {
@@ -94,7 +108,13 @@ describe('the published memory server', () => {
 
   it('keeps sessionless calls together under affinity: principal, also when replicas are added', async () => {
     const [command, ...args] = memory()
-    await api(n1, 'POST /servers', { name: 'mine', command, args, affinity: 'principal', placement: { where: { node: 'n1' } } })
+    await api(n1, 'POST /servers', {
+      name: 'mine',
+      command,
+      args,
+      affinity: 'principal',
+      placement: { where: { node: 'n1' } },
+    })
     expect((await call(n2, 'mine__create_entities', note('kept'))).status).toBe(200)
     await api(n1, 'PATCH /servers/mine', { placement: { where: null } })
     for (const node of cluster.nodes) await hostsOf(node, 'mine', 3)

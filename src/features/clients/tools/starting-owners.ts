@@ -11,6 +11,8 @@ export type StartingOwnersPorts = {
   /** Every server that is defined, whether or not it has a replica yet. */
   readonly defined: () => ReadonlyMap<string, { readonly policy: Pick<ServerPolicy, 'name' | 'timeoutMs'> }>
   readonly isStarting: (server: ServerName) => boolean
+  /** Never rejects. */
+  readonly catchUp: () => Promise<unknown>
   readonly clock: Clock
 }
 
@@ -29,6 +31,8 @@ export async function awaitStartingOwners(
 ): Promise<void> {
   const { catalog, isStarting, clock } = ports
   const startedAt = clock.monotonic()
+  // The server may have just been added through another node.
+  if (unknown.scope.naming !== 'always' || definedOwners(ports, unknown).length === 0) await ports.catchUp()
   const owners = definedOwners(ports, unknown).filter(({ name }) => isStarting(name))
   const isListed = (): boolean =>
     owners.some(({ name }) => catalog().servers.get(name)?.[unknown.list].find(unknown.name) !== undefined)
