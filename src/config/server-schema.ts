@@ -21,6 +21,7 @@ import {
   wholeNumber,
 } from './keys.ts'
 import { policies } from './sections/orchestration.ts'
+import { rolloutKey } from './sections/rollout.ts'
 import { rateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
 import { sandboxKey } from './sections/sandbox.ts'
@@ -173,6 +174,7 @@ export const serverSchema = z.strictObject({
       }),
     })
     .prefault({}),
+  rollout: rolloutKey,
   startTimeoutMs: optionalWholeNumber({ ...duration, about: 'time allowed for starting and initializing the server' }),
   concurrencyMax: wholeNumber({
     default: 1024,

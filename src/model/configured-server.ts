@@ -1,5 +1,6 @@
 import type { ServerName } from './ids.ts'
 import type { RateLimit } from './rate-limit.ts'
+import type { RolloutSettings } from './rollout-settings.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
 
@@ -36,6 +37,8 @@ export type ConfiguredServer = {
   readonly rateLimit?: RateLimit | null
   readonly messageBytesMax: number
   readonly placement: PlacementPolicy
+  /** Unset means the defaults; read it with `rolloutSettingsOf`. */
+  readonly rollout?: RolloutSettings | null
   readonly domains: readonly string[]
   /** Free-form, as configured: a list of names or a map. */
   readonly capabilities: readonly string[] | Readonly<Record<string, unknown>>

@@ -43,6 +43,11 @@ export function wireRouting(
     state: cluster.state,
     reachable: (other) => peers.reachable(other),
     draining: (other) => (other === node ? draining.phase !== 'serving' : drainingMembers.has(other)),
+    servesSessions: (other) =>
+      cluster.state.featureLevel >= 3 &&
+      drainingMembers.servesSessions(other) &&
+      (other !== node || draining.takesCalls),
+    leaving: servers.isLeaving,
     liveness(other) {
       const found = peers.gossip.members().find((known) => known.node === other)?.status
       return found === 'alive' || found === 'suspect' ? found : null

@@ -39,6 +39,7 @@ export function startServers(
   // The stored state may say that a server is disabled or placed elsewhere.
   void consensus.regained.then(() => stops.isRunning || runner.start())
   consensus.onNews(() => runner.reconcile())
+  parts.sessions.onEnded(() => draining.look())
   placement.watch(() => draining.look())
   reloader.handle(reloadableKeys, (config) => () => registry.configure(config))
 
@@ -133,17 +134,18 @@ function serveOperations(
 ): void {
   const { generation, operations, peers, sessions, events, reloader, clock } = parts
   const { registry, placement, upstreams } = parts.servers
+  const { supervisor } = parts.servers.runner
   const { placements } = placement.tables
   const views = serverViewParts(parts)
   const { nodes, reachable } = views
   const queries = new ServerQueries({
     ...views,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
-    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, reloader }),
+    diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, supervisor, reloader }),
     clock,
   })
   handleServers(operations, queries)
-  handleServerChanges(operations, { changes: new RegistryChanges(registry), queries, clock })
+  handleServerChanges(operations, { changes: new RegistryChanges(registry, views.replicas), queries, views, clock })
   operations.register(serverHeadroom, () => headroomView(registry, nodes(), placements.entries()))
   reportServers({
     registry,

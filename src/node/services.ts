@@ -140,6 +140,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     sessions,
     traffic,
     takesCalls: () => draining.takesCalls,
+    awaitsSessions: () => draining.takesCalls && !draining.isStopping,
+    publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
     publisher: () => publisher,
     clock,

@@ -41,6 +41,8 @@ import {
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { addLoginVerbs } from './server-login.ts'
 import { addPinVerbs } from './server-pins.ts'
+import { addRolloutVerbs, followRollout } from './server-rollout.ts'
+import { printPlan } from '../printers/rollout-printers.ts'
 
 export function addServer(program: Command, context: CommandContext): void {
   const server = program.command('server').description('manage MCP servers')
@@ -66,10 +68,15 @@ export function addServer(program: Command, context: CommandContext): void {
     )
   verb('show <name>', "show a server's definition and replicas, and explain their placement", show)
   waits(takesEntry(verb('add <name>', 'register a server in the whole cluster', add)))
-  waits(takesEntry(verb('update <name>', 'change keys of a registered server', update)))
+  waits(takesEntry(verb('update <name>', 'change keys of a registered server, replica by replica', update)))
+    .option('--dry-run', 'show what would change, and change nothing')
+    .option('--force', 'replace all replicas at once, with no health check and no rollback')
   waits(verb('enable <name>', 'start a disabled server', enable))
   verb('disable <name>', 'stop a server on all nodes and keep its definition', disable)
   verb('restart <name>', 'restart every replica of a server', restart)
+    .option('--rolling', 'one replica at a time, replacement first; resumes a paused rollout')
+    .option('--no-wait', 'do not wait for a rolling restart')
+  addRolloutVerbs(verb)
   verb('remove <name>', 'stop and remove a registered server', remove)
   verb('logs <name>', "print a server's recent stderr", logs)
     .option('-f, --follow', 'keep printing new lines until interrupted')
@@ -85,7 +92,7 @@ export type Verb = (usage: string, description: string, work: (invocation: Invoc
 type Options = NodeOptions &
   Readonly<
     Partial<
-      Record<'wait' | 'matrix' | 'follow' | 'all' | 'browser' | 'paste', boolean> &
+      Record<'wait' | 'matrix' | 'follow' | 'all' | 'browser' | 'paste' | 'dryRun' | 'force' | 'rolling', boolean> &
         Record<'node' | 'limit' | 'port', string>
     >
   >
@@ -131,7 +138,22 @@ async function add(invocation: Invocation): Promise<void> {
 }
 
 async function update(invocation: Invocation): Promise<void> {
-  await awaitStart(invocation, 'updated', await invocation.client.call(serverUpdate, await inputOf(invocation)))
+  const { terminal, client, options, name } = invocation
+  const { dryRun, force } = options
+  const changed = await client.call(serverUpdate, { ...(await inputOf(invocation)), dryRun, force })
+  // An older node's answer has no `rolloutId`.
+  const { plan, rolloutId = null, version } = changed
+  if (plan === undefined && rolloutId === null) return awaitStart(invocation, 'updated', changed)
+  for (const warning of changed.warnings) warn(terminal, warning)
+  if (plan !== undefined) {
+    if (options.json) printJson(terminal, changed)
+    else printPlan(terminal, plan)
+    if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
+    return say(terminal, `dry run: server ${name} is unchanged`)
+  }
+  if (!options.wait || rolloutId === null) return report(invocation, 'updating', changed)
+  say(terminal, `rolling out version ${changed.rollout.version} of server ${name}`)
+  await followRollout(invocation, { rolloutId, version })
 }
 
 async function inputOf({ terminal, options, name, target }: Invocation): Promise<{ name: string }> {
@@ -148,7 +170,12 @@ async function disable(invocation: Invocation): Promise<void> {
 }
 
 async function restart(invocation: Invocation): Promise<void> {
-  report(invocation, 'restarting', await invocation.client.call(serverRestart, { name: invocation.name }))
+  const { terminal, client, options, name } = invocation
+  const restarted = await client.call(serverRestart, { name, rolling: options.rolling })
+  const { rolloutId = null } = restarted
+  if (rolloutId === null || !options.wait) return report(invocation, 'restarting', restarted)
+  say(terminal, `server ${name} is restarting, replica by replica`)
+  await followRollout(invocation, { rolloutId, version: null })
 }
 
 async function remove(invocation: Invocation): Promise<void> {

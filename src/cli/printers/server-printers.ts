@@ -25,6 +25,8 @@ export function printServer(terminal: Terminal, server: Row): void {
   const fields = ['name', 'status', 'health', 'source', 'tools', 'resources', 'prompts']
   printPairs(terminal, [
     ...fields.map((field): Pair => [field, fieldText(server, field)]),
+    ...flatten('version', server['version']),
+    ...rolloutPairs(objectOf(server['rollout'])),
     ...listOf(server, 'replicas').flatMap((replica): Pair[] => {
       const text = (field: string): string => fieldText(replica, field)
       const key = `replica.${text('node')}`
@@ -84,6 +86,16 @@ export function warningsOf({ warnings }: Row): string[] {
   return Array.isArray(warnings) ? warnings.map(String) : []
 }
 
+function rolloutPairs(rollout: Row): Pair[] {
+  if ((rollout['status'] ?? 'none') === 'none') return []
+  return [
+    ['rollout', fieldText(rollout, 'status')],
+    ...flatten('rollout.version', rollout['version']),
+    ...flatten('rollout.reason', rollout['reason']),
+    ...stderrOf(rollout).map((line): Pair => ['rollout.stderr', line]),
+  ]
+}
+
 function pendingText(server: Row): string[] {
   const pending = objectOf(server['pending'])
   return 'reason' in pending ? [`${fieldText(pending, 'count')} pending: ${fieldText(pending, 'reason')}`] : []
@@ -118,6 +130,7 @@ export const serverColumns: readonly Column<Row>[] = [
           .filter((replica) => replica['status'] !== 'ready' || Boolean(replica['reason']))
           .map((replica) => `${fieldText(replica, 'node')}: ${fieldText(replica, 'reason')}`),
         ...pendingText(row),
+        ...(objectOf(row['rollout'])['status'] === 'paused' ? ['its rollout is paused'] : []),
         ...hiddenText(listOf(row, 'hidden')),
       ].join('; ') || '-',
     max: 80,

@@ -4,6 +4,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { queryRun } from '../../features/clients/query/operations.ts'
 import * as resources from '../../features/clients/resources/operations.ts'
 import * as servers from '../../features/servers/registry/operations.ts'
+import { serverHistory } from '../../features/servers/rollout/operations.ts'
 import { promptList, resourceList, toolCall, toolList, toolSearch } from '../../features/clients/tools/operations.ts'
 import * as workflows from '../../features/workflows/operations.ts'
 import type { Backend } from './backend.ts'
@@ -47,6 +48,8 @@ export function clusterOver(backend: Backend): Cluster {
       update: byName(servers.serverUpdate),
       remove: byName(servers.serverRemove),
       restart: byName(servers.serverRestart),
+      history: byName(serverHistory),
+      rollback: byName(servers.serverRollback),
       logs: byName(servers.serverLogs),
     },
     workflows: {

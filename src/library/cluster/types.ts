@@ -7,6 +7,7 @@ import type { queryRun } from '../../features/clients/query/operations.ts'
 import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as servers from '../../features/servers/registry/operations.ts'
+import type { serverHistory } from '../../features/servers/rollout/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 import type { ServerEntry } from '../config.ts'
 import type { JsonObject, ToolResult } from '../content.ts'
@@ -38,6 +39,8 @@ export type Cluster = {
     readonly update: KeyedMethod<typeof servers.serverUpdate>
     readonly remove: KeyedMethod<typeof servers.serverRemove>
     readonly restart: KeyedMethod<typeof servers.serverRestart>
+    readonly history: KeyedMethod<typeof serverHistory>
+    readonly rollback: KeyedMethod<typeof servers.serverRollback>
     readonly logs: KeyedMethod<typeof servers.serverLogs>
   }
   readonly workflows: {

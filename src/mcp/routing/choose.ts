@@ -29,7 +29,7 @@ export function preferredNode<T extends { readonly node: NodeId }>(
 /** The node that should hold a session's subscriptions. */
 export function homeOf(view: View, server: ServerName, affinity: Affinity): NodeId | undefined {
   const ready = view.replicasOf(server).filter(({ node, status }) => status === 'ready' && view.canReach(node))
-  return preferredNode(ready, affinity, ({ node }) => (view.isDraining(node) ? 1 : 0))?.node
+  return preferredNode(ready, affinity, ({ node }) => (view.avoids(server, node, affinity.pin) ? 1 : 0))?.node
 }
 
 const hash = new SequenceHash()

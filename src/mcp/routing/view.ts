@@ -13,6 +13,10 @@ export type ViewOptions = {
   reachable(node: NodeId): boolean
   /** Whether calls should avoid the node if possible. */
   draining(node: NodeId): boolean
+  /** Whether a draining node still serves the sessions that are pinned to it. */
+  readonly servesSessions?: (node: NodeId) => boolean
+  /** Whether the replica is being moved or removed, and only finishes its sessions. */
+  readonly leaving?: (server: ServerName, node: NodeId) => boolean
   /** The peer's gossip state. Null if it is dead, has left or is unknown. */
   liveness(node: NodeId): Liveness | null
 }
@@ -25,12 +29,16 @@ export class View {
   readonly #reachable: (node: NodeId) => boolean
   readonly #draining: (node: NodeId) => boolean
   readonly #liveness: ViewOptions['liveness']
+  readonly #servesSessions: ViewOptions['servesSessions']
+  readonly #leaving: ViewOptions['leaving']
   #version = -1
   #replicas: ReadonlyMap<ServerName, readonly Replica[]> = new Map()
 
   constructor(options: ViewOptions) {
     this.self = options.self
     this.#state = options.state
+    this.#servesSessions = options.servesSessions
+    this.#leaving = options.leaving
     this.#reachable = (node) => options.reachable(node)
     this.#draining = (node) => options.draining(node)
     this.#liveness = (node) => options.liveness(node)
@@ -56,6 +64,12 @@ export class View {
 
   canReach(node: NodeId): boolean {
     return node === this.self || this.#reachable(node)
+  }
+
+  /** Whether a call should prefer any other replica. `pin` is the node that holds its session. */
+  avoids(server: ServerName, node: NodeId, pin: NodeId | undefined): boolean {
+    if (this.#draining(node)) return node !== pin || this.#servesSessions?.(node) !== true
+    return node !== pin && this.#leaving?.(server, node) === true
   }
 
   isDraining(node: NodeId): boolean {

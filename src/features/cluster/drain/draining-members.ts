@@ -14,6 +14,11 @@ export class DrainingMembers {
     this.#wanted = wanted
   }
 
+  /** Whether an operator's drain of the node is still under way, so that the sessions pinned to it can go on. */
+  servesSessions(node: NodeId): boolean {
+    return this.#wanted().has(node) && this.#said.get(node) !== 'drained'
+  }
+
   has(node: NodeId): boolean {
     return this.#said.has(node) || this.#wanted().has(node)
   }

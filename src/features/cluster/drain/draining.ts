@@ -34,6 +34,11 @@ export class Draining {
     this.#options = options
   }
 
+  /** The process has been told to exit. */
+  get isStopping(): boolean {
+    return this.#isStopping
+  }
+
   get phase(): Phase {
     return this.#life.phase
   }

@@ -1,6 +1,6 @@
 import type { Member } from '../../../model/member.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
-import type { PlanNode, PlanServer } from './core/model.ts'
+import type { Placement, PlanNode, PlanServer } from './core/model.ts'
 
 /** Translates the registry into the planner's terms. Servers that only have a record left are planned down to zero. */
 export function planServers({ entries }: Pick<Registry, 'entries'>, placed: Iterable<string>): PlanServer[] {
@@ -24,7 +24,7 @@ export function withFixedReplicas({ entries }: Pick<Registry, 'entries'>, nodes:
   }))
 }
 
-function planServer({ name, placement, policy, exclusion }: RegistryEntry): PlanServer {
+export function planServer({ name, placement, policy, exclusion, rollout }: RegistryEntry): PlanServer {
   const toolResources = Object.values(policy.tools).map(({ resources }) => resources)
   return {
     name,
@@ -33,8 +33,19 @@ function planServer({ name, placement, policy, exclusion }: RegistryEntry): Plan
     leaseMs: placement.exclusive ? placement.leaseMs : 0,
     resources: placement.resources,
     toolResources: toolResources.filter((amounts) => Object.keys(amounts).length > 0),
+    skipsBalancing: rollout?.status === 'running',
     exclusion,
   }
+}
+
+/** Once a rollout has switched the placement, the planner may use only the nodes that the rollout chose. */
+export function onRolloutTargets(server: PlanServer, entry?: RegistryEntry, placement?: Placement): PlanServer {
+  const rollout = entry?.update && entry.rollout
+  if (rollout?.isPlaced !== true) return server
+  const leaving = placement?.assignments.filter(({ state }) => state === 'leaving').map(({ node }) => node) ?? []
+  const allowed = new Set([...rollout.targets, ...leaving])
+  const reason = `not chosen for version ${rollout.version}`
+  return { ...server, exclusion: (node) => server.exclusion(node) ?? (allowed.has(node.id) ? null : reason) }
 }
 
 const unwanted = { replicas: 0, spread: null, leaseMs: 0, resources: {}, toolResources: [], exclusion: () => null }

@@ -7,18 +7,20 @@ import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconc
 import { sameValue } from '../../../std/same-value.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../registry/replica-index.ts'
+import { RolloutController } from '../rollout/controller.ts'
 import { Liveness, type Contact } from './core/liveness.ts'
-import type { PlanNode } from './core/model.ts'
+import type { PlanInput, PlanNode } from './core/model.ts'
 import { failureMemoryMs, plan } from './core/planner.ts'
 import { leaseWaitMs } from './leases.ts'
-import { planNode, planServers, withFixedReplicas } from './plan-input.ts'
+import { onRolloutTargets, planNode, planServers, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
-/** Runs the planner on the leader whenever its input changes, commits the result, and cleans up after lost nodes. */
+/** Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after lost nodes. */
 export class Scheduler {
   readonly #options: SchedulerOptions
   readonly #loop: ReconcileLoop
   #liveness = new Liveness()
+  #rollouts: RolloutController
   #contacts: readonly Contact[] = []
   /** The term in which this node last caught up as leader. */
   #term = 0
@@ -27,6 +29,7 @@ export class Scheduler {
 
   constructor(options: SchedulerOptions) {
     this.#options = options
+    this.#rollouts = new RolloutController(options)
     this.#loop = new ReconcileLoop(() => this.#pass(), options)
   }
 
@@ -54,6 +57,7 @@ export class Scheduler {
       await placement.barrier()
       this.#term = raft.term
       this.#liveness = new Liveness()
+      this.#rollouts = new RolloutController(this.#options)
       return this.#loop.trigger()
     }
     this.#contacts = this.#contactsOf(raft)
@@ -62,23 +66,50 @@ export class Scheduler {
     const nodes = state
       .members()
       .map((member, at) => ({ ...planNode(member, registry), ...verdicts[at], load: load(member.node) }))
-    await this.#place(nodes, { defersNewServers: verdicts.some(({ isAwaited }) => isAwaited) })
+    const isAwaitingNodes = verdicts.some(({ isAwaited }) => isAwaited)
+    if (!isAwaitingNodes) await this.#roll(nodes)
+    await this.#place(nodes, { defersNewServers: isAwaitingNodes })
     await this.#cleanUp(nodes)
   }
 
-  async #place(nodes: readonly PlanNode[], { defersNewServers }: { defersNewServers: boolean }): Promise<void> {
-    const { placement, registry, replicas, clock } = this.#options
+  async #roll(nodes: readonly PlanNode[]): Promise<void> {
+    const { state } = this.#options.registry
+    const { decided, recheckInMs } = this.#rollouts.decideAll(() => this.#planInput(nodes))
+    this.#loop.trigger(recheckInMs)
+    if (decided.length > 0) await state.propose('decideRollouts', firstBatch(decided))
+  }
+
+  #planInput(nodes: readonly PlanNode[]): PlanInput {
+    const { placement, registry, replicas, state, clock } = this.#options
     const placements = new Map(placement.tables.placements.entries())
-    const servers = planServers(registry, placements.keys())
-    if (servers.length === 0) return
-    const revokedBefore = this.#revokedAt
-    this.#revokedAt = new Map()
-    const planned = plan({
+    let pins: ReadonlySet<string> | undefined
+    const allPins = (): string[] =>
+      state.clientSessions().flatMap((session) => [...session.pins].map(([server, node]) => `${server}/${node}`))
+    return {
       nodes: withFixedReplicas(registry, nodes),
-      servers: defersNewServers ? servers.filter(({ name }) => placements.has(name)) : servers,
+      servers: planServers(registry, placements.keys()).map((server) =>
+        onRolloutTargets(server, registry.entries.get(server.name), placements.get(server.name)),
+      ),
       placements,
       now: Math.max(placement.logTime, clock.now()),
       isReady: (server, node) => replicas().get(server)?.get(node)?.status === 'ready',
+      // Older nodes would keep sending new sessions to a leaving replica.
+      hasSessions: (server, node) =>
+        placement.featureLevel >= 3 && (pins ??= new Set(allPins())).has(`${server}/${node}`),
+      hasLeaseEnded: () => false,
+    }
+  }
+
+  async #place(nodes: readonly PlanNode[], { defersNewServers }: { defersNewServers: boolean }): Promise<void> {
+    const { placement, registry, clock } = this.#options
+    if (placement.tables.placements.size === 0 && planServers(registry, []).length === 0) return
+    const input = this.#planInput(nodes)
+    const { servers, placements } = input
+    const revokedBefore = this.#revokedAt
+    this.#revokedAt = new Map()
+    const planned = plan({
+      ...input,
+      servers: defersNewServers ? servers.filter(({ name }) => placements.has(name)) : servers,
       hasLeaseEnded: (server, { node, epoch, leaseMs }) => {
         const key = `${server}/${node}/${epoch}`
         const revokedAt = revokedBefore.get(key) ?? clock.monotonic()
@@ -91,7 +122,7 @@ export class Scheduler {
     if ([...placements.values()].some(({ failures }) => failures.length > 0)) this.#loop.trigger(failureMemoryMs / 10)
     const changes = [...planned].map(([server, next]) => ({
       server,
-      revision: placements.get(server)?.revision ?? 0,
+      revision: placement.tables.placements.get(server)?.revision ?? 0,
       placement: next,
     }))
     if (changes.length > 0) await placement.propose('commit', firstBatch(changes))
@@ -137,7 +168,7 @@ export class Scheduler {
 
 export type SchedulerOptions = LoopPorts & {
   readonly raft: () => RaftStatus | null
-  readonly state: Pick<StateReader, 'members' | 'replicas'>
+  readonly state: Pick<StateReader, 'members' | 'replicas' | 'clientSessions'>
   readonly registry: Registry
   readonly placement: ModuleHandle<typeof placementState>
   readonly replicas: ReplicaIndex

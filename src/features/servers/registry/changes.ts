@@ -5,27 +5,38 @@ import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.
 import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
+import { isActive } from '../rollout/core/model.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
-import type { Registry } from './registry.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
+import type { ReplicaIndex } from './replica-index.ts'
 import { registrationsMax, type Registration } from './state/registry.ts'
+import { historyOf, type Version } from './state/versions.ts'
 
 /** The changes that the API can make to the registry. Each is validated first, and is a single log entry. */
 export class RegistryChanges {
   readonly #registry: Registry
+  readonly #replicas: ReplicaIndex
 
-  constructor(registry: Registry) {
+  constructor(registry: Registry, replicas: ReplicaIndex = () => new Map()) {
+    this.#replicas = replicas
     this.#registry = registry
   }
 
   /** Returns warnings about the entry. */
-  async add(name: string, entry: Entry, { timeoutMs, idempotencyKey }: Write): Promise<readonly string[]> {
+  async add(name: string, entry: Entry, { timeoutMs, idempotencyKey, request }: Write): Promise<readonly string[]> {
     checkInput(entry)
     const { warnings, registration, disabled } = await this.#prepare(name, entry)
-    const isTaken = this.#registry.own(name) !== undefined
-    const result = isTaken
-      ? 'taken'
-      : await this.#registry.state.propose('add', { name, registration, disabled }, { timeoutMs, idempotencyKey })
+    const { state } = this.#registry
+    const [input, options] = [
+      { name, registration, disabled },
+      { timeoutMs, idempotencyKey },
+    ]
+    const propose = (): Promise<string> =>
+      state.supports('register')
+        ? state.propose('register', { ...input, by: request.principal?.id ?? null }, options)
+        : state.propose('add', input, options)
+    const result = this.#registry.own(name) === undefined ? await propose() : 'taken'
     if (result === 'taken')
       throw new OperatingError('conflict', `server "${name}" already exists; update it or choose another name`)
     if (result === 'full')
@@ -34,36 +45,53 @@ export class RegistryChanges {
   }
 
   /** Applies a JSON merge patch. If another update gets in between, the patch is applied to the result of that one. */
-  async update(
-    name: string,
-    { disabled, ...patch }: Entry & { disabled?: boolean | undefined },
-    { timeoutMs }: Write,
-  ): Promise<readonly string[]> {
-    const registry = this.#registry
+  async update(name: string, { disabled, force = false, ...patch }: Patch, write: Write): Promise<Changed> {
+    const { state } = this.#registry
+    const { timeoutMs } = write
     checkInput(patch)
     if (disabled !== undefined && Object.keys(patch).length === 0) {
-      if ((await registry.state.propose('setDisabled', { name, disabled }, { timeoutMs })) === 'not-found')
-        throw notFound(name)
-      return []
+      if ((await state.propose('setDisabled', { name, disabled }, { timeoutMs })) === 'not-found') throw notFound(name)
+      return { warnings: [], rolloutId: null }
     }
-    await registry.state.barrier(timeoutMs)
-    for (let attempt = 0; attempt < updateAttemptsMax; attempt += 1) {
-      const source = registry.entries.get(name)?.source
-      const current = registry.state.tables.registered.get(name)
-      if (source === undefined) throw notFound(name)
-      if (source !== 'api' || current === undefined) throw notRegistered(name)
-      const stored = openEntry(name, current, registry)
-      const { registration, warnings, written } = await this.#prepare(name, mergePatch(stored, patch))
-      const redirected = redirectedCredentials(stored, written, patch)
-      if (redirected.length > 0)
-        throw new OperatingError(
-          'bad-request',
-          `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
-        )
-      const update = { name, registration, disabled: disabled ?? null, revision: current.revision }
-      if ((await registry.state.propose('update', update, { timeoutMs })) === 'done') return warnings
-    }
-    throw new OperatingError('conflict', `server "${name}" is being updated by others; try again`, { retry: 'after' })
+    await state.barrier(timeoutMs)
+    return untilCurrent(name, async () => this.#commit(await this.#patched(name, patch, { disabled, force }), write))
+  }
+
+  /** Validates an update as `update` does, and commits nothing. */
+  async preview(name: string, { disabled, force = false, ...patch }: Patch, { timeoutMs }: Write): Promise<Revision> {
+    checkInput(patch)
+    await this.#registry.state.barrier(timeoutMs)
+    return this.#patched(name, patch, { disabled, force })
+  }
+
+  /** Ends an unfinished update, or rolls out an earlier definition as a new version. */
+  async rollback(name: string, version: number | undefined, write: Write): Promise<Changed & { restored: number }> {
+    const registry = this.#registry
+    const { state } = registry
+    await state.requireLevel(3, 'server rollback')
+    await state.barrier(write.timeoutMs)
+    return untilCurrent(name, async () => {
+      const entry = this.registered(name)
+      const { rollout } = entry
+      if (isActive(rollout) && rollout.kind === 'update' && (version ?? rollout.previous) === rollout.previous) {
+        const failure = rollout.failure ?? { node: null, reason: 'rolled back on request' }
+        const decided = [{ name, revision: rollout.revision, decision: { kind: 'abort', failure } } as const]
+        const [isApplied] = await state.propose('decideRollouts', decided, { timeoutMs: write.timeoutMs })
+        return isApplied ? { warnings: [], rolloutId: rollout.id, restored: rollout.previous } : null
+      }
+      const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
+      const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
+      const changed = await this.#commit(revision, write)
+      return changed && { ...changed, restored: earlier.version }
+    })
+  }
+
+  /** Throws unless the API defines the server. */
+  registered(name: string): RegistryEntry {
+    const entry = this.#registry.entries.get(name)
+    if (entry === undefined) throw notFound(name)
+    if (entry.source !== 'api') throw notRegistered(name)
+    return entry
   }
 
   async remove(name: string, { timeoutMs, idempotencyKey }: Write): Promise<void> {
@@ -71,10 +99,65 @@ export class RegistryChanges {
     if (result !== 'done') throw this.#registry.entries.has(name) ? notRegistered(name) : notFound(name)
   }
 
-  async restart(name: string, { timeoutMs, idempotencyKey }: Write): Promise<void> {
-    const result = await this.#registry.state.propose('restart', { name }, { timeoutMs, idempotencyKey })
+  /** Returns the id of a rolling restart. */
+  async restart(name: string, isRolling: boolean, { timeoutMs, idempotencyKey }: Write): Promise<number | null> {
+    const command = isRolling ? 'restartRolling' : 'restart'
+    const result = await this.#registry.state.propose(command, { name }, { timeoutMs, idempotencyKey })
     if (result === 'not-found') throw notFound(name)
     if (result === 'disabled') throw new OperatingError('conflict', `server "${name}" is disabled; enable it instead`)
+    if (result === 'running')
+      throw new OperatingError('conflict', `server "${name}" has a running rollout; wait for it to end`, {
+        retry: 'after',
+      })
+    return result === 'done' ? null : result
+  }
+
+  async #patched(name: string, patch: Entry, flags: Flags): Promise<Revision> {
+    const revision = await this.#revise(this.registered(name), (stored) => mergePatch(stored, patch), flags)
+    const redirected = redirectedCredentials(revision.stored, revision.written, patch)
+    if (redirected.length === 0) return revision
+    throw new OperatingError(
+      'bad-request',
+      `${redirected.join(', ')}: stored credentials are not sent to a new origin or issuer; repeat each value in this update, or set it to null`,
+    )
+  }
+
+  async #revise(entry: RegistryEntry, edit: (stored: Entry) => Entry, { disabled, force }: Flags): Promise<Revision> {
+    const { name } = entry
+    const { state } = this.#registry
+    const current = state.tables.registered.get(name)
+    if (current === undefined) throw notFound(name)
+    const stored = openEntry(name, current, this.#registry)
+    const { registration, warnings, written } = await this.#prepare(name, edit(stored))
+    const isDisabled = disabled ?? entry.disabled
+    const isGated = state.supports('change') && force !== true && !isDisabled && this.#hasFallback(entry)
+    return { entry, stored, written, registration, warnings, disabled: disabled ?? null, isDisabled, isGated }
+  }
+
+  /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */
+  #hasFallback({ name, version, update, disabled }: RegistryEntry): boolean {
+    const replicas = [...(this.#replicas().get(name)?.values() ?? [])]
+    if (update !== undefined) return true
+    if (disabled || (replicas.length > 0 && replicas.every(({ status }) => status === 'failed'))) return false
+    const history = historyOf(this.#registry.state.tables, name)
+    const wasHealthy = history.some((each) => each.version === version && each.status === 'healthy')
+    return wasHealthy || replicas.some(({ offer }) => offer !== null)
+  }
+
+  /** Null if another change got in between. */
+  async #commit(revision: Revision, { timeoutMs, request }: Write): Promise<Changed | null> {
+    const { state } = this.#registry
+    const { entry, registration, disabled, isGated, warnings } = revision
+    const update = { name: entry.name, registration, disabled, revision: entry.revision }
+    const isServing = [...(this.#replicas().get(entry.name)?.values() ?? [])].some(({ status }) => status === 'ready')
+    const result = state.supports('change')
+      ? await state.propose(
+          'change',
+          { ...update, by: request.principal?.id ?? null, isGated, isServing },
+          { timeoutMs },
+        )
+      : await state.propose('update', update, { timeoutMs })
+    return result === 'stale' ? null : { warnings, rolloutId: result === 'done' ? null : result }
   }
 
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
@@ -89,7 +172,21 @@ export class RegistryChanges {
 }
 
 type Entry = Readonly<Record<string, unknown>>
-type Write = Pick<OperationContext, 'timeoutMs' | 'idempotencyKey'>
+type Flags = { readonly disabled?: boolean | undefined; readonly force?: boolean | undefined }
+type Patch = Entry & Flags
+type Write = Pick<OperationContext, 'timeoutMs' | 'idempotencyKey' | 'request'>
+type Changed = { readonly warnings: readonly string[]; readonly rolloutId: number | null }
+
+/** A validated next version of `entry`. `stored` and `written` are the definitions before and after. */
+export type Revision = Omit<Prepared, 'disabled'> & {
+  readonly entry: RegistryEntry
+  readonly stored: Entry
+  /** Null leaves the server as it is. */
+  readonly disabled: boolean | null
+  readonly isDisabled: boolean
+  readonly isGated: boolean
+}
+
 type Prepared = { registration: Registration; disabled: boolean; warnings: readonly string[]; written: Entry }
 
 const updateAttemptsMax = 32
@@ -104,6 +201,28 @@ function notRegistered(name: string): OperatingError {
     'conflict',
     `server "${name}" is defined by a node's own configuration, so the API can only enable, disable and restart it; edit the file and run "config reload"`,
   )
+}
+
+/** Repeats a change that returns null because another one got in between. */
+async function untilCurrent<Result>(name: string, change: () => Promise<Result | null>): Promise<Result> {
+  for (let attempt = 0; attempt < updateAttemptsMax; attempt += 1) {
+    const result = await change()
+    if (result !== null) return result
+  }
+  throw new OperatingError('conflict', `server "${name}" is being updated by others; try again`, { retry: 'after' })
+}
+
+function rollbackTarget(entry: RegistryEntry, history: readonly Version[], wanted: number | undefined): Version {
+  const { name } = entry
+  const target =
+    wanted === undefined
+      ? history.findLast(({ version, status }) => status === 'healthy' && version !== entry.version)
+      : history.find(({ version }) => version === wanted)
+  if (target !== undefined) return target
+  const known = `its history has version ${history.map(({ version }) => version).join(', ')}`
+  if (wanted !== undefined) throw new OperatingError('not-found', `server "${name}" has no version ${wanted}; ${known}`)
+  const message = `server "${name}" runs version ${entry.version} and has no other healthy version; ${known}`
+  throw new OperatingError('conflict', message)
 }
 
 function checkInput(entry: Entry): void {

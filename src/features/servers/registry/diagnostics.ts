@@ -4,6 +4,8 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { Reloader } from '../../cluster/reload/reloader.ts'
+import type { Supervisor } from '../placement/supervisor.ts'
+import type { Replacement } from '../rollout/views.ts'
 import { maskDefinition } from './masking.ts'
 import type { LogLine } from './operations.ts'
 import { openEntry } from './registration.ts'
@@ -24,7 +26,8 @@ export class Diagnostics {
         sequence: lines.at(-1)?.sequence ?? null,
       }
     })
-    rpc.handle(isReady, ({ server }) => upstreams.statuses().get(server)?.status === 'ready')
+    rpc.handle(isReady, ({ server }) => upstreams.status(server)?.status === 'ready')
+    rpc.handle(readReplacement, ({ server }) => this.#replacement(server))
     rpc.handle(readListProblems, ({ server }) => upstreams.listProblems(server))
     rpc.handle(readDefinition, ({ server }) => this.#fileDefinition(server))
   }
@@ -49,6 +52,16 @@ export class Diagnostics {
   async isUpdating(server: ServerName, nodes: readonly NodeId[]): Promise<boolean> {
     const asked = nodes.map((node) => this.#options.rpc.request(node, isReady, { server }, { timeoutMs: 1000 }))
     return (await Promise.all(asked.map((answer) => answer.catch(asNull)))).includes(false)
+  }
+
+  /** Skips nodes that do not answer. */
+  async replacements(server: ServerName, nodes: readonly NodeId[]): Promise<Map<string, Replacement>> {
+    const { rpc, registry } = this.#options
+    const asked = (registry.state.featureLevel < 3 ? [] : nodes).map(async (node) => {
+      const answer = await rpc.request(node, readReplacement, { server }, { timeoutMs: 1000 }).catch(asNull)
+      return answer === null ? [] : [[node, answer] as const]
+    })
+    return new Map((await Promise.all(asked)).flat())
   }
 
   /** Skips nodes that do not answer. */
@@ -83,6 +96,16 @@ export class Diagnostics {
     return rpc.request(holder, readDefinition, { server }, { timeoutMs: requestTimeoutMs }).catch(asNull)
   }
 
+  #replacement(server: ServerName): Replacement {
+    const { supervisor, upstreams } = this.#options
+    const [attempt, failure] = [supervisor.attempt(server), supervisor.lastFailure(server)]
+    const settled = upstreams.isDraining(server) ? 'draining' : 'none'
+    return {
+      state: attempt === undefined ? settled : attempt.failure === null ? 'starting' : 'failed',
+      failure: failure === undefined ? null : { reason: failure.reason, stderr: lastDistinctLines(failure.stderr()) },
+    }
+  }
+
   #fileDefinition(server: string): Definition {
     const { registry, reloader } = this.#options
     const entry = registry.own(server)?.declaration.source === 'file' ? registry.config.mcpServers[server] : undefined
@@ -95,7 +118,8 @@ export type DiagnosticsOptions = {
   readonly rpc: Rpc
   readonly reachable: (node: NodeId) => boolean
   readonly registry: Registry
-  readonly upstreams: Pick<RunningUpstreams, 'stderr' | 'statuses' | 'listProblems'>
+  readonly upstreams: Pick<RunningUpstreams, 'stderr' | 'status' | 'listProblems' | 'isDraining'>
+  readonly supervisor: Pick<Supervisor, 'attempt' | 'lastFailure'>
   readonly reloader: Pick<Reloader, 'variables'>
 }
 
@@ -115,7 +139,23 @@ const readStderr: RpcMethod<
 const readDefinition: RpcMethod<{ server: string }, Definition> = { name: 'servers.definition' }
 const readListProblems: RpcMethod<{ server: ServerName }, readonly string[]> = { name: 'servers.list-problems' }
 const isReady: RpcMethod<{ server: ServerName }, boolean> = { name: 'servers.is-ready' }
+const readReplacement: RpcMethod<{ server: ServerName }, Replacement> = { name: 'servers.replacement' }
 const requestTimeoutMs = 2000
+
+/** Enough for an error message above a stack trace. */
+export const lastLinesMax = 25
+const lineLengthMax = 500
+
+/** A crash loop repeats the same lines. */
+export function lastDistinctLines(lines: readonly string[]): string[] {
+  const distinct = new Set(
+    lines
+      .slice(-lastLinesMax)
+      .map((text) => text.slice(0, lineLengthMax))
+      .toReversed(),
+  )
+  return [...distinct].toReversed().filter((text) => text.trim() !== '')
+}
 
 function asNull(error: unknown): null {
   if (error instanceof OperatingError) return null

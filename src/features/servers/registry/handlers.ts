@@ -3,10 +3,14 @@ import { pause } from '../../../std/pause.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { EventStream } from '../../../operations/streams.ts'
+import { planUpdate } from '../rollout/dry-run.ts'
+import { historyView } from '../rollout/history.ts'
+import { serverHistory } from '../rollout/operations.ts'
 import { notFound, type RegistryChanges } from './changes.ts'
 import { isSettled, serverAdd, serverRemove, serverRestart, serverUpdate, type ServerView } from './operations.ts'
-import { serverFollow, serverList, serverLogs, serverMatrix, serverShow } from './operations.ts'
+import { serverFollow, serverList, serverLogs, serverMatrix, serverRollback, serverShow } from './operations.ts'
 import type { ServerQueries } from './queries.ts'
+import type { ServerViewParts } from './views.ts'
 
 /** Handles the operations that inspect servers. */
 export function handleServers(operations: OperationRegistry, queries: ServerQueries): void {
@@ -18,7 +22,10 @@ export function handleServers(operations: OperationRegistry, queries: ServerQuer
 }
 
 /** Handles the operations that change the registry. */
-export function handleServerChanges(operations: OperationRegistry, { changes, queries, clock }: ChangeParts): void {
+export function handleServerChanges(
+  operations: OperationRegistry,
+  { changes, queries, views, clock }: ChangeParts,
+): void {
   const until = async (isDone: () => boolean, limitMs: number, { signal }: OperationContext): Promise<void> => {
     const deadline = clock.monotonic() + limitMs
     while (!isDone() && !signal.aborted && clock.monotonic() < deadline) await pause(20, { clock, signal })
@@ -33,23 +40,42 @@ export function handleServerChanges(operations: OperationRegistry, { changes, qu
     if (context.via === 'mcp') await until(() => hasSettled(queries.view(name)), startWaitMs, context)
     return show(queries, name, warnings)
   })
-  operations.register(serverUpdate, async ({ name, ...patch }, context) => {
-    const warnings = await changes.update(name, patch, context)
+  operations.register(serverUpdate, async ({ name, dryRun, ...patch }, context) => {
+    if (dryRun === true) {
+      const revision = await changes.preview(name, patch, context)
+      const plan = planUpdate(views, revision)
+      return { ...(await show(queries, name, revision.warnings)), rolloutId: null, plan }
+    }
+    const changed = await changes.update(name, patch, context)
     if (patch.disabled === true) await withdrawn(name, context)
-    return show(queries, name, warnings)
+    return { ...changed, ...(await show(queries, name, changed.warnings)) }
+  })
+  operations.register(serverRollback, async ({ name, version }, context) => {
+    const changed = await changes.rollback(name, version, context)
+    return { ...changed, ...(await show(queries, name, changed.warnings)) }
+  })
+  operations.register(serverHistory, async ({ name }) => {
+    const view = await queries.find(name)
+    changes.registered(name)
+    return historyView(views.registry, name, view?.status === 'ready')
   })
   operations.register(serverRemove, async ({ name }, context) => {
     await changes.remove(name, context)
     await withdrawn(name, context)
     return { name, removed: true }
   })
-  operations.register(serverRestart, async ({ name }, context) => {
-    await changes.restart(name, context)
-    return { name, restarting: true }
+  operations.register(serverRestart, async ({ name, rolling = false }, context) => {
+    const rolloutId = await changes.restart(name, rolling, context)
+    return { name, restarting: true, ...(rolling && { rolloutId }) }
   })
 }
 
-type ChangeParts = { readonly changes: RegistryChanges; readonly queries: ServerQueries; readonly clock: Clock }
+type ChangeParts = {
+  readonly changes: RegistryChanges
+  readonly queries: ServerQueries
+  readonly views: ServerViewParts
+  readonly clock: Clock
+}
 
 const withdrawWaitMs = 2000
 const startWaitMs = 20_000

@@ -16,7 +16,8 @@ import type { UpstreamStatus } from '../../../mcp/upstream/server/upstream.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
-import { Runner } from '../placement/runner.ts'
+import { leavingReplicas } from '../placement/leaving-replicas.ts'
+import { Runner, type RunnerOptions } from '../placement/runner.ts'
 import { placementState } from '../placement/state.ts'
 import { guardedLookup } from './guarded-lookup.ts'
 import type { Publisher } from './publisher.ts'
@@ -47,6 +48,8 @@ export type LocalServers = {
   readonly runner: Runner
   readonly replicas: ReplicaIndex
   readonly policyOf: PolicyLookup
+  /** Whether the node's replica only finishes its sessions. */
+  readonly isLeaving: (server: string, node: string) => boolean
   /** Adds or replaces a server on this node alone. With `links`, it runs in this process and `server.link` is ignored. */
   mount(server: ConfiguredServer, links?: LinkSource): void
   unmount(server: ServerName): Promise<void>
@@ -76,6 +79,8 @@ export type LocalServersOptions = {
   readonly traffic: Traffic
   /** Whether this node still performs calls of others. */
   readonly takesCalls: () => boolean
+  readonly awaitsSessions: RunnerOptions['awaitsSessions']
+  readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void
   /** Called only after the node has started. */
   readonly publisher: () => Pick<Publisher, 'setReplica' | 'trigger'>
   readonly clock: Clock
@@ -119,13 +124,15 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
     version,
     onStatus(name, status) {
-      const entry = registry.entries.get(name)
-      if (entry !== undefined) publish(entry.policy, status)
+      // During an update, the running definition may be older than the registry's.
+      const running = upstreams.definition(name)
+      if (running !== undefined) publish({ ...running, transport: running.link.kind }, status)
       if (status.status === 'ready') runner.recordStart(name, 'ready')
+      if (status.status === 'failed') runner.recordFailure(name, status.reason)
     },
     onStartFailed(name) {
       // One of several endpoints may fail while the server is ready.
-      if (upstreams.statuses().get(name)?.status !== 'ready') runner.recordStart(name, 'failed')
+      if (upstreams.status(name)?.status !== 'ready') runner.recordStart(name, 'failed')
     },
   })
   const runner = new Runner({
@@ -138,7 +145,12 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     guardedLookup: guardedLookup(sharedLookup),
     isMember: () => cluster.state.members().some((member) => member.node === node),
     publishFailure: (policy, reason) => publish(policy, { status: 'failed', reason, offer: null, isolation: 'shared' }),
-    withdrawn: () => publisher().trigger(),
+    awaitsSessions: options.awaitsSessions,
+    replacementFailed: (server, reason) => options.publishEvent('rollout-failed', { server, node, reason }),
+    changed() {
+      publisher().trigger()
+      admission.policiesChanged()
+    },
     clock,
     random,
     log,
@@ -149,8 +161,6 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     capacity: declaredAmounts(config.node.capacity),
     clock,
   })
-  // The runner subscribed first, so it has already replaced the definitions.
-  registry.onChange(() => admission.policiesChanged())
   const executor: { call: Execute } = {
     call: () => Promise.reject(new InvariantError('the pipeline is declared before a server starts')),
   }
@@ -175,6 +185,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     runner,
     replicas,
     policyOf: (name) => registry.entries.get(name)?.policy,
+    isLeaving: leavingReplicas({ registry, placement, members: () => cluster.state.members() }),
     mount: (server, links) => registry.mount(server, links),
     unmount(name) {
       registry.unmount(name)

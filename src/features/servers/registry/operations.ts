@@ -4,6 +4,7 @@ import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
+import { rolloutView, updatePlan } from '../rollout/operations.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
 
@@ -50,6 +51,8 @@ const server = z.object({
   domains: z.array(z.string()),
   capabilities: z.union([z.array(z.string()), jsonMap]),
   metadata: jsonMap,
+  version: z.int().nullable().describe('Null unless the server was registered through the API.'),
+  rollout: rolloutView.describe('The latest update or rolling restart.'),
 })
 export type ServerView = View<typeof server>
 
@@ -82,7 +85,7 @@ export const serverShow = defineOperation({
     problems: z
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
-    updating: z.boolean().describe('A replica that is shown as ready is being replaced and queues its calls.'),
+    updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
   }),
   permission: 'read',
@@ -95,6 +98,7 @@ const entryKey = (type: string, description: string): z.ZodOptional =>
 
 const disabled = z.boolean().optional()
 const changedServer = serverShow.output
+const rolloutId = z.int().nullable().describe('The rollout that this request started or ended, if any.')
 const named = z.strictObject({ name: z.string() })
 
 export const serverAdd = defineOperation({
@@ -126,11 +130,31 @@ export const serverAdd = defineOperation({
 export const serverUpdate = defineOperation({
   name: 'server.update',
   summary: 'Change, enable or disable a server',
-  description: 'The body is a JSON merge patch of the entry. A server from a file accepts only `disabled`.',
+  description:
+    'The body is a JSON merge patch of the entry. A server from a file accepts only `disabled`. The response does not wait for the rollout.',
   method: 'PATCH',
   path: '/v1/servers/{name}',
-  input: z.looseObject({ name: z.string(), disabled }),
-  output: changedServer,
+  query: ['dryRun', 'force'],
+  input: z.looseObject({
+    name: z.string(),
+    disabled,
+    dryRun: z.boolean().optional().describe('Change nothing, and return the `plan`.'),
+    force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
+  }),
+  output: changedServer.extend({ rolloutId, plan: updatePlan.optional() }),
+  permission: 'operate',
+  mutates: true,
+})
+
+export const serverRollback = defineOperation({
+  name: 'server.rollback',
+  summary: 'Return a registered server to an earlier version',
+  method: 'POST',
+  path: '/v1/servers/{name}/rollback',
+  input: named.extend({
+    version: integerBetween(1, 1_000_000_000).optional().describe('By default, the last healthy earlier version.'),
+  }),
+  output: changedServer.extend({ rolloutId, restored: z.int().describe('The version whose definition is used.') }),
   permission: 'operate',
   mutates: true,
 })
@@ -153,8 +177,10 @@ export const serverRestart = defineOperation({
   summary: 'Restart every replica of a server',
   method: 'POST',
   path: '/v1/servers/{name}/restart',
-  input: named,
-  output: z.object({ name: z.string(), restarting: z.boolean() }),
+  input: named.extend({
+    rolling: z.boolean().optional().describe('Replace one replica at a time. Resumes a paused rollout.'),
+  }),
+  output: z.object({ name: z.string(), restarting: z.boolean(), rolloutId: rolloutId.optional() }),
   permission: 'operate',
   mutates: true,
   idempotencyKey: true,

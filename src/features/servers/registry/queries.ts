@@ -5,8 +5,9 @@ import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { StreamEvent } from '../../../operations/streams.ts'
+import { stuckReplicas, withReplacements } from '../rollout/views.ts'
 import { notFound } from './changes.ts'
-import type { Diagnostics, StderrCursor } from './diagnostics.ts'
+import { lastDistinctLines, lastLinesMax, type Diagnostics, type StderrCursor } from './diagnostics.ts'
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
@@ -39,12 +40,17 @@ export class ServerQueries {
   }
 
   async show(name: string): Promise<View<typeof serverShow.output> | undefined> {
-    const view = await this.#find(name)
+    const view = await this.find(name)
     if (view === undefined) return undefined
     const { diagnostics, reachable, catalog, registry, replicas } = this.#parts
     const ready = view.replicas.flatMap(({ node, status }) => (status === 'ready' ? [node as NodeId] : []))
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
-    const [shown, definition, updating, listProblems] = await Promise.all([
+    const entry = registry.entries.get(name)
+    // Each node replaces its own process after a reload or a rollback, and only it knows how that went.
+    const mayReplace = entry?.source === 'file' || entry?.rollout !== undefined
+    const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? ready : []].flat() as NodeId[])
+    const [replacements, shown, definition, isRestarting, listProblems] = await Promise.all([
+      diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
       diagnostics.definition(name),
       diagnostics.isUpdating(name as ServerName, asked),
@@ -52,9 +58,18 @@ export class ServerQueries {
     ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
-    const entry = registry.entries.get(name)
     const warnings = entry === undefined ? [] : serverWarnings(entry, [...(replicas().get(name)?.values() ?? [])])
-    return { ...shown, definition, updating, problems: [...listProblems, ...entryProblems], warnings }
+    const rollout = withReplacements(entry, replacements)
+    const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
+    const updating = isRestarting || isReplacing || rollout.status === 'running'
+    return {
+      ...shown,
+      rollout,
+      definition,
+      updating,
+      problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
+      warnings,
+    }
   }
 
   matrix(): View<typeof serverMatrix.output> {
@@ -66,11 +81,12 @@ export class ServerQueries {
   async logs(query: LogQuery, cursors = new Map<NodeId, StderrCursor>()): Promise<View<typeof serverLogs.output>> {
     const { name, node, limit } = query
     const { diagnostics, nodes, replicas, placementOf } = this.#parts
-    if ((await this.#find(name)) === undefined) throw notFound(name)
+    if ((await this.find(name)) === undefined) throw notFound(name)
     if (node !== undefined && !nodes().some(({ id }) => id === node))
       throw new OperatingError('not-found', `node "${node}" is not a member of the cluster`)
     const failed = placementOf(name)?.failures.map((failure) => failure.node) ?? []
-    const hosts = node === undefined ? new Set([...(replicas().get(name)?.keys() ?? []), ...failed]) : [node]
+    const tried = this.#parts.registry.entries.get(name)?.rollout?.steps.map((step) => step.node) ?? []
+    const hosts = node === undefined ? new Set([...(replicas().get(name)?.keys() ?? []), ...failed, ...tried]) : [node]
     return diagnostics.stderr(name as ServerName, { nodes: [...hosts] as NodeId[], limit, cursors })
   }
 
@@ -90,7 +106,7 @@ export class ServerQueries {
   }
 
   /** A server that was just added through another node may not have reached this one yet. */
-  async #find(name: string): Promise<ServerView | undefined> {
+  async find(name: string): Promise<ServerView | undefined> {
     return this.view(name) ?? this.#parts.catchUp().then(() => this.view(name))
   }
 
@@ -105,9 +121,7 @@ export class ServerQueries {
       if (!crashed.includes(replica)) return replica
       const query = { nodes: [replica.node as NodeId], limit: lastLinesMax, timeoutMs: 1000 }
       const { lines } = await diagnostics.stderr(view.name as ServerName, query)
-      // A crash loop repeats the same lines.
-      const distinct = new Set(lines.map(({ text }) => text.slice(0, lineLengthMax)).toReversed())
-      return { ...replica, stderr: [...distinct].toReversed().filter((text) => text.trim() !== '') }
+      return { ...replica, stderr: lastDistinctLines(lines.map(({ text }) => text)) }
     })
     return { ...view, replicas: await Promise.all(replicas) }
   }
@@ -124,6 +138,4 @@ type LogQuery = View<typeof serverLogs.input>
 
 const followIntervalMs = 250
 const replicasAskedMax = 5
-/** Enough for an error message above a stack trace. */
-const lastLinesMax = 25
-const lineLengthMax = 500
+const replacementsAskedMax = 100

@@ -7,9 +7,12 @@ import { level3KeysIn } from '../../../model/level-3-keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { isActive, type Rollout } from '../rollout/core/model.ts'
+import { duringUpdate, type Update } from '../rollout/entry.ts'
 import { guardViolation } from './core/guards.ts'
 import { checkEntry, guardsOf, openEntry, type RegistrationContext } from './registration.ts'
 import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
+import { versionKey, type Registered } from './state/versions.ts'
 
 /**
  * Every server that this node knows: from its own file and program, from other nodes' declarations, and from the API. A
@@ -36,7 +39,9 @@ export class Registry implements RegistrationContext {
     this.sandboxProblem = sandboxProblem
     this.configure(config)
     sealer.onUnlocked(() => this.#refresh(state.tables.registered.keys()))
-    state.watch(({ keys }) => this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts]))
+    state.watch(({ keys }) =>
+      this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts, ...keys.rollouts]),
+    )
   }
 
   /** The configuration in force, including reloads. */
@@ -93,6 +98,11 @@ export class Registry implements RegistrationContext {
     if (this.#mounted.delete(name)) this.#refresh([name])
   }
 
+  /** The entry that a registration would have if it were the current one. */
+  entryOf(registration: Registration): RegistryEntry {
+    return this.#registered({ ...registration, revision: 0 })
+  }
+
   #refresh(names: readonly string[]): void {
     const changes = [...new Set(names)].map((name) => {
       const [before, after] = [this.#entries.get(name), this.#build(name)]
@@ -114,7 +124,16 @@ export class Registry implements RegistrationContext {
     const latest = variants.findLast(({ declaration }) => !declaration.disabled) ?? variants.at(-1)
     if (latest !== undefined) return this.#declared(latest.declaration, variants)
     const registration = registered.get(name)
-    return registration && this.#registered(registration)
+    return registration && this.#withUpdate(this.#registered(registration))
+  }
+
+  #withUpdate(next: RegistryEntry): RegistryEntry {
+    const { name, rollout } = next
+    if (!isActive(rollout)) return next
+    const previous = this.state.tables.versions.get(versionKey(name, rollout.previous))
+    return previous === undefined
+      ? next
+      : duringUpdate(rollout, { previous: this.entryOf(previous.registration), next })
   }
 
   #declared({ source, policy, disabled }: Declaration, variants: readonly Variant[]): RegistryEntry {
@@ -131,6 +150,8 @@ export class Registry implements RegistrationContext {
       name,
       source,
       revision: 0,
+      version: null,
+      rollout: tables.rollouts.get(name),
       policy,
       placement: withReplicas(exclusive ?? agreed.at(-1) ?? policy.placement),
       disabled: override ?? disabled,
@@ -149,7 +170,7 @@ export class Registry implements RegistrationContext {
     }
   }
 
-  #registered(registration: Registration & { readonly revision: number }): RegistryEntry {
+  #registered(registration: Registered): RegistryEntry {
     const { policy, overrides, requirements } = registration
     const { name } = policy
     const { tables } = this.state
@@ -159,6 +180,8 @@ export class Registry implements RegistrationContext {
       name,
       source: 'api',
       revision: registration.revision,
+      version: registration.version ?? 1,
+      rollout: tables.rollouts.get(name),
       policy: {
         ...policy,
         loadBalancing: { ...defaults.loadBalancing, ...overrides.loadBalancing },
@@ -212,6 +235,11 @@ export type RegistryEntry = {
   readonly source: Declaration['source'] | 'api'
   /** The log index of the last update through the API, or 0. */
   readonly revision: number
+  /** Null unless the server is registered. */
+  readonly version: number | null
+  /** The latest one, whatever its status. */
+  readonly rollout: Rollout | undefined
+  readonly update?: Update
   readonly policy: ServerPolicy
   /** The placement that the whole cluster follows. */
   readonly placement: ServerPolicy['placement']

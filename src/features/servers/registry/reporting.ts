@@ -2,6 +2,7 @@ import type { Metrics } from '../../../std/metrics.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { placementState } from '../placement/state.ts'
+import { rolloutEvent } from '../rollout/events.ts'
 import type { ServerView } from './operations.ts'
 import type { EntryChange, Registry } from './registry.ts'
 
@@ -25,6 +26,8 @@ export function reportServers({ registry, placement, views, publish, metrics }: 
     for (const change of changes) {
       const kind = eventOf(change)
       if (kind !== null) publish(kind, { server: change.name })
+      const rollout = rolloutEvent(change)
+      if (rollout !== null) publish(...rollout)
     }
   })
 

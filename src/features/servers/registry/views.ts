@@ -4,6 +4,8 @@ import type { NodeId, ServerName } from '../../../model/ids.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
+import { isRolloutHost } from '../rollout/entry.ts'
+import { rolloutViewOf } from '../rollout/views.ts'
 import type { ServerView } from './operations.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
 import type { ReplicaIndex } from './replica-index.ts'
@@ -23,7 +25,12 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const routing = new Map(published && parts.routingOf(name).map((state) => [state.node, state]))
   const replicas = [...(published?.values() ?? [])].map((replica): ReplicaView => {
     const { health = 'unknown', breaker = 'closed' } = routing.get(replica.node) ?? {}
-    return { ...replicaStatus(replica, parts), health, breaker, placement: placementReason(replica.node, placement) }
+    return {
+      ...replicaStatus(replica, parts),
+      health,
+      breaker,
+      placement: placementReason(replica.node, placement, entry),
+    }
   })
   const catalog = published && parts.catalog()
   const lists = catalog?.servers.get(name)
@@ -46,6 +53,8 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     domains: entry?.policy.domains ?? [],
     capabilities: entry?.policy.capabilities ?? {},
     metadata: entry?.policy.metadata ?? {},
+    version: entry?.version ?? null,
+    rollout: rolloutViewOf(entry),
   }
 }
 
@@ -90,9 +99,11 @@ function replicaStatus(
   return { node, transport, status: 'failed', reason: `its node can not be reached from node ${parts.node}`, priority }
 }
 
-function placementReason(node: string, placement: Placement | undefined): string {
+function placementReason(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): string {
+  const assignment = placement?.assignments.find((each) => each.node === node)
+  if (assignment === undefined && entry !== undefined && isRolloutHost(entry, node))
+    return `runs version ${entry.version}`
   if (placement === undefined) return 'runs on every eligible node'
-  const assignment = placement.assignments.find((each) => each.node === node)
   if (assignment === undefined) return 'no longer assigned to this node'
   return assignment.state === 'stopping' ? `stopping: ${assignment.reason}` : assignment.reason
 }

@@ -30,6 +30,8 @@ export type PlanServer = {
   readonly resources: Amounts
   /** What each tool needs during a call. Nodes that can run more of the tools are preferred. */
   readonly toolResources: readonly Amounts[]
+  /** Keeps the replicas where they are, as during a rollout. Repairs still move them. */
+  readonly skipsBalancing?: boolean
   /** Why the node may not run the server, or null if it may. */
   exclusion(node: PlanNode): string | null
 }
@@ -37,8 +39,8 @@ export type PlanServer = {
 export type Assignment = {
   readonly node: string
   /**
-   * `leaving` serves until its replacement is ready. `stranded` should move but has nowhere to go. `stopping` is a revoked
-   * exclusive replica that may still be running.
+   * `leaving` serves until its replacement is ready and its sessions have ended. `stranded` should move but has nowhere to go.
+   * `stopping` is a revoked exclusive replica that may still be running.
    */
   readonly state: 'active' | 'leaving' | 'stranded' | 'stopping'
   /** The log index of the assignment; 0 until it is committed. */
@@ -64,6 +66,8 @@ export type PlanInput = {
   /** Log time. */
   readonly now: number
   isReady(server: string, node: string): boolean
+  /** Whether a live session is pinned to the replica. */
+  hasSessions?(server: string, node: string): boolean
   /** Whether the lease of a `stopping` replica has certainly ended. */
   hasLeaseEnded(server: string, assignment: Assignment): boolean
 }

@@ -21,12 +21,33 @@ export function plan(input: PlanInput): Map<string, Placement> {
   }
   for (const server of input.servers) revise(server, (draft) => draft.repair())
   if (changes.size > 0) return changes
-  const moving = [...input.placements.values()].filter(({ assignments }) =>
-    assignments.some(({ state }) => state === 'leaving'),
+  // A move that only waits for sessions may last for days, and must not block the others.
+  const moving = [...input.placements].filter(
+    ([name, { assignments }]) =>
+      assignments.some(({ state }) => state === 'leaving') &&
+      assignments.some(({ node }) => !input.isReady(name, node)),
   ).length
   for (const server of input.servers)
     if (moving + changes.size < concurrentMovesMax) revise(server, (draft) => draft.rebalance())
   return changes
+}
+
+/** Returns a function that tells which nodes a changed server would get, if it started out on `hosts`. It changes nothing. */
+export function previewer(
+  input: PlanInput,
+): (server: PlanServer, hosts: readonly string[]) => { nodes: string[]; reason: string } {
+  const pool = new NodePool(input)
+  const servers = new Map(input.servers.map((server) => [server.name, server]))
+  return (server, hosts) => {
+    const { assignments, failures } = input.placements.get(server.name) ?? emptyPlacement
+    const present = servers.get(server.name)
+    const seed = hosts.map((node): Assignment => ({ node, state: 'active', epoch: 1, leaseMs: 0, reason: '' }))
+    if (present !== undefined) pool.account(present, assignments, -1)
+    const before = { assignments: seed, failures, pending: null }
+    const after = new Draft({ ...server, leaseMs: 0 }, before, { input, pool }).repair()
+    if (present !== undefined) pool.account(present, assignments, 1)
+    return { nodes: after.assignments.filter(isCounted).map(({ node }) => node), reason: after.pending?.reason ?? '' }
+  }
 }
 
 const concurrentMovesMax = 8
@@ -68,7 +89,7 @@ class Draft {
   rebalance(): Placement {
     const all = this.#all()
     const isSettled = all.length > 0 && all.every((each) => each.state === 'active' && this.#isReady(each))
-    if (!isSettled || this.#server.leaseMs > 0) return this.#before
+    if (!isSettled || this.#server.leaseMs > 0 || this.#server.skipsBalancing) return this.#before
     const worst = this.#worst()
     const { siblings, skip } = this.#search(worst)
     const from = this.#pool.node(worst.node)
@@ -136,13 +157,20 @@ class Draft {
     this.#assign(target, `replaces ${assignment.node} (${cause})`)
   }
 
-  /** Keeps as many leaving replicas as there are replacements that are not ready yet. */
+  /** Keeps as many leaving replicas as there are replacements that are not ready yet, and those that have sessions. */
   #finishMoves(): void {
     let missing = this.#server.replicas - this.#counted().filter((each) => this.#isReady(each)).length
     for (const assignment of this.#all().filter(({ state }) => state === 'leaving')) {
       if (missing > 0 && this.#isReady(assignment)) missing -= 1
-      else this.#assignments.delete(assignment.node)
+      else if (!this.#hasSessions(assignment)) this.#assignments.delete(assignment.node)
     }
+  }
+
+  /** A draining node waits for its sessions by itself, within its time limit. */
+  #hasSessions(assignment: Assignment): boolean {
+    const { node } = assignment
+    if (!this.#isReady(assignment) || this.#pool.node(node)?.status === 'draining') return false
+    return this.#input.hasSessions?.(this.#server.name, node) === true
   }
 
   #cancelMove(): boolean {

@@ -2,6 +2,16 @@ import type { ServerPolicy } from '../../../../model/server-policy.ts'
 import { defineModule, table, type Tables } from '../../../../state/machine/module.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import type { Guards, Requirements } from '../core/guards.ts'
+import {
+  applyDecision,
+  applyReport,
+  change,
+  firstVersion,
+  restartRolling,
+  versionKey,
+  versionSpecs,
+} from './versions.ts'
+import type { Change, Decided, RolloutReport } from './versions.ts'
 
 /** The replicated registry: servers added through the API, and what each node says about its own servers. */
 
@@ -36,7 +46,7 @@ export type NodeProfile = {
 export const registrationsMax = 10_000
 
 const specs = {
-  registered: table<Registration & { readonly revision: number }>(),
+  ...versionSpecs,
   declared: table<readonly Variant[]>(),
   /** An operator's choice, which overrides `disabled` in files. */
   disabled: table<boolean>(),
@@ -58,13 +68,7 @@ export const registryState = defineModule({
   level: 2,
   tables: specs,
   commands: {
-    add({ tables, index }, { name, registration, disabled }: Put) {
-      if (exists(tables, name)) return 'taken'
-      if (tables.registered.size >= registrationsMax) return 'full'
-      tables.registered.set(name, { ...registration, revision: index })
-      setDisabled(tables, name, disabled === true)
-      return 'done'
-    },
+    add: ({ tables, index }, input: Put) => add(tables, index, input),
     update({ tables, index }, { name, registration, disabled, revision }: Put & { readonly revision: number }) {
       if (tables.registered.get(name)?.revision !== revision) return 'stale'
       tables.registered.set(name, { ...registration, revision: index })
@@ -73,6 +77,8 @@ export const registryState = defineModule({
     },
     remove({ tables }, { name }: Named) {
       if (!tables.registered.delete(name)) return tables.declared.has(name) ? 'declared' : 'not-found'
+      tables.versions.clear({ prefix: `${name}/` })
+      tables.rollouts.delete(name)
       forgetIfGone(tables, name)
       return 'done'
     },
@@ -82,8 +88,8 @@ export const registryState = defineModule({
       return 'done'
     },
     restart({ tables, index }, { name }: Named) {
-      if (!exists(tables, name)) return 'not-found'
-      if (tables.disabled.get(name) ?? isDisabledInFiles(tables, name)) return 'disabled'
+      const obstacle = obstacleToRestart(tables, name)
+      if (obstacle !== null) return obstacle
       tables.restarts.set(name, index)
       return 'done'
     },
@@ -98,7 +104,28 @@ export const registryState = defineModule({
       tables.profiles.delete(node)
       return 'done'
     },
+    /** `add`, with the first entry of the server's history. */
+    register({ tables, index, time }, input: Put & Pick<Change, 'by'>) {
+      const { name, registration, by } = input
+      const result = add(tables, index, input)
+      if (result === 'done') tables.versions.set(versionKey(name, 1), firstVersion(registration, { by, at: time }))
+      return result
+    },
+    /** `update`, with a version and a rollout. */
+    change(context, input: Change & Pick<Put, 'disabled'>) {
+      const result = change(context, input)
+      if (result !== 'stale' && input.disabled !== null) setDisabled(context.tables, input.name, input.disabled)
+      return result
+    },
+    restartRolling: (context, { name }: Named) =>
+      obstacleToRestart(context.tables, name) ?? restartRolling(context, name),
+    decideRollouts: (context, decided: readonly Decided[]) => decided.map((each) => applyDecision(context, each)),
+    reportSteps(context, reports: readonly RolloutReport[]) {
+      for (const report of reports) applyReport(context, report)
+      return null
+    },
   },
+  commandLevels: { register: 3, change: 3, restartRolling: 3, decideRollouts: 3, reportSteps: 3 },
   onRestore({ tables }) {
     tables.declared.clear()
     tables.profiles.clear()
@@ -110,6 +137,19 @@ export function declarationOf(variants: readonly Variant[] | undefined, node: st
 }
 
 type RegistryTables = Tables<typeof specs>
+
+function add(tables: RegistryTables, index: number, { name, registration, disabled }: Put): 'taken' | 'full' | 'done' {
+  if (exists(tables, name)) return 'taken'
+  if (tables.registered.size >= registrationsMax) return 'full'
+  tables.registered.set(name, { ...registration, revision: index })
+  setDisabled(tables, name, disabled === true)
+  return 'done'
+}
+
+function obstacleToRestart(tables: RegistryTables, name: string): 'not-found' | 'disabled' | null {
+  if (!exists(tables, name)) return 'not-found'
+  return (tables.disabled.get(name) ?? isDisabledInFiles(tables, name)) ? 'disabled' : null
+}
 
 function declare(tables: RegistryTables, name: string, by: { node: string; declaration: Declaration | null }): void {
   const { node, declaration } = by
@@ -144,4 +184,5 @@ function forgetIfGone(tables: RegistryTables, name: string): void {
   if (exists(tables, name)) return
   tables.disabled.delete(name)
   tables.restarts.delete(name)
+  tables.rollouts.delete(name)
 }

@@ -1,0 +1,30 @@
+/** Prints the versions of a server, and the plan of an update. */
+import type { serverHistory, UpdatePlan } from '../../features/servers/rollout/operations.ts'
+import type { View } from '../../operations/operation.ts'
+import { printPairs, printRows, timeText } from './printers.ts'
+import { oneLine, type Terminal } from './terminal.ts'
+
+export function printHistory(terminal: Terminal, { versions }: View<typeof serverHistory.output>): void {
+  printRows(terminal, versions, [
+    { title: 'VERSION', text: ({ version }) => String(version) },
+    { title: 'STATUS', text: ({ status }) => status },
+    { title: 'CURRENT', text: ({ current }) => (current ? 'yes' : '-') },
+    { title: 'AT', text: ({ at }) => (at === null ? '-' : timeText(at)) },
+    { title: 'BY', text: ({ by }) => by ?? '-' },
+    { title: 'CHANGED', text: ({ changed }) => changed.join(' ') || '-', max: 40 },
+    { title: 'REASON', text: ({ reason }) => reason || '-', max: 100 },
+  ])
+}
+
+export function printPlan(terminal: Terminal, plan: UpdatePlan): void {
+  const valueText = (value: unknown): string => (value === null ? '(unset)' : JSON.stringify(value))
+  printPairs(terminal, [
+    ...plan.changes.map(
+      ({ key, from, to }) => [oneLine(`change.${key}`), `${valueText(from)} -> ${valueText(to)}`] as const,
+    ),
+    ['strategy', plan.strategy],
+    ...(['start', 'replace', 'stop'] as const)
+      .filter((action) => plan[action].length > 0)
+      .map((action) => [action, plan[action].join(' ')] as const),
+  ])
+}

@@ -1,0 +1,100 @@
+import type { ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import type { RolloutReport } from '../registry/state/versions.ts'
+import { withReport } from '../rollout/core/model.ts'
+import type { placementState, PlannedChange, ReplicaReport } from './state.ts'
+import { runsAlike } from './supervisor.ts'
+
+/** Tells the leader what only this node knows: failed starts, returned leases and the progress of its rollout steps. */
+export class Reporter {
+  /** Consecutive failed starts; 0 once the server was ready. */
+  readonly startFailures = new Map<string, number>()
+  readonly steps = new Map<string, RolloutReport>()
+  readonly #options: ReporterOptions
+  readonly #loop: ReconcileLoop
+  /** The entry under which this process reported a server as failing. */
+  readonly #failedAs = new Map<string, RegistryEntry>()
+
+  constructor(options: ReporterOptions) {
+    this.#options = options
+    this.#loop = new ReconcileLoop(() => this.#pass(), options)
+  }
+
+  trigger(): void {
+    this.#loop.trigger()
+  }
+
+  stop(): void {
+    this.#loop.stop()
+  }
+
+  forget(name: string): void {
+    this.startFailures.delete(name)
+    this.steps.delete(name)
+    this.#failedAs.delete(name)
+  }
+
+  async #pass(): Promise<void> {
+    const { placement, registry } = this.#options
+    const [pardons, replicas] = [this.#pardons(), this.#replicaReports()]
+    const steps = [...this.steps.values()].filter((report) => {
+      const rollout = registry.state.tables.rollouts.get(report.name)
+      return rollout?.id === report.id && withReport(rollout, report) !== rollout
+    })
+    await Promise.all([
+      pardons.length > 0 && placement.propose('commit', firstBatch(pardons)),
+      replicas.length > 0 && placement.propose('report', firstBatch(replicas)),
+      steps.length > 0 && registry.state.propose('reportSteps', firstBatch(steps)),
+    ])
+  }
+
+  #replicaReports(): ReplicaReport[] {
+    const { placement, registry, node, isGone } = this.#options
+    return placement.tables.placements.entries().flatMap(([server, { assignments, failures }]): ReplicaReport[] => {
+      const assignment = assignments.find((each) => each.node === node)
+      if (assignment === undefined) return []
+      const report = { server, node, epoch: assignment.epoch }
+      if (assignment.state === 'stopping')
+        return isGone(server as ServerName) && assignment.leaseMs > 0 ? [{ ...report, kind: 'stopped' }] : []
+      const count = this.startFailures.get(server)
+      if (failures.some((failure) => failure.node === node))
+        return count === 0 ? [{ ...report, kind: 'recovered' }] : []
+      const entry = registry.entries.get(server)
+      if (entry === undefined || (count ?? 0) < startFailuresMax) return []
+      this.#failedAs.set(server, entry)
+      return [{ ...report, kind: 'failing' }]
+    })
+  }
+
+  /** Lifts this node's penalty once the definition has changed. Only the node itself sees a change to its file. */
+  #pardons(): PlannedChange[] {
+    const { placement, registry, node } = this.#options
+    return placement.tables.placements.entries().flatMap(([server, { revision, ...record }]) => {
+      if (!record.failures.some((failure) => failure.node === node)) return []
+      const entry = registry.entries.get(server)
+      if (entry === undefined || startsAlike(this.#failedAs.get(server), entry)) return []
+      const failures = record.failures.filter((failure) => failure.node !== node)
+      return [{ server, revision, placement: { ...record, failures } }]
+    })
+  }
+}
+
+export type ReporterOptions = LoopPorts & {
+  readonly node: string
+  readonly registry: Pick<Registry, 'entries' | 'state'>
+  readonly placement: ModuleHandle<typeof placementState>
+  /** No process of the server is left on this node. */
+  readonly isGone: (name: ServerName) => boolean
+}
+
+export const startFailuresMax = 3
+
+function startsAlike(failed: RegistryEntry | undefined, entry: RegistryEntry): boolean {
+  if (failed === undefined || failed.restartedAt !== entry.restartedAt) return false
+  const [a, b] = [failed.resolve(), entry.resolve()]
+  if (a instanceof OperatingError) return b instanceof OperatingError && a.message === b.message
+  return !(b instanceof OperatingError) && runsAlike(a.server, b.server)
+}

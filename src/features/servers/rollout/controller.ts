@@ -1,0 +1,84 @@
+import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
+import type { Clock } from '../../../std/clock.ts'
+import type { PlanInput } from '../placement/core/model.ts'
+import { leaseWaitMs } from '../placement/leases.ts'
+import { planServer } from '../placement/plan-input.ts'
+import type { Registry, RegistryEntry } from '../registry/registry.ts'
+import type { ReplicaIndex } from '../registry/replica-index.ts'
+import type { Decided } from '../registry/state/versions.ts'
+import { decide } from './core/decide.ts'
+import { isActive, type Decision, type Rollout } from './core/model.ts'
+import { observer, type Subject } from './core/observe.ts'
+import { stopsFirst } from './entry.ts'
+
+/** The leader's side of rollouts. It lives for one term, so a new leader gives every step its full time again. */
+export class RolloutController {
+  readonly #options: ControllerOptions
+  /** When this leader first saw each record, by server and revision. */
+  #seenAt = new Map<string, number>()
+
+  constructor(options: ControllerOptions) {
+    this.#options = options
+  }
+
+  /** `recheckInMs` is when time alone may bring another decision. */
+  decideAll(input: () => PlanInput): { decided: Decided[]; recheckInMs: number } {
+    const { registry, replicas, clock } = this.#options
+    const seenBefore = this.#seenAt
+    this.#seenAt = new Map()
+    let observe: ReturnType<typeof observer> | undefined
+    let recheckInMs = Infinity
+    const decisionFor = (entry: RegistryEntry, rollout: Rollout): Decision | null => {
+      const obstacle = obstacleTo(entry, rollout)
+      if (obstacle !== null) return { kind: 'abort', failure: { node: null, reason: obstacle } }
+      if (rollout.status === 'paused') return null
+      const key = `${entry.name}/${rollout.revision}`
+      const seenAt = seenBefore.get(key) ?? clock.monotonic()
+      this.#seenAt.set(key, seenAt)
+      const leftMs = seenAt + stepLimitMs(entry) - clock.monotonic()
+      if (leftMs > 0) recheckInMs = Math.min(recheckInMs, leftMs)
+      return decide(rollout, {
+        ...(observe ??= observer(input()))(subjectOf(entry.update?.next ?? entry, rollout, replicas)),
+        settings: rolloutSettingsOf(entry.policy),
+        stopsFirst: stopsFirst(entry),
+        isStalled: leftMs <= 0,
+      })
+    }
+    const decided = registry.state.tables.rollouts.entries().flatMap(([name, rollout]) => {
+      const entry = registry.entries.get(name)
+      const decision = entry !== undefined && isActive(rollout) ? decisionFor(entry, rollout) : null
+      return decision === null ? [] : [{ name, revision: rollout.revision, decision }]
+    })
+    return { decided, recheckInMs }
+  }
+}
+
+export type ControllerOptions = {
+  readonly registry: Pick<Registry, 'entries' | 'state'>
+  readonly replicas: ReplicaIndex
+  readonly clock: Pick<Clock, 'monotonic'>
+}
+
+export function subjectOf(next: RegistryEntry, rollout: Subject['rollout'], replicas: ReplicaIndex): Subject {
+  const published = [...(replicas().get(next.name) ?? [])]
+  return {
+    next: planServer(next),
+    isEverywhere: next.placement.replicas === null,
+    rollout,
+    replicas: new Map(published.map(([node, { status }]) => [node, status])),
+  }
+}
+
+function obstacleTo({ disabled, update }: RegistryEntry, { kind }: Rollout): string | null {
+  if (disabled) return 'the server was disabled'
+  return kind === 'update' && update === undefined ? "a node's file now defines the server" : null
+}
+
+/** A node reports a failed start by itself. This limit is for one that reports nothing. */
+function stepLimitMs({ policy, update }: RegistryEntry): number {
+  const { healthyMs, drainMs } = rolloutSettingsOf(policy)
+  const leaseMs = Math.max(policy.placement.leaseMs, update?.previous.placement.leaseMs ?? 0)
+  return policy.startTimeoutMs + healthyMs + drainMs + leaseWaitMs(leaseMs) + reportMarginMs
+}
+
+const reportMarginMs = 30_000

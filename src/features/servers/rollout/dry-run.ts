@@ -1,0 +1,52 @@
+import { planServers, withFixedReplicas } from '../placement/plan-input.ts'
+import { runsAlike } from '../placement/supervisor.ts'
+import type { Revision } from '../registry/changes.ts'
+import { maskDefinition } from '../registry/masking.ts'
+import type { ServerViewParts } from '../registry/views.ts'
+import { subjectOf } from './controller.ts'
+import { changedPaths, valueAt } from './core/differences.ts'
+import { observer } from './core/observe.ts'
+import { stopsFirst } from './entry.ts'
+import type { UpdatePlan } from './operations.ts'
+
+/** What an update would do, as this node sees the cluster now. */
+export function planUpdate(parts: ServerViewParts, { entry, stored, written, ...revision }: Revision): UpdatePlan {
+  const { registry, replicas, placementOf } = parts
+  const next = registry.entryOf(revision.registration)
+  const [from, to] = [maskDefinition(entry.name, stored), maskDefinition(entry.name, written)]
+  const changes = changedPaths(stored, written).map((path) => ({
+    key: path.join('.'),
+    from: valueAt(from, path) ?? null,
+    to: valueAt(to, path) ?? null,
+  }))
+  if (revision.isDisabled !== entry.disabled)
+    changes.push({ key: 'disabled', from: entry.disabled, to: !entry.disabled })
+
+  const placements = [...registry.entries.keys()].flatMap((name) => {
+    const placement = placementOf(name)
+    return placement === undefined ? [] : [[name, placement] as const]
+  })
+  const { targets, whyNoTarget } = observer({
+    nodes: withFixedReplicas(registry, parts.nodes()),
+    servers: planServers(registry, []),
+    placements: new Map(placements),
+    now: registry.state.logTime,
+    isReady: (server, node) => replicas().get(server)?.get(node)?.status === 'ready',
+    hasLeaseEnded: () => true,
+  })(subjectOf(next, { kind: 'update', targets: [] }, replicas))
+
+  const hosts = [...(replicas().get(entry.name)?.keys() ?? [])]
+  const problem = targets.length === 0 && !revision.isDisabled ? whyNoTarget : null
+  const planned = revision.isDisabled ? [] : targets.map(({ node }) => node)
+  // A rollout that finds no node changes nothing.
+  const nodes = problem !== null && revision.isGated ? hosts : planned
+  const [a, b] = [entry.resolve(), next.resolve()]
+  const isAlike = 'server' in a && 'server' in b && runsAlike(a.server, b.server)
+  const keepsProcesses = problem !== null || (isAlike && entry.placement.exclusive === next.placement.exclusive)
+  const start = nodes.filter((node) => !hosts.includes(node))
+  const replace = keepsProcesses ? [] : nodes.filter((node) => hosts.includes(node))
+  const stop = hosts.filter((node) => !nodes.includes(node))
+  const gated = stopsFirst({ ...next, update: { previous: entry, next } }) ? 'stop-first' : 'rolling'
+  const strategy = start.length + replace.length + stop.length === 0 ? 'none' : revision.isGated ? gated : 'immediate'
+  return { changes, strategy, start, replace, stop, problem }
+}

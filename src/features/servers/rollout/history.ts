@@ -1,0 +1,44 @@
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { View } from '../../../operations/operation.ts'
+import { maskDefinition } from '../registry/masking.ts'
+import { openEntry } from '../registry/registration.ts'
+import type { Registry } from '../registry/registry.ts'
+import { historyOf, type Version } from '../registry/state/versions.ts'
+import { changedPaths } from './core/differences.ts'
+import type { serverHistory } from './operations.ts'
+import { failureText } from './views.ts'
+
+/** `isServing`: the server has a ready replica, which proves a version that had no rollout. */
+export function historyView(registry: Registry, name: string, isServing: boolean): View<typeof serverHistory.output> {
+  const history = historyOf(registry.state.tables, name)
+  const current = registry.entries.get(name)?.version
+  const entries = new Map(history.map((each) => [each.version, tryOpen(registry, name, each)]))
+  const versions = history.map(({ version, status, by, at, failure, replaces }) => {
+    const [before = null, entry = null] = [entries.get(replaces), entries.get(version)]
+    return {
+      version,
+      status: version === current && status === 'unverified' && isServing ? ('healthy' as const) : status,
+      current: version === current,
+      by,
+      at,
+      reason: failure === null ? '' : failureText(failure),
+      changed: before === null || entry === null ? [] : changedPaths(before, entry).map((path) => path.join('.')),
+      definition: entry && maskDefinition(name, entry),
+    }
+  })
+  return { versions }
+}
+
+/** Null after a restore without the original cluster secret. */
+function tryOpen(
+  registry: Registry,
+  name: string,
+  { registration }: Version,
+): Readonly<Record<string, unknown>> | null {
+  try {
+    return openEntry(name, registration, registry)
+  } catch (error) {
+    if (error instanceof OperatingError) return null
+    throw error
+  }
+}

@@ -1,0 +1,53 @@
+/** Operations on the versions of a server, and the views of a rollout. */
+import { z } from 'zod'
+import { timestamp } from '../../../operations/fields.ts'
+import { defineOperation, type View } from '../../../operations/operation.ts'
+
+export const rolloutView = z.object({
+  status: z.enum(['none', 'running', 'paused', 'complete', 'rolled-back', 'failed']),
+  reason: z.string().describe('What the rollout is waiting for, or why it failed.'),
+  id: z.int().nullable().describe('Null for the reload of a file.'),
+  version: z.int().nullable().describe('The version that it rolls out. Null for a restart or a reload.'),
+  updated: z.int().describe('Replicas that run the new process.'),
+  total: z.int(),
+  stderr: z.array(z.string()).optional().describe('The last lines of the process that failed.'),
+})
+export type RolloutView = View<typeof rolloutView>
+
+export const updatePlan = z.object({
+  changes: z
+    .array(z.object({ key: z.string(), from: z.unknown(), to: z.unknown() }))
+    .describe('Masked; null means unset.'),
+  strategy: z
+    .enum(['none', 'rolling', 'stop-first', 'immediate'])
+    .describe('`none` replaces no process. `immediate` has no health gate and no rollback.'),
+  start: z.array(z.string()).describe('Nodes that would get a replica.'),
+  replace: z.array(z.string()),
+  stop: z.array(z.string()),
+  problem: z.string().nullable().describe('Why no node could run the new version.'),
+})
+export type UpdatePlan = View<typeof updatePlan>
+
+export const serverHistory = defineOperation({
+  name: 'server.history',
+  summary: 'List the last ten versions of a registered server, oldest first',
+  method: 'GET',
+  path: '/v1/servers/{name}/versions',
+  input: z.strictObject({ name: z.string() }),
+  output: z.object({
+    versions: z.array(
+      z.object({
+        version: z.int(),
+        status: z.enum(['healthy', 'rolling', 'failed', 'superseded', 'unverified']),
+        current: z.boolean(),
+        by: z.string().nullable().describe('The principal. Null without authentication.'),
+        at: timestamp.nullable().describe('Null for a version from before feature level 3.'),
+        reason: z.string().describe('Why the version failed.'),
+        changed: z.array(z.string()).describe('The keys that differ from the version that it replaced.'),
+        definition: z.record(z.string(), z.unknown()).nullable().describe('The entry with its secrets masked.'),
+      }),
+    ),
+  }),
+  permission: 'read',
+  mutates: false,
+})

@@ -1,0 +1,86 @@
+import { rolloutSettingsOf } from '../../../model/rollout-settings.ts'
+import type { RegistryEntry } from '../registry/registry.ts'
+import { isVerified, type Rollout, type RolloutFailure } from './core/model.ts'
+import type { RolloutView } from './operations.ts'
+
+/** The latest rollout of a server. */
+export function rolloutViewOf(entry: RegistryEntry | undefined): RolloutView {
+  const rollout = entry?.rollout
+  if (entry === undefined || rollout === undefined) return noRollout
+  const { id, status, failure, targets, steps, kind } = rollout
+  return {
+    status,
+    reason: failure !== null ? failureText(failure) : status === 'running' ? waitText(rollout, entry) : '',
+    id,
+    version: kind === 'update' ? rollout.version : null,
+    updated:
+      status === 'rolled-back' ? 0 : steps.filter((step) => isVerified(step) && targets.includes(step.node)).length,
+    total: targets.length,
+  }
+}
+
+/** What a node says about the replacement of its own process. */
+export type Replacement = {
+  readonly state: 'none' | 'starting' | 'draining' | 'failed'
+  /** The latest failure, even if the replacement has since been given up. */
+  readonly failure: { readonly reason: string; readonly stderr: readonly string[] } | null
+}
+
+/** Adds what only the nodes know: the stderr of a failed process, and the replacements that follow the reload of a file. */
+export function withReplacements(
+  entry: RegistryEntry | undefined,
+  replacements: ReadonlyMap<string, Replacement>,
+): RolloutView {
+  const view = rolloutViewOf(entry)
+  const nodesIn = (state: Replacement['state']): string[] =>
+    [...replacements.keys()].filter((node) => replacements.get(node)?.state === state)
+  const stderrOn = (node: string | null | undefined): Pick<RolloutView, 'stderr'> => {
+    const lines = replacements.get(node ?? '')?.failure?.stderr ?? []
+    return lines.length === 0 ? {} : { stderr: [...lines] }
+  }
+  if (entry?.source === 'file' && view.status !== 'running') {
+    const [[failed], starting, draining] = [nodesIn('failed'), nodesIn('starting'), nodesIn('draining')]
+    const reason = replacements.get(failed ?? '')?.failure?.reason
+    if (failed !== undefined && reason !== undefined) {
+      const text = `${failureText({ node: failed, reason })}; the previous definition is still serving`
+      return { ...noRollout, status: 'failed', reason: text, ...stderrOn(failed) }
+    }
+    if (starting.length + draining.length > 0)
+      return { ...noRollout, status: 'running', reason: progressText(starting, draining, entry) }
+  }
+  return { ...view, ...stderrOn(entry?.rollout?.failure?.node) }
+}
+
+/** The replicas that still run another definition, because the current one does not start on their node. */
+export function stuckReplicas(
+  entry: RegistryEntry | undefined,
+  replacements: ReadonlyMap<string, Replacement>,
+): { node: string; message: string }[] {
+  return [...(entry?.rollout?.status === 'running' ? [] : replacements)].flatMap(([node, { state, failure }]) =>
+    state === 'failed' && failure !== null
+      ? [{ node, message: `still runs another definition: ${failure.reason}` }]
+      : [],
+  )
+}
+
+export function failureText({ node, reason }: RolloutFailure): string {
+  return node === null ? reason : `on ${node}: ${reason}`
+}
+
+const noRollout: RolloutView = { status: 'none', reason: '', id: null, version: null, updated: 0, total: 0 }
+
+function waitText({ steps, isPlaced }: Rollout, entry: RegistryEntry): string {
+  const nodesIn = (state: string): string[] => steps.filter((step) => step.state === state).map(({ node }) => node)
+  const text = progressText(nodesIn('starting'), nodesIn('draining'), entry)
+  return text || (isPlaced ? 'waiting for the old replicas to stop' : 'choosing nodes')
+}
+
+function progressText(starting: readonly string[], draining: readonly string[], { policy }: RegistryEntry): string {
+  if (starting.length > 0) return `waiting for the new process on ${listed(starting)} to be healthy`
+  const seconds = rolloutSettingsOf(policy).drainMs / 1000
+  return draining.length === 0 ? '' : `waiting up to ${seconds} s for sessions on ${listed(draining)} to end`
+}
+
+function listed(nodes: readonly string[]): string {
+  return nodes.slice(0, 5).join(', ') + (nodes.length > 5 ? ` and ${nodes.length - 5} more` : '')
+}

@@ -1,0 +1,292 @@
+import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
+import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { waitFor } from '../../wait.ts'
+import { api, call, editConfig, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
+
+let cluster: LocalCluster
+let n1: LocalNode, n2: LocalNode, n3: LocalNode
+const soak = { tags: ['soak'] }
+const echo = { ...fixture('echo'), rollout: { healthyMs: 200 } }
+const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
+/** Runs the echo server after a statement. */
+const after = (statement: string) => ['-e', `${statement}; import(${JSON.stringify(echo.args[0])})`]
+
+const cli = (...args: string[]) =>
+  new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
+    execFile(process.execPath, [builtCli, '--url', n2.url, 'server', ...args], (error, stdout, stderr) =>
+      resolve({ code: error?.code ?? 0, stdout, stderr }),
+    ),
+  )
+
+async function add(name: string, entry: object, count = 1) {
+  expect((await api(n1, 'POST /servers', { name, ...echo, ...entry })).status).toBe(201)
+  await hostsOf(n3, name, count)
+  await hostsOf(n2, name, count)
+  return hostsOf(n1, name, count)
+}
+
+async function update(name: string, patch: object, through = n1) {
+  const { status, body } = await api(through, `PATCH /servers/${name}`, patch)
+  expect([status, body.error]).toEqual([200, undefined])
+  return serverWhen(through, name, ({ rollout }) => rollout.id === body.rolloutId && rollout.status !== 'running')
+}
+
+/** Calls the server through every node while `change` runs. Fails if any call does. */
+async function underLoad<Result>(name: string, change: () => Promise<Result>, nodes = cluster.nodes) {
+  const pids = new Set<number>()
+  const state = { isOver: false }
+  const load = nodes.map(async (node) => {
+    while (!state.isOver) {
+      pids.add(await pidOf(node, name))
+      await new Promise((resolve) => setTimeout(resolve, 20))
+    }
+  })
+  const [result] = await Promise.all([change().finally(() => (state.isOver = true)), ...load])
+  return { result, pids }
+}
+
+async function session(name: string, node = n1) {
+  const client = new Client({ name: 'test', version: '1' })
+  const transport = new StreamableHTTPClientTransport(new URL(node.mcpUrl))
+  await client.connect(transport)
+  const pid = async () => (await client.callTool({ name: `${name}__pid` })).structuredContent['pid']
+  return { pid, first: await pid(), end: () => transport.terminateSession().then(() => client.close()) }
+}
+
+const variablesOf = async (name: string) => JSON.stringify(await call(n3, `${name}__environment`))
+const remove = (name: string) => api(n1, `DELETE /servers/${name}`)
+
+beforeAll(async () => {
+  cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true } } })
+  ;[n1, n2, n3] = cluster.nodes
+})
+afterAll(() => cluster?.stop())
+
+describe('a rolling update', () => {
+  let hosts: string[]
+  beforeAll(async () => void (hosts = await add('two', { placement: { replicas: 2 } }, 2)))
+  afterAll(() => remove('two'))
+
+  it('rolls a typo back, prints the cause, and fails no call', async () => {
+    const { result, pids } = await underLoad('two', () => cli('update', 'two', '--', 'npxx', 'server'))
+    expect(result.code).not.toBe(0)
+    expect(result.stderr).toMatch(/version 2 failed, so server two is back at version 1: on n\d: .*npxx/)
+    expect(pids.size).toBe(2)
+    expect((await api(n3, 'GET /servers/two')).body).toMatchObject({
+      version: 1,
+      rollout: { status: 'rolled-back', version: 2 },
+      definition: { command: echo.command },
+    })
+  })
+
+  it('keeps the replicas when no node is eligible, and says so in a dry run', async () => {
+    const dry = await cli('update', 'two', '--where', 'node=n4', '--dry-run')
+    expect(dry).toMatchObject({ stdout: expect.stringContaining('change.placement.where.node\t(unset) -> "n4"') })
+    expect([dry.code === 0, dry.stderr]).toEqual([false, expect.stringContaining('lacks label node=n4')])
+    const { result, pids } = await underLoad('two', () => update('two', { placement: { where: { node: 'n4' } } }))
+    expect(result.rollout).toMatchObject({ status: 'rolled-back', version: 3, reason: expect.stringContaining('n4') })
+    expect([pids.size, await hostsOf(n1, 'two', 2)]).toEqual([2, hosts])
+  })
+
+  it('never gives calls to a process that dies soon after its start', async () => {
+    const patch = { args: after('setTimeout(() => process.exit(3), 1500)'), rollout: { healthyMs: 60_000 } }
+    const { result, pids } = await underLoad('two', () => update('two', patch))
+    expect([result.rollout.status, pids.size]).toEqual(['rolled-back', 2])
+  })
+
+  it('replaces every replica, reports it as events, and fails no call', async () => {
+    const { plan } = (await api(n1, 'PATCH /servers/two?dryRun=true', { env: { FRESH: 'secret-value' } })).body
+    const changes = [{ key: 'env.FRESH', from: null, to: '[redacted]' }]
+    expect(plan).toEqual({ changes, strategy: 'rolling', start: [], replace: hosts, stop: [], problem: null })
+    const events = await fetch(`${n3.url}/v1/events`)
+    const { result } = await underLoad('two', () => cli('update', 'two', '-e', 'FRESH=secret-value'))
+    expect(result).toMatchObject({ code: 0, stdout: expect.stringMatching(/^two\tready/) })
+    for (const _ of hosts) expect(await variablesOf('two')).toContain('FRESH')
+    let text = ''
+    for await (const chunk of events.body)
+      if ((text += Buffer.from(chunk).toString()).includes('rollout-complete')) break
+    expect(text).toMatch(/rollout-started[^]*rollout-progress[^]*rollout-complete/)
+  })
+
+  it('lists masked versions, and rolls back to the last healthy one', async () => {
+    const { versions } = (await api(n3, 'GET /servers/two/versions')).body
+    expect(versions.map(({ status }) => status)).toEqual(['healthy', 'failed', 'failed', 'failed', 'healthy'])
+    expect(versions[4]).toMatchObject({ version: 5, current: true, changed: ['env.FRESH'] })
+    expect(JSON.stringify(versions)).not.toContain('secret-value')
+    const { result } = await underLoad('two', () => cli('rollback', 'two'))
+    expect(result).toMatchObject({ code: 0, stderr: expect.stringContaining('returns to version 1 as version 6') })
+    expect(await variablesOf('two')).not.toContain('FRESH')
+    expect((await api(n1, 'POST /servers/two/rollback', { version: 9 })).status).toBe(404)
+  })
+
+  it('restarts replica by replica', async () => {
+    const before = [await pidOf(n1, 'two'), await pidOf(n1, 'two')]
+    const { result } = await underLoad('two', () => cli('restart', 'two', '--rolling'))
+    expect(result.code).toBe(0)
+    for (const _ of hosts) expect(before).not.toContain(await pidOf(n1, 'two'))
+  })
+
+  it('pauses on request, and a rollback returns the replicas that were already replaced', async () => {
+    const args = after(`if (process.ppid === ${cluster.node(hosts[1]).pid}) process.exit(1)`)
+    const { result } = await underLoad('two', () =>
+      update('two', { args, env: { HALF: '1' }, rollout: { onFailure: 'pause' } }),
+    )
+    expect(result.rollout).toMatchObject({ status: 'paused', updated: 1, total: 2 })
+    const updatedCount = async () =>
+      [await variablesOf('two'), await variablesOf('two')].join().split('HALF').length - 1
+    expect(await updatedCount()).toBeGreaterThan(0)
+    await underLoad('two', async () => {
+      expect((await api(n1, 'POST /servers/two/rollback')).body).toMatchObject({ version: 6, restored: 6 })
+      for (const node of cluster.nodes)
+        await serverWhen(node, 'two', ({ version, updating }) => version === 6 && !updating)
+    })
+    expect(await updatedCount()).toBe(0)
+  })
+
+  it('moves to other nodes only if the new version runs there', async () => {
+    const placement = { replicas: 1, where: { node: cluster.nodes.find(({ id }) => !hosts.includes(id)).id } }
+    const bad = await underLoad('two', () => update('two', { args: crashing, placement }))
+    expect(bad.result.rollout.stderr).toEqual(['unknown flag --prot'])
+    expect([bad.pids.size, await hostsOf(n1, 'two', 2)]).toEqual([2, hosts])
+    const good = await underLoad('two', () => update('two', { placement }))
+    expect([good.result.rollout.status, await hostsOf(n1, 'two')]).toEqual(['complete', [placement.where.node]])
+  })
+})
+
+it('stops an exclusive server first, and gives it its old version back on failure', async () => {
+  // The lock file exists while a process runs, so an overlap would fail the update.
+  const lock = JSON.stringify(path.join(cluster.dir, 'lock'))
+  const args = after(
+    `fs.writeFileSync(${lock}, '', { flag: 'wx' }); process.on('exit', () => fs.rmSync(${lock})); process.on('SIGTERM', () => process.exit())`,
+  )
+  await add('only', { args, placement: { exclusive: true } })
+  const good = await underLoad('only', () => update('only', { env: { SECOND: '1' } }))
+  expect([good.result.rollout.status, good.pids.size]).toEqual(['complete', 2])
+  const bad = await underLoad('only', () => cli('update', 'only', '--', echo.command, ...crashing))
+  expect(bad.result).toMatchObject({ stdout: expect.stringMatching(/^only\tready/) })
+  expect(bad.result.stderr).toMatch(/unknown flag --prot[^]*back at version 2/)
+  expect(await variablesOf('only')).toContain('SECOND')
+  await remove('only')
+})
+
+it('keeps the old process when a reloaded file cannot start, and replaces it when it can', async () => {
+  const reload = async (entry: object) => {
+    editConfig(n1, (config) => ((config.mcpServers ??= {}).filed = entry))
+    expect((await api(n1, 'POST /config/reload')).status).toBe(200)
+  }
+  await reload(echo)
+  for (const node of cluster.nodes) await hostsOf(node, 'filed')
+  const { pids } = await underLoad('filed', async () => {
+    await reload({ ...echo, args: crashing })
+    const { rollout } = await serverWhen(n2, 'filed', (server) => server.rollout.stderr)
+    expect(rollout).toMatchObject({ status: 'failed', stderr: ['unknown flag --prot'] })
+  })
+  expect(pids.size).toBe(1)
+  await underLoad('filed', async () => {
+    await reload({ ...echo, env: { FIXED: '1' } })
+    await serverWhen(n2, 'filed', ({ rollout }) => rollout.status === 'none')
+  })
+  expect(await variablesOf('filed')).toContain('FIXED')
+  await api(n1, 'PATCH /servers/filed', { disabled: true })
+})
+
+describe('sessions', () => {
+  it('stay on the old process during an update until they end, or until drainMs', async () => {
+    await add('kept', { isolation: 'session', placement: { replicas: 1 } })
+    const old = await session('kept')
+    await api(n1, 'PATCH /servers/kept', { env: { A: '1' } })
+    await serverWhen(n1, 'kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+    const fresh = await session('kept')
+    expect(await variablesOf('kept')).toContain('"A')
+    expect(await old.pid()).toBe(old.first)
+    await old.end()
+    await serverWhen(n1, 'kept', ({ rollout }) => rollout.status === 'complete')
+
+    expect((await update('kept', { env: { A: '2' }, rollout: { drainMs: 300 } })).rollout.status).toBe('complete')
+    await expect(fresh.pid()).rejects.toThrow("lost this session's state")
+    expect(await fresh.pid()).not.toBe(fresh.first)
+    await fresh.end()
+    await remove('kept')
+  })
+
+  it('outlive a rebalance and a drain, while new ones go to the replacement', async () => {
+    await add('ballast', { placement: { replicas: 1, where: { node: 'n1' } } })
+    await api(n1, 'POST /nodes/n3/drain', {})
+    await waitFor('the drain', async () => (await fetch(`${n3.url}/readyz`)).status === 503)
+    const moved = { name: 'moved', ...echo, isolation: 'session', placement: { replicas: 2 } }
+    // The drained node may be handing over leadership.
+    await waitFor('the registration', async () => (await api(n1, 'POST /servers', moved)).status < 500)
+    expect(await hostsOf(n1, 'moved', 2)).toEqual(['n1', 'n2'])
+    const sessionsOn = async (node: string) =>
+      (await api(n1, 'GET /sessions')).body.sessions.filter(({ pins }) => JSON.stringify(pins).includes(node)).length
+    const sessions = []
+    while ((await sessionsOn('n1')) === 0 || (await sessionsOn('n2')) === 0) sessions.push(await session('moved'))
+    const expectIntact = async () => {
+      for (const { pid, first } of sessions) expect(await pid()).toBe(first)
+    }
+
+    await api(n1, 'DELETE /nodes/n3/drain')
+    await hostsOf(n1, 'moved', 3)
+    const onLeaving = await sessionsOn('n1')
+    for (let count = 0; count < 4; count += 1) sessions.push(await session('moved'))
+    await expectIntact()
+    expect(await sessionsOn('n1')).toBe(onLeaving)
+
+    await api(n1, 'POST /nodes/n2/drain', {})
+    await waitFor('the drain', async () => (await fetch(`${n2.url}/readyz`)).status === 503)
+    await expectIntact()
+    await api(n1, 'DELETE /nodes/n2/drain')
+    for (const { end } of sessions) await end()
+    expect(await hostsOf(n1, 'moved', 2, 'n1')).toEqual(['n2', 'n3'])
+    for (const name of ['moved', 'ballast']) await remove(name)
+  })
+})
+
+it('forgets failed starts when the definition changes, so that a drain can move the replica', soak, async () => {
+  await api(n1, 'POST /servers', { name: 'typo', ...echo, command: 'nodee', placement: { replicas: 1 } })
+  await serverWhen(n1, 'typo', ({ replicas }) => replicas[0]?.placement.includes('no other node can take it'))
+  expect((await cli('update', 'typo', '--', echo.command, ...echo.args)).code).toBe(0)
+  const [host] = await hostsOf(n1, 'typo')
+  await api(n1, `POST /nodes/${host}/drain`, {})
+  await hostsOf(n1, 'typo', 1, host)
+  await api(n1, `DELETE /nodes/${host}/drain`)
+  await remove('typo')
+})
+
+it('moves an exclusive server without overlap, and back if it fails there', soak, async () => {
+  const file = path.join(cluster.dir, 'epochs')
+  const on = (node: string) => ({ exclusive: true, where: { node } })
+  await add('lone', { ...fixture('heartbeat'), env: { HEARTBEAT_FILE: file }, placement: on('n1') })
+  expect((await update('lone', { placement: on('n2') })).rollout.status).toBe('complete')
+  expect((await update('lone', { args: crashing, placement: on('n3') })).rollout.status).toBe('rolled-back')
+  await serverWhen(n1, 'lone', ({ replicas }) =>
+    replicas.some(({ node, status }) => node === 'n2' && status === 'ready'),
+  )
+  const epochs = readFileSync(file, 'utf8').trim().split('\n').map(Number)
+  expect(epochs).toEqual(epochs.toSorted((a, b) => a - b))
+  expect(new Set(epochs).size).toBeGreaterThan(1)
+  await remove('lone')
+})
+
+it('finishes a rollout after the leader is killed', async () => {
+  await add('all', { rollout: { healthyMs: 1000 } }, 3)
+  const leader = cluster.node(await cluster.leader())
+  const other = cluster.nodes.find((node) => node !== leader)
+  await api(other, 'PATCH /servers/all', { env: { AFTER: '1' } })
+  await serverWhen(other, 'all', ({ rollout }) => rollout.total === 3)
+  await leader.kill('SIGKILL')
+  const { rollout } = await serverWhen(other, 'all', (server) => server.rollout.status !== 'running')
+  expect(rollout).toMatchObject({ status: 'complete', updated: 2 })
+  expect(JSON.stringify(await call(other, 'all__environment'))).toContain('AFTER')
+  await leader.restart()
+  await hostsOf(other, 'all', 3)
+  expect(await cluster.stop()).toEqual([])
+})
