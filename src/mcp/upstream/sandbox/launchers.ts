@@ -7,6 +7,7 @@ import { parse as parseToml } from 'smol-toml'
 import { hostAndPortOf } from '../../../model/hosts.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Environment } from '../../../net/http-client/proxy-settings.ts'
+import { isWithinAny } from './mount-plan.ts'
 import { readHead, realPath } from './real-path.ts'
 
 export type LauncherNeeds = {
@@ -21,15 +22,27 @@ export type LauncherNeeds = {
 
 type Entry = { readonly command: string; readonly args: readonly string[]; readonly env: Environment }
 
-/** `program` is where the command was found. */
-export function launcherNeeds(entry: Entry, program: string | null, nodeEnv: Environment): LauncherNeeds {
+type NodeSettings = { readonly env: Environment; readonly read: (file: string) => string }
+
+/** `program` is where the command was found. Settings files under `writable` are ignored: the server may have written them. */
+export function launcherNeeds(
+  entry: Entry,
+  program: string | null,
+  env: Environment,
+  writable: readonly string[],
+): LauncherNeeds {
+  const untrusted = writable.map((each) => realPath(each).path)
+  const read = (file: string): string => {
+    const real = realPath(file)
+    return [real, ...real.symlinks].some((each) => isWithinAny(each.path, untrusted)) ? '' : readHead(real.path)
+  }
   const name = path.basename(entry.command)
-  if (/^(?:npx|npm|pnpx|pnpm|yarn|bunx)$/.test(name)) return npmNeeds(entry, program, nodeEnv)
-  if (/^(?:uvx|uv|pipx)$/.test(name)) return pythonNeeds(entry, nodeEnv)
+  if (/^(?:npx|npm|pnpx|pnpm|yarn|bunx)$/.test(name)) return npmNeeds(entry, program, { env, read })
+  if (/^(?:uvx|uv|pipx)$/.test(name)) return pythonNeeds(entry, { env, read })
   return { env: {}, nodeHosts: [], entryHosts: [], commands: [], files: [] }
 }
 
-function npmNeeds({ args, env }: Entry, program: string | null, nodeEnv: Environment): LauncherNeeds {
+function npmNeeds({ args, env }: Entry, program: string | null, { env: nodeEnv, read }: NodeSettings): LauncherNeeds {
   const fromNode = npmVariables(nodeEnv)
   const fromEntry = npmVariables(env)
   const isOnNodePath = (nodeEnv['PATH'] ?? '').split(':').includes(path.dirname(program ?? ''))
@@ -41,7 +54,7 @@ function npmNeeds({ args, env }: Entry, program: string | null, nodeEnv: Environ
   ]
   const configured: Record<string, string> = Object.assign(
     { registry: 'https://registry.npmjs.org/' },
-    ...files.map((file) => parseIni(readHead(file), nodeEnv)),
+    ...files.map((file) => parseIni(read(file), nodeEnv)),
     fromNode,
   )
   const flagged = flagValues(args, ['--registry'])
@@ -73,15 +86,15 @@ const extraIndexVariables = ['UV_INDEX', 'UV_EXTRA_INDEX_URL', 'PIP_EXTRA_INDEX_
 const indexFlags = ['--default-index', '--index-url', '-i', '--index', '--extra-index-url']
 const pypi = 'https://pypi.org/simple'
 
-function pythonNeeds({ command, args, env }: Entry, nodeEnv: Environment): LauncherNeeds {
+function pythonNeeds({ command, args, env }: Entry, { env: nodeEnv, read }: NodeSettings): LauncherNeeds {
   const isPip = path.basename(command) === 'pipx'
   const urlsIn = (source: Environment, names: readonly string[]): string[] =>
     names.filter((name) => name.startsWith(isPip ? 'PIP' : 'UV')).flatMap((name) => indexUrls(source[name]))
   const home = nodeEnv['HOME'] ?? '/'
   const configHome = nodeEnv['XDG_CONFIG_HOME'] ?? path.join(home, '.config')
   const fromFiles = isPip
-    ? [path.join(configHome, 'pip/pip.conf'), '/etc/pip.conf'].map(pipIndexes)
-    : [nodeEnv['UV_CONFIG_FILE'] ?? path.join(configHome, 'uv/uv.toml'), '/etc/uv/uv.toml'].map(uvIndexes)
+    ? [path.join(configHome, 'pip/pip.conf'), '/etc/pip.conf'].map(read).map(pipIndexes)
+    : [nodeEnv['UV_CONFIG_FILE'] ?? path.join(configHome, 'uv/uv.toml'), '/etc/uv/uv.toml'].map(read).map(uvIndexes)
   const [main = pypi] = [...urlsIn(nodeEnv, defaultIndexVariables), ...fromFiles.flatMap((each) => each.main)]
   const extra = [...urlsIn(nodeEnv, extraIndexVariables), ...fromFiles.flatMap((each) => each.extra)]
   const named = urlsIn(env, [...defaultIndexVariables, ...extraIndexVariables])
@@ -106,10 +119,10 @@ function pythonNeeds({ command, args, env }: Entry, nodeEnv: Environment): Launc
 
 type Indexes = { readonly main: readonly string[]; readonly extra: readonly string[] }
 
-function uvIndexes(file: string): Indexes {
+function uvIndexes(text: string): Indexes {
   let settings: Record<string, unknown>
   try {
-    settings = parseToml(readHead(file))
+    settings = parseToml(text)
   } catch {
     return { main: [], extra: [] }
   }
@@ -122,8 +135,8 @@ function uvIndexes(file: string): Indexes {
   }
 }
 
-function pipIndexes(file: string): Indexes {
-  const settings = parseIni(readHead(file), {})
+function pipIndexes(text: string): Indexes {
+  const settings = parseIni(text, {})
   return { main: indexUrls(settings['index-url']), extra: indexUrls(settings['extra-index-url']) }
 }
 

@@ -80,7 +80,7 @@ export class Sandbox implements Confinement {
     const cwd = realPath(link.cwd ?? '.').path
     const program = findOnPath(link.command, link.env['PATH'] ?? process.env['PATH'] ?? '', cwd)
     if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
-    const launcher = launcherNeeds(link, program, process.env)
+    const launcher = launcherNeeds(link, program, process.env, this.#settings.write)
     const home = path.resolve(this.#host.dataDir, 'sandboxes', server.name)
     const mounts = this.#planMounts(home, launcher)
     const line = commandLine({
@@ -176,6 +176,7 @@ export class Sandbox implements Confinement {
     this.#stopReason = reason
     signalGroup(this.#pid, 'SIGKILL')
     this.#options.log.warn('sandbox-stopped', { reason })
+    this.#options.onStderr?.(`quorate: the server ${reason}`)
   }
 }
 

@@ -13,6 +13,7 @@ function makeViews(parts: Partial<StatusParts>): NodeStatus {
     node: 'n1' as NodeId,
     consensus: consensusWith({ raft: raftOf('n2', 'n1') }),
     caughtUp: () => true,
+    sandboxProblem: () => null,
     isStopping: () => false,
     draining: { phase: 'serving', accepts: 'everything', reason: null },
     ...parts,

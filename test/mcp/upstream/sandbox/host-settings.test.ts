@@ -35,7 +35,7 @@ describe('the probe', () => {
 
 describe('launchers', () => {
   const needs = (command: string, files: Record<string, string>, entry = {}, env = {}) =>
-    launcherNeeds({ command, args: [], env: {}, ...entry }, null, { HOME: directoryWith(files), ...env })
+    launcherNeeds({ command, args: [], env: {}, ...entry }, null, { HOME: directoryWith(files), ...env }, [])
 
   it('passes on the registries of .npmrc without credentials', () => {
     const lines = [
@@ -68,6 +68,12 @@ describe('launchers', () => {
       nodeHosts: ['main.corp:443', 'extra.corp:443'],
       env: { UV_DEFAULT_INDEX: 'https://main.corp/simple', UV_INDEX: 'https://extra.corp/simple' },
     })
+  })
+
+  it('ignores a settings file that the server can write to', () => {
+    const home = directoryWith({ '.npmrc': 'registry=https://a.org/${SECRET}\ncafile=/etc/hostname' })
+    const found = launcherNeeds({ command: 'npx', args: [], env: {} }, null, { HOME: home, SECRET: 'value' }, [home])
+    expect(JSON.stringify(found)).not.toMatch(/a\.org|hostname/)
   })
 
   it('allows no registry to other commands', () => {
