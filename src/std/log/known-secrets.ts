@@ -184,7 +184,7 @@ function merged(spans: readonly Span[]): Span[] {
   const result: { start: number; end: number }[] = []
   for (const { start, end } of spans.toSorted((a, b) => a.start - b.start)) {
     const last = result.at(-1)
-    if (last !== undefined && start <= last.end) last.end = Math.max(last.end, end)
+    if (last !== undefined && start < last.end) last.end = Math.max(last.end, end)
     else result.push({ start, end })
   }
   return result

@@ -1,7 +1,7 @@
 import { isSessionId, type SessionId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isSessionOf } from '../../../model/session-owner.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
-import { isSessionOf } from '../../security/access/authorizer.ts'
 import type { ClientSessions } from './client-sessions.ts'
 import { sessionClose, sessionList, sessionMount, sessionUnmount } from './operations.ts'
 import { sessionViews } from './views.ts'

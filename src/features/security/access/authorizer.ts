@@ -5,8 +5,8 @@ import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
 import type { SessionId } from '../../../model/ids.ts'
-import type { Principal, RequestContext } from '../../../model/principal.ts'
-import { sha256Hex } from '../../../std/hash.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { boundTo, isSessionOf } from '../../../model/session-owner.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
@@ -135,14 +135,3 @@ export class Authorizer implements GatewayAccess {
 }
 
 type DenialListener = (context: RequestContext, action: string, target: string) => void
-
-export function isSessionOf(id: string, principal: Principal): boolean {
-  return boundTo(principal, id) === id
-}
-
-/** A session id ends in a 60-bit hash of its random part and its owner, so any node can check ownership without state. */
-function boundTo({ id }: Principal, uuid: string): string {
-  const random = uuid.slice(0, 20)
-  const tag = sha256Hex(`${random} ${id}`)
-  return `${random}${tag.slice(0, 3)}-${tag.slice(3, 15)}`
-}

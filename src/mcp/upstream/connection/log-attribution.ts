@@ -9,6 +9,8 @@ export class LogAttribution {
   readonly #clock: Clock
   #firstPrincipal: string | undefined
   #hasSeveralPrincipals = false
+  /** Without authentication, only sessions tell users apart. */
+  #hasAnonymousCalls = false
   /** The newest work that outlived its call. A null session matches no other. */
   #lingering: { readonly session: SessionId | null; readonly until: number } | null = null
   /** The same deadline for the work of all other sessions. */
@@ -18,9 +20,10 @@ export class LogAttribution {
     this.#clock = clock
   }
 
-  started(principal: string): void {
+  started(principal: string | undefined): void {
     this.#firstPrincipal ??= principal
-    if (principal !== this.#firstPrincipal) this.#hasSeveralPrincipals = true
+    if (principal === undefined) this.#hasAnonymousCalls = true
+    else if (principal !== this.#firstPrincipal) this.#hasSeveralPrincipals = true
   }
 
   /** A call timed out, was cancelled or became a task, so the server may keep working on it. */
@@ -34,7 +37,7 @@ export class LogAttribution {
   allows(session: SessionId | null): boolean {
     if (this.#hasSeveralPrincipals) return false
     const last = this.#lingering
-    if (last === null) return true
+    if (last === null || !this.#hasAnonymousCalls) return true
     const until = session !== null && session === last.session ? this.#othersUntil : last.until
     return this.#clock.monotonic() >= until
   }

@@ -122,8 +122,7 @@ export class Requests {
       const pending = new Pending(request, { id, clock: this.#options.clock, events: this.#events, resolve })
       this.#pending.set(id, pending)
       if (request.party !== null) this.#calls += 1
-      const principal = request.call?.context?.principal
-      if (principal) this.#attribution.started(principal.id)
+      if (request.call !== undefined) this.#attribution.started(request.call.context?.principal?.id)
       this.#link.request(id, requestText(id, request.method, pending.params), request.call)
     })
   }

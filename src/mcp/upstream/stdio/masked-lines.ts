@@ -1,14 +1,6 @@
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { redactSpans, secretLengthMin, type KnownSecrets, type Span } from '../../../std/log/known-secrets.ts'
 
-export type MaskedLinesOptions = {
-  readonly secrets: (() => KnownSecrets) | undefined
-  readonly clock: Clock
-  readonly line: (text: string, isCut: boolean) => void
-}
-
-type Line = { readonly text: string; readonly isCut: boolean }
-
 /**
  * Masks the lines of a stream together, because a secret may be wrapped over several. A line that ends with the start
  * of a secret is held briefly for the next one.
@@ -72,6 +64,14 @@ export class MaskedLines {
     if (this.#lines.length > 0) this.#timer ??= this.#options.clock.after(holdMs, () => this.flush())
   }
 }
+
+export type MaskedLinesOptions = {
+  readonly secrets: (() => KnownSecrets) | undefined
+  readonly clock: Clock
+  readonly line: (text: string, isCut: boolean) => void
+}
+
+type Line = { readonly text: string; readonly isCut: boolean }
 
 const holdMs = 100
 const heldCharactersMax = 32 * 1024

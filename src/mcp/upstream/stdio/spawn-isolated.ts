@@ -3,13 +3,6 @@ import * as fs from 'node:fs'
 import path from 'node:path'
 import type { Environment } from '../../../net/http-client/proxy-settings.ts'
 
-export type IsolatedOptions = {
-  readonly cwd: string | undefined
-  readonly env: Environment
-  /** The only descriptors that the child gets. */
-  readonly stdio: readonly ('pipe' | 'ignore' | 'ipc' | number)[]
-}
-
 /**
  * Starts a command in its own process group, with none of this process's open files.
  *
@@ -31,6 +24,13 @@ export function spawnIsolated(command: string, args: readonly string[], options:
     ...direct,
     env: Object.fromEntries(variables.filter(([name]) => !shellVariable.test(name))),
   })
+}
+
+export type IsolatedOptions = {
+  readonly cwd: string | undefined
+  readonly env: Environment
+  /** The only descriptors that the child gets. */
+  readonly stdio: readonly ('pipe' | 'ignore' | 'ipc' | number)[]
 }
 
 /** Variables that a shell changes or reacts to. They bypass the shell, and env(1) sets them. */

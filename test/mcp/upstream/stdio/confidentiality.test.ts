@@ -94,11 +94,11 @@ describe('a log message of a shared process', () => {
     expect(toAlice.map(({ params }) => params.data)).toEqual(['about alice'])
   })
 
-  it('is attributed again after ten minutes, but never once the process has served two principals', () => {
+  it('is attributed again after ten minutes without authentication', () => {
     let now = 0
     const attribution = new LogAttribution({ monotonic: () => now })
     const allowed = () => ['a', 'b', null].map((session) => attribution.allows(session))
-    attribution.started('key:one')
+    attribution.started(undefined)
     attribution.lingers('a')
     now = 1000
     attribution.lingers('b')
@@ -107,8 +107,14 @@ describe('a log message of a shared process', () => {
     expect(allowed()).toEqual([false, true, false])
     now = 601_000
     expect(allowed()).toEqual([true, true, true])
+  })
+
+  it('reaches any session of the only principal, and nobody once the process has served two', () => {
+    const attribution = new LogAttribution({ monotonic: () => 0 })
+    attribution.started('key:one')
+    attribution.lingers('a')
+    expect(attribution.allows('b')).toBe(true)
     attribution.started('key:two')
-    now = 10 ** 9
-    expect(allowed()).toEqual([false, false, false])
+    expect(['a', 'b'].map((session) => attribution.allows(session))).toEqual([false, false])
   })
 })
