@@ -55,9 +55,9 @@ export const modernSuite: OfficialSuite = {
 export async function runOfficialSuite(suite: OfficialSuite, url: string): Promise<SuiteFindings> {
   const dir = await mkdtemp(path.join(tmpdir(), 'quorate-conformance-'))
   try {
-    const said = await run([suite.program, 'server', '--url', url, ...suite.args, '--output-dir', dir])
+    const output = await run([suite.program, 'server', '--url', url, ...suite.args, '--output-dir', dir])
     const findings = await findingsIn(dir)
-    if (findings.scenarios.length === 0) throw new Error(`the suite ran nothing; it said:\n${said}`)
+    if (findings.scenarios.length === 0) throw new Error(`the suite ran nothing; it said:\n${output}`)
     return findings
   } finally {
     await rm(dir, { recursive: true, force: true })
@@ -67,18 +67,18 @@ export async function runOfficialSuite(suite: OfficialSuite, url: string): Promi
 /** Returns the suite's output. The exit code adds nothing to the findings. */
 function run(args: readonly string[]): Promise<string> {
   const child = spawn(process.execPath, ['--import', shim, ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
-  let said = ''
-  child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()))
-  child.stderr.on('data', (chunk: Buffer) => (said += chunk.toString()))
+  let output = ''
+  child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()))
+  child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()))
   return new Promise((resolve, reject) => {
     const limit = setTimeout(() => {
       child.kill('SIGKILL')
-      reject(new Error(`the suite took more than ${runMs} ms; it said:\n${said}`))
+      reject(new Error(`the suite took more than ${runMs} ms; it said:\n${output}`))
     }, runMs)
     child.once('error', reject)
     child.once('close', () => {
       clearTimeout(limit)
-      resolve(said)
+      resolve(output)
     })
   })
 }

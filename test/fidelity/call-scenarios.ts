@@ -41,7 +41,7 @@ export const callScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'what only the server knows, or knows to be missing',
+    name: 'unlisted names and vendor methods',
     oneServer: true,
     async run(open) {
       const client = await open()
@@ -98,7 +98,7 @@ export const callScenarios: readonly Scenario[] = [
   },
   {
     name: 'log levels',
-    ownUpstream: true,
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
       await client.request('1', 'logging/setLevel', '{"level":"warning","x":1}')
@@ -144,13 +144,13 @@ export const callScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'clients that are asked at the same time, by equal ids',
-    ownUpstream: true,
+    name: 'concurrent server requests with equal ids to several clients',
+    perSessionUpstream: true,
     async run(open) {
       const clients = await Promise.all(Array.from({ length: 5 }, () => open()))
       await Promise.all(
         clients.map(async (client, at) => {
-          client.answerer = () => `"result":{"action":"accept","content":{"i am":${at}.0}}`
+          client.responder = () => `"result":{"action":"accept","content":{"i am":${at}.0}}`
           const params = `{"message":"who?","requestedSchema":{"type":"object"},"of":${at}}`
           const steps = [ask('1', 'elicitation/create', params), { say: log(`"${at}"`) }, heard]
           await call(client, '1', steps, { with: token('1') })
@@ -159,7 +159,7 @@ export const callScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'a client that cancels while others with the same id go on',
+    name: 'cancellation by one of several clients with the same id',
     async run(open) {
       const clients = await Promise.all(Array.from({ length: 4 }, () => open()))
       const [leaver] = clients
@@ -181,7 +181,7 @@ export const callScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'streams that a server ends early and goes on with',
+    name: 'streams that the server ends early and resumes',
     overStreams: true,
     async run(open) {
       const client = await open()
@@ -204,7 +204,7 @@ export const callScenarios: readonly Scenario[] = [
     },
   })),
   {
-    name: 'a client that can not be asked',
+    name: 'a client that accepts no server requests',
     async run(open) {
       const client = await open({ capabilities: '{}' })
       await call(client, '1', [progress('1'), { say: log('1.0') }, heard], { with: token('"t"') })

@@ -17,12 +17,12 @@ export function differences(direct: readonly Line[], through: readonly Line[]): 
   if (sorted.length > 0) return sorted
   const [wire, streams] = isSingle(one) ? [textsOf(direct), two] : [textsOf(through), one]
   return [...streams].flatMap(([stream, texts]) =>
-    standsIn(wire, texts) ? [] : [`stream ${stream} is in another order:`, ...texts, 'than on the wire:', ...wire],
+    isSubsequence(wire, texts) ? [] : [`stream ${stream} is in another order:`, ...texts, 'than on the wire:', ...wire],
   )
 }
 
 /** Whether `texts` is a subsequence of `wire`. */
-function standsIn(wire: readonly string[], texts: readonly string[]): boolean {
+function isSubsequence(wire: readonly string[], texts: readonly string[]): boolean {
   let next = 0
   for (const text of wire) if (text === texts[next]) next += 1
   return next === texts.length
@@ -44,9 +44,9 @@ function textsOf(lines: readonly Line[]): string[] {
 
 function diffOf(stream: string, direct: readonly string[], through: readonly string[]): string[] {
   if (direct.length === through.length && direct.every((text, at) => text === through[at])) return []
-  const told = (side: string, texts: readonly string[], others: readonly string[]): string[] =>
+  const render = (side: string, texts: readonly string[], others: readonly string[]): string[] =>
     texts.map((text) => `${others.includes(text) ? ' ' : '!'} ${side} ${text.length > 1500 ? shorten(text) : text}`)
-  return [`stream ${stream}:`, ...told('direct ', direct, through), ...told('through', through, direct)]
+  return [`stream ${stream}:`, ...render('direct ', direct, through), ...render('through', through, direct)]
 }
 
 function shorten(text: string): string {

@@ -10,7 +10,7 @@ export type Scenario = {
   /** Requires per-request streams between client, cluster and server. */
   readonly overStreams?: true
   /** Sends server requests or keeps per-session state, which a shared upstream cannot do. */
-  readonly ownUpstream?: true
+  readonly perSessionUpstream?: true
   /** Changes listings that all clients of the server see. */
   readonly sharedLists?: true
   /** Requires the per-server endpoint, because it uses methods and names that only that server knows. */

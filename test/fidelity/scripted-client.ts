@@ -4,11 +4,11 @@
  */
 import { memberOf, membersOf } from '../fixtures/json-members.mjs'
 import { waitFor } from '../wait.ts'
-import type { Heard, Wire } from './wires.ts'
+import type { WireEvents, Wire } from './wires.ts'
 
 export type Line = { readonly stream: string; readonly text: string }
 
-export type Question = {
+export type ServerRequest = {
   /** JSON text, as received. */
   readonly id: string
   readonly method: string
@@ -18,7 +18,7 @@ export type Question = {
 }
 
 export type ClientOptions = {
-  readonly connect: (heard: Heard) => Wire
+  readonly connect: (events: WireEvents) => Wire
   /** Makes the names of this run unique. Replaced by `RUN` in the transcript. */
   readonly run: string
   /** The server's name prefix on an aggregated endpoint, otherwise ''. */
@@ -28,7 +28,7 @@ export type ClientOptions = {
 }
 
 /** Returns the response members, such as `"result":{}`, or null to send no response. */
-export type Answerer = (question: Question) => string | null | Promise<string | null>
+export type Responder = (request: ServerRequest) => string | null | Promise<string | null>
 
 export const allCapabilities =
   '{"sampling":{"tools":{},"context":{}},"elicitation":{"form":{},"url":{}},"roots":{"listChanged":true},"tasks":{"list":{},"cancel":{},"requests":{"sampling":{"createMessage":{}},"elicitation":{"create":{}}}},"experimental":{"x":{"y":1.0}}}'
@@ -39,12 +39,12 @@ export class ScriptedClient {
   readonly transcript: Line[] = []
   /** The text of the initialize result. */
   self = ''
-  answerer: Answerer = () => '"error":{"code":-32601,"message":"nobody answers"}'
+  responder: Responder = () => '"error":{"code":-32601,"message":"nobody answers"}'
   readonly #wire: Wire
   readonly #options: ClientOptions
   /** Keyed by the JSON text of the id. */
   readonly #waiting = new Map<string, { readonly label: string; settle(): void }>()
-  readonly #questions = new Map<string, string>()
+  readonly #requestIds = new Map<string, string>()
   readonly #tokens = new Map<string, string>()
   /** Full responses, for checks outside the transcript. */
   readonly #results = new Map<string, string>()
@@ -134,8 +134,8 @@ export class ScriptedClient {
     const method = members.get('method')
     members.delete('jsonrpc')
     if (method === undefined && id !== undefined) this.#results.set(id, whole)
-    if (method !== undefined && id !== undefined) this.#asked(id, members)
-    else if (method === '"notifications/cancelled"') this.#replaceIn(members, 'params', 'requestId', this.#questions)
+    if (method !== undefined && id !== undefined) this.#onServerRequest(id, members)
+    else if (method === '"notifications/cancelled"') this.#replaceIn(members, 'params', 'requestId', this.#requestIds)
     const text = [...members.keys()]
       .sort()
       .map((name) => `${name}=${members.get(name) ?? ''}`)
@@ -145,11 +145,11 @@ export class ScriptedClient {
   }
 
   /** Normalizes the id and progress token in `members`, then responds to the server request. */
-  #asked(id: string, members: Map<string, string>): void {
+  #onServerRequest(id: string, members: Map<string, string>): void {
     const params = members.get('params') ?? '{}'
     const progressToken = memberOf(memberOf(params, '_meta') ?? '{}', 'progressToken')
-    const question = { id, method: JSON.parse(members.get('method') ?? '""') as string, params, progressToken }
-    members.set('id', nameIn(this.#questions, id, '$question'))
+    const request = { id, method: JSON.parse(members.get('method') ?? '""') as string, params, progressToken }
+    members.set('id', nameIn(this.#requestIds, id, '$question'))
     if (progressToken !== undefined) {
       const meta = new Map([['_meta', memberOf(params, '_meta') ?? '']])
       this.#replaceIn(meta, '_meta', 'progressToken', this.#tokens)
@@ -158,12 +158,12 @@ export class ScriptedClient {
         params.replace(memberOf(params, '_meta') ?? '', () => meta.get('_meta') ?? ''),
       )
     }
-    void this.#answer(question)
+    void this.#answer(request)
   }
 
-  async #answer(question: Question): Promise<void> {
-    const answer = await this.answerer(question)
-    if (answer !== null) await this.#wire.send(`{"jsonrpc":"2.0",${answer},"id":${question.id}}`)
+  async #answer(request: ServerRequest): Promise<void> {
+    const answer = await this.responder(request)
+    if (answer !== null) await this.#wire.send(`{"jsonrpc":"2.0",${answer},"id":${request.id}}`)
   }
 
   #replaceIn(members: Map<string, string>, member: string, name: string, names: Map<string, string>): void {

@@ -4,12 +4,12 @@
  */
 import { answer, ask, call, heard, log, progress, token } from './script.ts'
 import type { Scenario } from './script.ts'
-import type { Question } from './scripted-client.ts'
+import type { ServerRequest } from './scripted-client.ts'
 
 export const sessionScenarios: readonly Scenario[] = [
   {
-    name: 'questions in a call, and what the client answers',
-    ownUpstream: true,
+    name: 'server requests during a call, and their responses',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
       const answers = [
@@ -19,7 +19,7 @@ export const sessionScenarios: readonly Scenario[] = [
         '"error":{"data":{"z":1.0},"code":-1,"message":"User rejected","more":1}',
         '"result":{}',
       ]
-      client.answerer = () => answers.shift() ?? null
+      client.responder = () => answers.shift() ?? null
       await client.listen()
       const message =
         '{"role":"user","content":[{"type":"text","text":"é"},{"type":"tool_result","toolUseId":"1","content":[]}]}'
@@ -42,13 +42,13 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'questions that cross each other, answered in another order',
-    ownUpstream: true,
+    name: 'concurrent server requests answered out of order',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
-      const first: { question?: Question; release?: () => void } = {}
-      client.answerer = async (question) => {
-        if (question.params.includes('first')) {
+      const first: { request?: ServerRequest; release?: () => void } = {}
+      client.responder = async (request) => {
+        if (request.params.includes('first')) {
           await new Promise<void>((resolve) => (first.release = resolve))
           return '"result":{"of":"first"}'
         }
@@ -66,16 +66,16 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'progress on a question, and a question that is taken back',
-    ownUpstream: true,
+    name: 'progress on a server request, and a cancelled server request',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
-      client.answerer = async (question) => {
-        if (question.progressToken === undefined) return null
+      client.responder = async (request) => {
+        if (request.progressToken === undefined) return null
         const report = (at: string): Promise<void> =>
           client.notify(
             'notifications/progress',
-            `{"progress":${at},"total":2.0,"progressToken":${question.progressToken ?? ''},"message":"é"}`,
+            `{"progress":${at},"total":2.0,"progressToken":${request.progressToken ?? ''},"message":"é"}`,
           )
         await report('1.0')
         await report('2e0')
@@ -96,11 +96,11 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'words outside of any call',
-    ownUpstream: true,
+    name: 'server messages outside a call',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
-      client.answerer = () => '"result":{"roots":[],"x":1.0}'
+      client.responder = () => '"result":{"roots":[],"x":1.0}'
       await client.listen()
       await call(client, '1', [
         { tell: log('"outside"') },
@@ -114,7 +114,7 @@ export const sessionScenarios: readonly Scenario[] = [
   },
   {
     name: 'notifications of the client',
-    ownUpstream: true,
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
       // A per-session upstream exists only after the session's first call.
@@ -155,17 +155,17 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'tasks, from their making to their result',
-    ownUpstream: true,
+    name: 'tasks, from creation to result',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
       await client.listen()
-      client.answerer = () => '"result":{"action":"accept","content":{}}'
+      client.responder = () => '"result":{"action":"accept","content":{}}'
       const task = (id: string): string => `{"taskId":"${client.named(id, 'task')}","x":1.0}`
-      const question = '{"message":"","requestedSchema":{"type":"object"},$RELATED}'
+      const request = '{"message":"","requestedSchema":{"type":"object"},$RELATED}'
       const steps = [
         { status: 'input_required' },
-        ask('"of the task"', 'elicitation/create', question),
+        ask('"of the task"', 'elicitation/create', request),
         { say: `{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"error","data":1.0,$RELATED}}` },
         answer('{"content":[{"type":"text","text":"done"}],$RELATED}'),
       ]
@@ -181,7 +181,7 @@ export const sessionScenarios: readonly Scenario[] = [
   },
   {
     name: 'tasks, listed',
-    ownUpstream: true,
+    perSessionUpstream: true,
     oneServer: true,
     async run(open) {
       const client = await open()
@@ -192,8 +192,8 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'tasks of the client, from their making to their result',
-    ownUpstream: true,
+    name: 'client tasks, from creation to result',
+    perSessionUpstream: true,
     async run(open) {
       const client = await open()
       const task = '{"taskId":"mine:é","status":"working","ttl":null,"x":1.0}'
@@ -205,7 +205,7 @@ export const sessionScenarios: readonly Scenario[] = [
         'tasks/cancel': '"error":{"code":-32602,"message":"it is done","x":1.0}',
       }
       let token: string | undefined
-      client.answerer = ({ method, progressToken }) => {
+      client.responder = ({ method, progressToken }) => {
         token ??= progressToken
         return answers[method] ?? null
       }
@@ -226,8 +226,8 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'a list of which this client is shown more than others, and its pages',
-    ownUpstream: true,
+    name: 'a paginated per-session listing',
+    perSessionUpstream: true,
     oneServer: true,
     async run(open) {
       const client = await open({ capabilities: '{"roots":{"conditional":true}}' })
@@ -243,7 +243,7 @@ export const sessionScenarios: readonly Scenario[] = [
     },
   },
   {
-    name: 'changes of lists, told once each',
+    name: 'one notification per list change',
     sharedLists: true,
     async run(open) {
       const client = await open()

@@ -2,25 +2,25 @@
 import { ScriptedClient } from './scripted-client.ts'
 import type { Line } from './scripted-client.ts'
 import type { Scenario } from './script.ts'
-import type { Heard, Wire } from './wires.ts'
+import type { WireEvents, Wire } from './wires.ts'
 
-export type Place = {
+export type Target = {
   readonly name: string
-  readonly connect: (heard: Heard) => Wire
+  readonly connect: (events: WireEvents) => Wire
   /** As in ClientOptions. */
   readonly prefix?: string
 }
 
 let runs = 0
 
-export async function play(scenario: Scenario, place: Place): Promise<readonly Line[][]> {
+export async function play(scenario: Scenario, target: Target): Promise<readonly Line[][]> {
   const clients: ScriptedClient[] = []
   let opened = 0
   runs += 1
   const run = `r${String(runs).padStart(5, '0')}`
   try {
     await scenario.run(async (options = {}) => {
-      const { connect, prefix = '' } = place
+      const { connect, prefix = '' } = target
       const at = opened
       opened += 1
       const client = await ScriptedClient.open({ connect, prefix, run, ...options })
@@ -29,10 +29,10 @@ export async function play(scenario: Scenario, place: Place): Promise<readonly L
     })
     return clients.map((client) => client.transcript)
   } catch (cause) {
-    const told = clients.map((client, at) =>
+    const transcripts = clients.map((client, at) =>
       client.transcript.map((line) => `client ${at}: ${textOf(line)}`).join('\n'),
     )
-    throw new Error(`${place.name}: ${String(cause)}\n${told.join('\n')}`, { cause })
+    throw new Error(`${target.name}: ${String(cause)}\n${transcripts.join('\n')}`, { cause })
   } finally {
     await Promise.all(clients.map((client) => client.close()))
   }

@@ -8,7 +8,7 @@ import { createParser } from 'eventsource-parser'
 import { Agent, request, type Dispatcher } from 'undici'
 import { memberOf } from '../fixtures/json-members.mjs'
 
-export type Heard = {
+export type WireEvents = {
   /** `stream` is a request label, `standalone`, or `wire` on a single-channel transport. */
   message(stream: string, text: string): void
   /** The request's stream ended without a response and cannot be resumed. */
@@ -32,15 +32,15 @@ const reconnectMs = 50
 
 export class HttpWire implements Wire {
   readonly #url: string
-  readonly #heard: Heard
+  readonly #events: WireEvents
   readonly #agent = new Agent({ headersTimeout: 0, bodyTimeout: 0 })
   readonly #stop = new AbortController()
   #version: string | null = null
   #session: string | null = null
 
-  constructor(url: string, heard: Heard) {
+  constructor(url: string, events: WireEvents) {
     this.#url = url
-    this.#heard = heard
+    this.#events = events
   }
 
   async send(text: string, label?: string): Promise<void> {
@@ -52,8 +52,8 @@ export class HttpWire implements Wire {
     const session = response.headers['mcp-session-id']
     if (typeof session === 'string') this.#session = session
     if (response.statusCode === 202) await response.body.dump()
-    else if (response.statusCode !== 200) this.#heard.refused(response.statusCode, await response.body.text(), label)
-    else if (label === undefined) this.#heard.refused(200, await response.body.text())
+    else if (response.statusCode !== 200) this.#events.refused(response.statusCode, await response.body.text(), label)
+    else if (label === undefined) this.#events.refused(200, await response.body.text())
     else if (String(response.headers['content-type']).startsWith('text/event-stream'))
       await this.#follow(response, label)
     else this.#arrived(label, await response.body.text())
@@ -61,7 +61,7 @@ export class HttpWire implements Wire {
 
   async listen(): Promise<void> {
     const response = await this.#request({ method: 'GET' })
-    if (response.statusCode !== 200) this.#heard.refused(response.statusCode, await response.body.text())
+    if (response.statusCode !== 200) this.#events.refused(response.statusCode, await response.body.text())
     else
       void this.#follow(response, 'standalone').catch((error: unknown) => {
         // Closing the transport aborts any resumption request.
@@ -116,13 +116,13 @@ export class HttpWire implements Wire {
         // A broken stream is treated as ended.
       }
       parser.reset()
-      const goesOn = stream === 'standalone' || this.#heard.isWaiting(stream)
-      if (!goesOn || this.#stop.signal.aborted) return
-      if (lastId === undefined) return this.#heard.unanswered(stream)
+      const isNeeded = stream === 'standalone' || this.#events.isWaiting(stream)
+      if (!isNeeded || this.#stop.signal.aborted) return
+      if (lastId === undefined) return this.#events.unanswered(stream)
       await new Promise((resolve) => setTimeout(resolve, retryMs))
       response = await this.#request({ method: 'GET', headers: { 'last-event-id': lastId } })
       if (response.statusCode !== 200) {
-        this.#heard.refused(response.statusCode, await response.body.text(), stream)
+        this.#events.refused(response.statusCode, await response.body.text(), stream)
         return
       }
     }
@@ -130,21 +130,21 @@ export class HttpWire implements Wire {
 
   #arrived(stream: string, text: string): void {
     this.#version ??= versionIn(text)
-    this.#heard.message(stream, text)
+    this.#events.message(stream, text)
   }
 }
 
 /** The HTTP+SSE transport of 2024-11-05, with one stream for all server messages. */
 export class SseWire implements Wire {
   readonly #url: string
-  readonly #heard: Heard
+  readonly #events: WireEvents
   readonly #agent = new Agent({ headersTimeout: 0, bodyTimeout: 0 })
   readonly #stop = new AbortController()
   #endpoint: Promise<URL> | null = null
 
-  constructor(url: string, heard: Heard) {
+  constructor(url: string, events: WireEvents) {
     this.#url = url
-    this.#heard = heard
+    this.#events = events
   }
 
   async send(text: string): Promise<void> {
@@ -157,7 +157,7 @@ export class SseWire implements Wire {
       dispatcher: this.#agent,
     })
     if (response.statusCode === 202) await response.body.dump()
-    else this.#heard.refused(response.statusCode, await response.body.text())
+    else this.#events.refused(response.statusCode, await response.body.text())
   }
 
   listen(): Promise<void> {
@@ -176,7 +176,7 @@ export class SseWire implements Wire {
       const parser = createParser({
         onEvent: ({ event, data }) => {
           if (event === 'endpoint') resolve(new URL(data, this.#url))
-          else this.#heard.message('wire', data)
+          else this.#events.message('wire', data)
         },
       })
       const decoder = new TextDecoder()
@@ -191,18 +191,18 @@ export class StdioWire implements Wire {
   readonly #ended: Promise<void>
   #closing = false
 
-  constructor(command: readonly [string, ...string[]], heard: Heard) {
-    const [program, ...args] = command
-    this.#child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'] })
+  constructor(command: readonly [string, ...string[]], events: WireEvents) {
+    const [executable, ...args] = command
+    this.#child = spawn(executable, args, { stdio: ['pipe', 'pipe', 'ignore'] })
     this.#child.stdin.on('error', () => undefined)
     this.#ended = new Promise((resolve) => {
       this.#child.once('close', () => {
-        if (!this.#closing) heard.unanswered('wire')
+        if (!this.#closing) events.unanswered('wire')
         resolve()
       })
     })
     createInterface({ input: this.#child.stdout, crlfDelay: Infinity }).on('line', (line) =>
-      heard.message('wire', line),
+      events.message('wire', line),
     )
   }
 

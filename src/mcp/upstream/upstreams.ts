@@ -53,7 +53,7 @@ export type UpstreamsOptions = {
   readonly limits?: Partial<UpstreamLimits>
   readonly sessions: ClientSessions
   /** Delivers a server message that belongs to a session but not to a call. */
-  notifySession(session: SessionId, notifySession: { readonly server: ServerName; readonly message: JsonText }): void
+  notifySession(session: SessionId, notification: { readonly server: ServerName; readonly message: JsonText }): void
   /** Called for every change, from `start` on until `stop` is called. */
   onStatus(server: ServerName, status: UpstreamStatus): void
   readonly onStartFailed?: (server: ServerName) => void

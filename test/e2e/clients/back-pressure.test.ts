@@ -29,12 +29,12 @@ describe('a client that does not read the stream of its call', () => {
     const url = cluster.node(node).mcpUrl
     const session = await openSession(url)
     await waitFor('the tools', async () => (await answerOf(session, 'flood__other')).includes('"result"'))
-    flood.said = 0
+    flood.sent = 0
     const stream = new OpenStream(
       await session.post(toolCall({ id: '1', tool: 'flood__flood', meta: '{"progressToken":"t"}' })),
     )
     await waitFor('the server to wait', () => flood.isStuck())
-    expect(flood.said).toBeLessThan(floodEvents)
+    expect(flood.sent).toBeLessThan(floodEvents)
     expect(await answerOf(session, 'flood__other')).toContain('"result"')
     const heard = eventsOf(await stream.until(() => false)) as { id?: number; params?: { at: number } }[]
     expect(heard.map(({ id, params }) => id ?? params?.at)).toEqual([

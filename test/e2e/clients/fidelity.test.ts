@@ -9,7 +9,7 @@ import type { Scenario } from '../../fidelity/script.ts'
 import { sessionScenarios } from '../../fidelity/session-scenarios.ts'
 import { ScriptedClient } from '../../fidelity/scripted-client.ts'
 import { play } from '../../fidelity/targets.ts'
-import type { Place } from '../../fidelity/targets.ts'
+import type { Target } from '../../fidelity/targets.ts'
 import { HttpWire, SseWire, StdioWire } from '../../fidelity/wires.ts'
 import { fixturePath, startFixture } from '../../fixtures/fixture-process.ts'
 import type { FixtureProcess } from '../../fixtures/fixture-process.ts'
@@ -65,18 +65,18 @@ afterAll(async () => {
 })
 
 const directly = {
-  http: { name: 'its HTTP server', connect: (heard) => new HttpWire(`http://127.0.0.1:${http.port}/mcp`, heard) },
+  http: { name: 'its HTTP server', connect: (events) => new HttpWire(`http://127.0.0.1:${http.port}/mcp`, events) },
   stdio: {
     name: 'its stdio server',
-    connect: (heard) => new StdioWire([process.execPath, fixturePath('scripted'), 'stdio'], heard),
+    connect: (events) => new StdioWire([process.execPath, fixturePath('scripted'), 'stdio'], events),
   },
-  sse: { name: 'its HTTP+SSE server', connect: (heard) => new SseWire(`http://127.0.0.1:${sse.port}/sse`, heard) },
-} satisfies Record<string, Place>
+  sse: { name: 'its HTTP+SSE server', connect: (events) => new SseWire(`http://127.0.0.1:${sse.port}/sse`, events) },
+} satisfies Record<string, Target>
 
 type Way = {
   readonly name: string
-  readonly direct: Place
-  readonly through: Place
+  readonly direct: Target
+  readonly through: Target
   readonly plays: (scenario: Scenario) => boolean
 }
 
@@ -103,7 +103,7 @@ const ways: readonly Way[] = [
     name: 'Streamable HTTP to an HTTP server that its clients share',
     direct: directly.http,
     through: at('/mcp/shared'),
-    plays: (scenario) => scenario.ownUpstream !== true,
+    plays: (scenario) => scenario.perSessionUpstream !== true,
   },
   {
     name: 'Streamable HTTP to all servers',
@@ -114,7 +114,7 @@ const ways: readonly Way[] = [
   {
     name: 'HTTP+SSE to all servers',
     direct: directly.http,
-    through: { name: 'n1 /sse', connect: (heard) => new SseWire(urlOf('/sse'), heard), prefix: 'http' },
+    through: { name: 'n1 /sse', connect: (events) => new SseWire(urlOf('/sse'), events), prefix: 'http' },
     plays: (scenario) => scenario.oneServer !== true && scenario.sharedLists !== true && scenario.overStreams !== true,
   },
   {
@@ -122,8 +122,8 @@ const ways: readonly Way[] = [
     direct: directly.http,
     through: {
       name: 'quorate stdio',
-      connect: (heard) =>
-        new StdioWire([process.execPath, builtCli, 'stdio', '--url', urlOf(''), '--path', '/mcp/http'], heard),
+      connect: (events) =>
+        new StdioWire([process.execPath, builtCli, 'stdio', '--url', urlOf(''), '--path', '/mcp/http'], events),
     },
     plays: (scenario) => scenario.overStreams !== true,
   },
@@ -138,11 +138,11 @@ function urlOf(path: string): string {
   return `${cluster.node('n1').url}${path}`
 }
 
-function at(path: string): Place {
-  return { name: `n1 ${path}`, connect: (heard) => new HttpWire(urlOf(path), heard) }
+function at(path: string): Target {
+  return { name: `n1 ${path}`, connect: (events) => new HttpWire(urlOf(path), events) }
 }
 
-function openAt({ connect, prefix = '' }: Place): Promise<ScriptedClient> {
+function openAt({ connect, prefix = '' }: Target): Promise<ScriptedClient> {
   return ScriptedClient.open({ connect, prefix, run: 'once' })
 }
 
@@ -170,31 +170,31 @@ async function itemsAt(client: ScriptedClient, list: string, member: string): Pr
 
 describe.each(named(ways))('%s', (_way, { direct, through, plays }) => {
   it.each(named(scenarios.filter(plays)))('%s', async (_name, scenario) => {
-    const [expected, heard] = [await play(scenario, direct), await play(scenario, through)]
+    const [expected, actual] = [await play(scenario, direct), await play(scenario, through)]
     const wrong = expected.flatMap((lines, client) => {
-      const found = differences(lines, heard[client] ?? [])
+      const found = differences(lines, actual[client] ?? [])
       return found.length === 0 ? [] : [`client ${client}:`, ...found]
     })
     expect(wrong.join('\n')).toBe('')
-    expect(heard).toHaveLength(expected.length)
+    expect(actual).toHaveLength(expected.length)
   })
 })
 
 describe.each(named(ways.filter(({ through }) => through.prefix === undefined)))('%s', (_way, { direct, through }) => {
   it('the server says of itself what it says to a client of its own', async () => {
-    const [expected, heard] = [await openAt(direct), await openAt(through)]
-    expect(JSON.parse(heard.self)).toEqual(JSON.parse(expected.self))
-    await Promise.all([expected.close(), heard.close()])
+    const [expected, actual] = [await openAt(direct), await openAt(through)]
+    expect(JSON.parse(actual.self)).toEqual(JSON.parse(expected.self))
+    await Promise.all([expected.close(), actual.close()])
   })
 
   it('its lists have the same items, byte for byte, and refuse a cursor that nobody gave', async () => {
-    const [expected, heard] = [await openAt(direct), await openAt(through)]
+    const [expected, actual] = [await openAt(direct), await openAt(through)]
     for (const [list, member] of Object.entries(lists)) {
       const known = (items: readonly string[]): string[] => items.filter((item) => !item.includes('"grown')).sort()
-      expect(known(await itemsAt(heard, list, member)), list).toEqual(known(await itemsAt(expected, list, member)))
-      expect(await heard.result('1', list, '{"cursor":"nobody gave this"}')).toContain('-32602')
+      expect(known(await itemsAt(actual, list, member)), list).toEqual(known(await itemsAt(expected, list, member)))
+      expect(await actual.result('1', list, '{"cursor":"nobody gave this"}')).toContain('-32602')
     }
-    await Promise.all([expected.close(), heard.close()])
+    await Promise.all([expected.close(), actual.close()])
   })
 })
 

@@ -78,7 +78,7 @@ class Client {
   flow: Flow | null = null
 
   onEvent(event: CallEvent, flow: Flow): void {
-    if (this.outcome !== null) throw new Error('nothing is heard after the outcome')
+    if (this.outcome !== null) throw new Error('nothing is delivered after the outcome')
     this.received.push(event)
     this.flow = flow
   }

@@ -55,10 +55,10 @@ describe('a page from another origin', () => {
     ['null', 403, 403],
     // Local programs send such an origin. Answering is safe, because no page can read the response.
     ['http://localhost:8080', 405, 200],
-  ])('%s gets no CORS headers', async (origin, asked, posted) => {
+  ])('%s gets no CORS headers', async (origin, requested, posted) => {
     const { url } = await startGateway()
     const response = await preflight(url, origin)
-    expect(response.status).toBe(asked)
+    expect(response.status).toBe(requested)
     expect(response.headers.get('access-control-allow-origin')).toBeNull()
     const answered = await fetch(url, {
       method: 'POST',

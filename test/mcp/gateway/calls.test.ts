@@ -62,7 +62,7 @@ describe('a call', () => {
     sessions.catchingUp = async () => show([filesReplica, sqlReplica])
     const response = await session.post(toolCall({ id: '1', tool: 'sql__query' }))
     expect(await response.text()).toContain('"result"')
-    sessions.catchingUp = () => Promise.reject(new OperatingError('no-leader', 'an election is under way'))
+    sessions.catchingUp = () => Promise.reject(new OperatingError('no-leader', 'an election is in progress'))
     const refused = await session.post(toolCall({ id: '2', tool: 'sql__other' }))
     expect(await refused.text()).toContain('Unknown tool: sql__other')
   })
@@ -70,16 +70,16 @@ describe('a call', () => {
   it('that is cancelled during the catch-up is not sent', async () => {
     const { url, sessions, show, calls } = await startGateway({ perform: echo, replicas: [filesReplica] })
     const session = await openSession(url)
-    const [waits, goesOn] = [deferred<void>(), deferred<void>()]
+    const [waits, proceed] = [deferred<void>(), deferred<void>()]
     sessions.catchingUp = async () => {
       waits.resolve()
-      await goesOn.promise
+      await proceed.promise
       show([filesReplica, sqlReplica])
     }
     const response = session.post(toolCall({ id: '1', tool: 'sql__query' }))
     await waits.promise
     await session.post('{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":1}}')
-    goesOn.resolve()
+    proceed.resolve()
     expect([await (await response).text(), calls]).toEqual(['', []])
   })
 
@@ -88,10 +88,10 @@ describe('a call', () => {
     async (version) => {
       const { url, sessions, show, calls, gateway } = await startGateway({ replicas: [filesReplica] })
       const session = await openSession(url, version)
-      const [waits, goesOn, client] = [deferred<void>(), deferred<void>(), new AbortController()]
+      const [waits, proceed, client] = [deferred<void>(), deferred<void>(), new AbortController()]
       sessions.catchingUp = async () => {
         waits.resolve()
-        await goesOn.promise
+        await proceed.promise
         show([filesReplica, sqlReplica])
       }
       const body = toolCall({ id: '1', tool: 'sql__query' })
@@ -101,7 +101,7 @@ describe('a call', () => {
       await expect(response).rejects.toThrow('aborted')
       // Once a later request has been answered, the node has seen the disconnect.
       await (await session.post(request('2', 'ping'))).text()
-      goesOn.resolve()
+      proceed.resolve()
       const call = await waitFor('the call', () => calls[0])
       await waitFor('it to be left', () => call.caller.left?.aborted)
       expect(call.signal.aborted).toBe(false)

@@ -51,9 +51,9 @@ describe('initialize', () => {
     ...sessionRevisions.map((version) => [version, version]),
     ['2024-10-07', '2025-11-25'],
     ['2099-01-01', '2025-11-25'],
-  ])('answers a client of %s with %s', async (asked, answered) => {
+  ])('answers a client of %s with %s', async (requested, answered) => {
     const { url } = await startGateway()
-    const response = await post(url, initializeText(asked))
+    const response = await post(url, initializeText(requested))
     expect(response.status).toBe(200)
     expect(response.headers.get('mcp-session-id')).toMatch(/^[0-9a-f-]{36}$/)
     expect(await response.json()).toMatchObject({
@@ -104,7 +104,7 @@ describe('initialize', () => {
   it('waits for the node to catch up if it does not know the server yet', async () => {
     const { url, sessions, show } = await startGateway({ replicas: [] })
     expect((await post(`${url}/files`, initializeText())).status).toBe(404)
-    sessions.catchingUp = () => Promise.reject(new OperatingError('no-leader', 'an election is under way'))
+    sessions.catchingUp = () => Promise.reject(new OperatingError('no-leader', 'an election is in progress'))
     expect((await post(`${url}/files`, initializeText())).status).toBe(503)
     sessions.catchingUp = async () => show([filesReplica])
     const answer = await post(`${url}/files`, initializeText())
@@ -212,7 +212,7 @@ describe('a session', () => {
     const call = await waitFor('the call', () => under.calls[0])
     touched.length = 0
     const times = (session: { id: string }): number => touched.filter((id) => id === session.id).length
-    await waitFor('both to be told several times', () => times(listening) > 2 && times(busy) > 2)
+    await waitFor('repeated messages to both', () => times(listening) > 2 && times(busy) > 2)
     expect(times(idle)).toBe(0)
     await stream.body?.cancel()
     call.end({ kind: 'result', result: asJsonText('{}') })

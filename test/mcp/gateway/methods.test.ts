@@ -42,7 +42,7 @@ describe('a list', () => {
     const waited: (number | undefined)[] = []
     sessions.catchingUp = (withinMs) => {
       waited.push(withinMs)
-      return Promise.reject(new OperatingError('no-leader', 'an election is under way'))
+      return Promise.reject(new OperatingError('no-leader', 'an election is in progress'))
     }
     expect(await list()).toContain('sql__query')
     expect(waited).toEqual([50])

@@ -65,7 +65,7 @@ it.each([
 })
 
 it.each([
-  ['a client that can not be asked', '/mcp/many', {}],
+  ['a client that accepts no server requests', '/mcp/many', {}],
   ['a server whose upstream is shared', '/mcp/shared', { sampling: {} }],
   ['an address of several servers', '/mcp', { sampling: {} }],
 ])('the catalog answers for %s', async (_what, path, capabilities) => {

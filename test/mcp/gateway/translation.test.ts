@@ -50,12 +50,12 @@ describe('task ids sent to the client', () => {
       '{"jsonrpc":"2.0","method":"notifications/tasks/status","params":{"taskId":"files:1","status":"failed"}}',
     ],
     [
-      'a question that belongs to a task',
+      'a server request that belongs to a task',
       `{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"m",${related('1')}}}`,
       `{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"m",${related('files:1')}}}`,
     ],
     [
-      'a question about a task of the client’s own',
+      'a server request about a client task',
       '{"jsonrpc":"2.0","id":"q","method":"tasks/get","params":{"taskId":"1"}}',
       '{"jsonrpc":"2.0","id":"q","method":"tasks/get","params":{"taskId":"1"}}',
     ],

@@ -132,7 +132,7 @@ describe('an unlisted resource', () => {
       { limits: { searchNextMs: 20 } },
     )
     const answer = read(under)
-    await waitFor('all to be asked', () => under.calls.length === 3)
+    await waitFor('requests to all servers', () => under.calls.length === 3)
     under.calls[0]?.end({ kind: 'result', result: asJsonText('{"contents":[7]}') })
     expect(await answer).toContain('"contents":[7]')
   })
@@ -159,7 +159,7 @@ describe('an unlisted resource', () => {
     )
     const session = await openSession(under.url)
     const answer = new OpenStream(await session.post(request('7', 'resources/read', withToken)))
-    await waitFor('all to be asked', () => under.calls.length === 3)
+    await waitFor('requests to all servers', () => under.calls.length === 3)
     const [main, alpha, beta] = under.calls
     alpha?.onEvent(log('reading'))
     expect(answer.text).toBe('')
@@ -196,7 +196,7 @@ describe('an unlisted resource', () => {
     const under = await start({}, { limits: { searchNextMs: 5 } })
     const session = await openSession(under.url)
     const response = session.post(request('7', 'resources/read', '{"uri":"far:x"}'))
-    await waitFor('all to be asked', () => under.calls.length === 3)
+    await waitFor('requests to all servers', () => under.calls.length === 3)
     await session.post('{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7,"reason":"é"}}')
     expect(eventsOf(await (await response).text())).toEqual([])
     expect(under.calls.map(({ signal }) => signal.reason)).toEqual(Array(3).fill('{"requestId":7,"reason":"é"}'))
@@ -217,7 +217,7 @@ describe('an unlisted resource', () => {
     const session = await openSession(under.url)
     const gone = new AbortController()
     const answer = session.post(request('7', 'resources/read', '{"uri":"far:x"}'), { signal: gone.signal })
-    await waitFor('all to be asked', () => under.calls.length === 3)
+    await waitFor('requests to all servers', () => under.calls.length === 3)
     gone.abort()
     await expect(answer).rejects.toThrow('aborted')
     await waitFor('it to be over', () => under.gateway.counters().activeCalls === 0)
@@ -279,7 +279,7 @@ describe('a subscription to an unlisted resource', () => {
     )
     const before = under.timers.size
     const answer = read(under, 'resources/subscribe')
-    await waitFor('main to be asked', () => under.calls.length === 2)
+    await waitFor('the request to main', () => under.calls.length === 2)
     // The remaining timer is the one that turns the reply into a stream.
     await waitFor('the timers of the search to go', () => under.timers.size === before + 1)
     under.calls[1]?.end({ kind: 'result', result: asJsonText('{}') })

@@ -116,7 +116,7 @@ describe('the choice of a replica', () => {
   })
 
   it.each<[string, readonly Replica[], readonly string[], readonly Member[]]>([
-    ['a node that can not be reached', three, ['n3'], everyone],
+    ['an unreachable node', three, ['n3'], everyone],
     [
       'a replica that is not ready',
       [...three.filter((each) => each.node !== 'n2'), replica({ server: 'files', node: 'n2', status: 'starting' })],

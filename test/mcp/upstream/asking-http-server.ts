@@ -11,7 +11,11 @@ export type AskingServer = {
   /** The latest call of each tool, by name. */
   readonly calls: ReadonlyMap<string, OpenCall>
   /** Every message other than a call: its method and subject, and its session. */
-  readonly heard: readonly { readonly session: string | undefined; readonly what: string; readonly message: Message }[]
+  readonly received: readonly {
+    readonly session: string | undefined
+    readonly what: string
+    readonly message: Message
+  }[]
   /** Sends a message on every GET stream. */
   announce(message: object): void
   forget(): void
@@ -38,7 +42,7 @@ export async function startAskingServer(options: {
 }): Promise<AskingServer> {
   const sessions = new Set<string>()
   const calls = new Map<string, OpenCall>()
-  const heard: { session: string | undefined; what: string; message: Message }[] = []
+  const received: { session: string | undefined; what: string; message: Message }[] = []
   const streams = new Set<ServerResponse>()
 
   const listenTo = (response: ServerResponse): void => {
@@ -56,13 +60,13 @@ export async function startAskingServer(options: {
         const opened = randomUUID()
         sessions.add(opened)
         response.setHeader('mcp-session-id', opened)
-        heard.push({ session: opened, what: 'initialize', message })
-      } else heard.push({ session: undefined, what: 'initialize', message })
+        received.push({ session: opened, what: 'initialize', message })
+      } else received.push({ session: undefined, what: 'initialize', message })
       return answerInitialize(response, id, { logging: {}, resources: { subscribe: true } })
     }
     if (options.hasSessions && !sessions.has(session ?? '')) return response.writeHead(404).end()
     if (request.method === 'DELETE') {
-      heard.push({ session, what: 'DELETE', message })
+      received.push({ session, what: 'DELETE', message })
       sessions.delete(session ?? '')
       return response.writeHead(200).end()
     }
@@ -86,7 +90,7 @@ export async function startAskingServer(options: {
     }
     const named = params as { readonly level?: string; readonly uri?: string } | undefined
     const what = [method ?? 'answer', named?.level ?? named?.uri ?? ''].join(' ').trim()
-    heard.push({ session, what, message })
+    received.push({ session, what, message })
     if (id === undefined || method === undefined) return response.writeHead(202).end()
     if (method === 'logging/setLevel' && named?.level === options.refusedLevel) {
       const refusal = { jsonrpc: '2.0', id, error: { code: -32_602, message: 'not that level' } }
@@ -94,7 +98,7 @@ export async function startAskingServer(options: {
     }
     if (method === 'resources/unsubscribe' && options.unsubscribed !== undefined) {
       await options.unsubscribed
-      heard.push({ session, what: `${what} is done`, message })
+      received.push({ session, what: `${what} is done`, message })
     }
     const list = /^resources\/(templates\/)?list$/.exec(method ?? '')
     if (list !== null)
@@ -106,7 +110,7 @@ export async function startAskingServer(options: {
   return {
     url,
     calls,
-    heard,
+    received,
     announce: (message) => {
       for (const stream of streams) sendEvent(stream, message)
     },

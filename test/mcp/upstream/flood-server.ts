@@ -8,7 +8,7 @@ const text = 'x'.repeat(100_000)
 
 export type Flood = {
   readonly url: string
-  said: number
+  sent: number
   response: ServerResponse | null
   /** Whether nobody has read from the server for a while. */
   isStuck(): boolean
@@ -25,32 +25,32 @@ export async function serveFlood(headers: Record<string, string> = {}): Promise<
     void (async () => {
       const { id, method, params } = await readMessage(request)
       if (method === 'initialize') return answerInitialize(response, id, { tools: {} })
-      if (method === 'notifications/cancelled' && flood.said < floodEvents)
+      if (method === 'notifications/cancelled' && flood.sent < floodEvents)
         await once(flood.response ?? response, 'finish')
       if (id === undefined) return response.writeHead(request.method === 'GET' ? 405 : 202).end()
       if (method === 'tools/list') return answerResult(response, id, { tools: [tool('flood'), tool('other')] })
       if (params?.name !== 'flood') return answerResult(response, id, { content: [] })
       response.writeHead(200, { 'content-type': 'text/event-stream', ...headers })
       flood.response = response
-      const sendControl = (): void => {
+      const pump = (): void => {
         stuckAt = Infinity
-        while (flood.said < floodEvents) {
-          flood.said += 1
+        while (flood.sent < floodEvents) {
+          flood.sent += 1
           sendEvent(response, {
             method: 'notifications/message',
-            params: { level: 'info', data: text, at: flood.said },
+            params: { level: 'info', data: text, at: flood.sent },
           })
           if (!response.writableNeedDrain) continue
           stuckAt = performance.now()
-          response.once('drain', sendControl)
+          response.once('drain', pump)
           return
         }
         response.end(`data: ${JSON.stringify({ jsonrpc: '2.0', id, result: { content: [] } })}\n\n`)
       }
-      return sendControl()
+      return pump()
     })()
   })
-  const flood: Flood = { url, said: 0, response: null, isStuck: () => performance.now() - stuckAt > 500, close }
+  const flood: Flood = { url, sent: 0, response: null, isStuck: () => performance.now() - stuckAt > 500, close }
   return flood
 }
 

@@ -15,7 +15,7 @@ export type LinkUnderTest = {
   readonly link: Link
   readonly log: RecordedLog
   /** Every message that is not a response, with the request whose stream carried it. */
-  readonly heard: { readonly message: Record<string, unknown>; readonly on: number | null }[]
+  readonly received: { readonly message: Record<string, unknown>; readonly on: number | null }[]
   readonly ends: LinkEnd[]
   readonly missed: () => number
   /** Requests get consecutive ids, starting at 1. */
@@ -58,7 +58,7 @@ export function openLink(
 }
 
 function open(parts: { source: LinkSource; log: RecordedLog; timers: Set<object> }): LinkUnderTest {
-  const heard: LinkUnderTest['heard'] = []
+  const received: LinkUnderTest['received'] = []
   const ends: LinkEnd[] = []
   const waiting = new Map<number, (answer: Answer) => void>()
   let nextId = 1
@@ -68,7 +68,7 @@ function open(parts: { source: LinkSource; log: RecordedLog; timers: Set<object>
       const message = JSON.parse(text) as Record<string, unknown>
       const id = message['method'] === undefined ? Number(message['id']) : 0
       const settle = waiting.get(id)
-      if (settle === undefined) return heard.push({ message, on })
+      if (settle === undefined) return received.push({ message, on })
       waiting.delete(id)
       link.release(id)
       return settle({ kind: 'answer', message })
@@ -90,7 +90,7 @@ function open(parts: { source: LinkSource; log: RecordedLog; timers: Set<object>
   return {
     link,
     log: parts.log,
-    heard,
+    received,
     ends,
     missed: () => missed,
     request,

@@ -24,7 +24,7 @@ export type UnderTest = {
   /** Offset of the leader's clock from this node's. */
   readonly leader: { aheadMs: number }
   /** Messages that servers sent to sessions outside a call. */
-  readonly mails: readonly { session: SessionId; server: ServerName; message: JsonText }[]
+  readonly notified: readonly { session: SessionId; server: ServerName; message: JsonText }[]
   readonly statuses: readonly (UpstreamStatus & { server: string })[]
   /** Number of pending timers. */
   liveTimers(): number
@@ -39,7 +39,7 @@ export type CallOptions = {
   readonly timeoutMs?: number
   readonly meta?: object
   /** Collects the messages that arrive before the outcome. */
-  readonly heard?: Heard[]
+  readonly received?: Received[]
   /** Called with the flow control handle of each message. */
   readonly flows?: (flow: Flow) => void
   readonly session?: SessionId
@@ -49,7 +49,7 @@ export type CallOptions = {
 }
 
 /** A parsed server-to-client message. */
-export type Heard = { id?: string; method: string; params?: Record<string, unknown>; text: string }
+export type Received = { id?: string; method: string; params?: Record<string, unknown>; text: string }
 
 export type RecordedLog = Log & { readonly lines: { event: string; fields: LogFields }[] }
 
@@ -97,7 +97,7 @@ export async function startUpstreams(
   const timers = new Set<object>()
   const sessions: UnderTest['sessions'] = new Map()
   const leader = { aheadMs: 0 }
-  const mails: { session: SessionId; server: ServerName; message: JsonText }[] = []
+  const notified: { session: SessionId; server: ServerName; message: JsonText }[] = []
   const statuses: (UpstreamStatus & { server: string })[] = []
   const upstreams = makeUpstreams({
     node: testNode,
@@ -108,7 +108,7 @@ export async function startUpstreams(
       all: () => [...sessions].map(([id, session]) => ({ id, ...session })),
       logTime: () => Date.now() + leader.aheadMs,
     },
-    notifySession: (session, notifySession) => mails.push({ session, ...notifySession }),
+    notifySession: (session, notification) => notified.push({ session, ...notification }),
     servers,
     dataDir,
     log,
@@ -126,7 +126,7 @@ export async function startUpstreams(
     log,
     sessions,
     leader,
-    mails,
+    notified,
     statuses,
     liveTimers: () => timers.size,
     ready: (server) =>
@@ -157,7 +157,7 @@ export async function startUpstreams(
         call,
         {
           onEvent(message, flow) {
-            options.heard?.push(heardOf(message))
+            options.received?.push(parseMessage(message))
             options.flows?.(flow)
           },
           hasCaller: options.isLeft !== true,
@@ -175,8 +175,8 @@ export async function startUpstreams(
 
 export const testNode = 'test' as NodeId
 
-export function heardOf(message: JsonText): Heard {
-  return { ...(JSON.parse(message) as Omit<Heard, 'text'>), text: message }
+export function parseMessage(message: JsonText): Received {
+  return { ...(JSON.parse(message) as Omit<Received, 'text'>), text: message }
 }
 
 /** Registers a session with the upstreams. */

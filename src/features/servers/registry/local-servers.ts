@@ -116,7 +116,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     generation,
     servers: [],
     sessions,
-    notifySession: (session, notifySession) => notificationQueues.put(session, notifySession),
+    notifySession: (session, notification) => notificationQueues.put(session, notification),
     dataDir: config.node.dataDir,
     sandboxHost,
     log,

@@ -9,11 +9,11 @@ const [a, b] = ['a' as SessionId, 'b' as SessionId]
 function make() {
   let now = 0
   const tasks = new ClientTasks({ clock: { monotonic: () => now }, max: 3, keptMs: 1000 })
-  const connect = (): Requester & { readonly told: string[] } => {
-    const told: string[] = []
-    return { open: new Map(), told, answer: () => undefined, notify: (text) => void told.push(text) }
+  const connect = (): Requester & { readonly delivered: string[] } => {
+    const delivered: string[] = []
+    return { open: new Map(), delivered, answer: () => undefined, notify: (text) => void delivered.push(text) }
   }
-  let questions = 0
+  let serverRequests = 0
   return {
     tasks,
     connect,
@@ -24,47 +24,57 @@ function make() {
       taskId: unknown,
       serverToken = asJsonText('1'),
     ): ServerRequestId => {
-      const id = `q${(questions += 1)}` as ServerRequestId
+      const id = `q${(serverRequests += 1)}` as ServerRequestId
       tasks.answered(id, { requester, session, serverToken }, toJsonText({ task: { taskId } }))
       return id
     },
     /** Sends a task status and returns how many messages reach the connection. */
-    toldOf: ({ told }: { readonly told: string[] }, session: SessionId, taskId: string): number => {
-      const before = told.length
+    statusesDelivered: (
+      { delivered }: { readonly delivered: string[] },
+      session: SessionId,
+      taskId: string,
+    ): number => {
+      const before = delivered.length
       tasks.forwardStatus(session, toJsonText({ taskId }))
-      return told.length - before
+      return delivered.length - before
     },
   }
 }
 
 it('a client task is forgotten when its session or connection ends, and when it expires', () => {
-  const { tasks, connect, begin, toldOf, wait } = make()
+  const { tasks, connect, begin, statusesDelivered, wait } = make()
   const [one, two] = [connect(), connect()]
-  const question = begin(one, a, '1')
+  const serverRequest = begin(one, a, '1')
   begin(two, a, '2')
   begin(two, b, '1')
-  expect([toldOf(one, a, '1'), toldOf(two, a, '2'), toldOf(two, b, '1')]).toEqual([1, 1, 1])
+  expect([statusesDelivered(one, a, '1'), statusesDelivered(two, a, '2'), statusesDelivered(two, b, '1')]).toEqual([
+    1, 1, 1,
+  ])
   tasks.lost(one)
-  expect([toldOf(one, a, '1'), tasks.get(question), toldOf(two, a, '2')]).toEqual([0, undefined, 1])
+  expect([statusesDelivered(one, a, '1'), tasks.get(serverRequest), statusesDelivered(two, a, '2')]).toEqual([
+    0,
+    undefined,
+    1,
+  ])
   tasks.sessionsEnded(new Set([a]))
-  expect([toldOf(two, a, '2'), toldOf(two, b, '1')]).toEqual([0, 1])
+  expect([statusesDelivered(two, a, '2'), statusesDelivered(two, b, '1')]).toEqual([0, 1])
   wait(1000)
-  expect(toldOf(two, b, '1')).toBe(0)
+  expect(statusesDelivered(two, b, '1')).toBe(0)
 })
 
 it('the oldest client task is evicted at the limit, and tasks with invalid or huge ids are not tracked', () => {
-  const { tasks, connect, begin, toldOf } = make()
+  const { tasks, connect, begin, statusesDelivered } = make()
   const one = connect()
   const odd = [begin(one, a, 7), begin(one, a, 'x'.repeat(2000)), begin(one, a, 'y', toJsonText('t'.repeat(2000)))]
   expect(odd.map((id) => tasks.get(id))).toEqual([undefined, undefined, undefined])
   for (const id of ['1', '2', '3', '4']) begin(one, a, id)
-  expect(['1', '2', '3', '4'].map((id) => toldOf(one, a, id))).toEqual([0, 1, 1, 1])
+  expect(['1', '2', '3', '4'].map((id) => statusesDelivered(one, a, id))).toEqual([0, 1, 1, 1])
 })
 
 it('a reused task id refers to the newer task', () => {
-  const { connect, begin, toldOf } = make()
+  const { connect, begin, statusesDelivered } = make()
   const [one, two] = [connect(), connect()]
   begin(one, a, '1')
   begin(two, a, '1')
-  expect([toldOf(two, a, '1'), one.told.length]).toEqual([1, 0])
+  expect([statusesDelivered(two, a, '1'), one.delivered.length]).toEqual([1, 0])
 })

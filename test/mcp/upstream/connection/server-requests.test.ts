@@ -7,13 +7,13 @@ import type { ServerRequestId, ServerName, SessionId } from '../../../../src/mod
 import { waitFor } from '../../../wait.ts'
 import {
   addSession,
-  heardOf,
+  parseMessage,
   messageOf,
   resultOf,
   startUpstreams,
   stdioServer,
   testNode,
-  type Heard,
+  type Received,
   type UnderTest,
 } from '../upstreams-under-test.ts'
 
@@ -26,7 +26,7 @@ afterEach(async () => {
 
 const name = 'sessions' as ServerName
 const askable = { capabilities: { elicitation: {} } }
-const question = { method: 'elicitation/create', params: { message: 'Who?', _meta: { progressToken: 7, x: 1 } } }
+const serverRequest = { method: 'elicitation/create', params: { message: 'Who?', _meta: { progressToken: 7, x: 1 } } }
 
 async function start(
   server: Partial<ConfiguredServer> = {},
@@ -39,21 +39,21 @@ async function start(
 }
 
 /** Starts a call in which the server sends a request, and waits for that request. */
-async function asked(test: UnderTest, session: SessionId, input: object = question) {
-  const heard: Heard[] = []
-  const call = test.call(name, 'ask', input, { session, heard })
-  const first = await waitFor('the question', () => heard[0])
-  return { call, heard, first, id: first.id as ServerRequestId }
+async function requested(test: UnderTest, session: SessionId, input: object = serverRequest) {
+  const received: Received[] = []
+  const call = test.call(name, 'ask', input, { session, received })
+  const first = await waitFor('the server request', () => received[0])
+  return { call, received, first, id: first.id as ServerRequestId }
 }
 
 const answered = async (call: ReturnType<UnderTest['call']>) => resultOf(await call).structuredContent
-const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
+const notificationsFor = (test: UnderTest, session: SessionId): Received[] =>
+  test.notified.filter((notification) => notification.session === session).map(({ message }) => parseMessage(message))
 
 describe('a server-initiated request', () => {
   it('arrives in the call with an id that names this node, and is otherwise unchanged', async () => {
     const { test, a } = await start()
-    const { call, first, id } = await asked(test, a)
+    const { call, first, id } = await requested(test, a)
     expect(nodeOfServerRequest(id)).toBe(testNode)
     expect(first.text).toBe(
       `{"jsonrpc":"2.0","id":"${id}","method":"elicitation/create","params":{"message":"Who?","_meta":{"progressToken":"${id}","x":1}}}`,
@@ -70,7 +70,7 @@ describe('a server-initiated request', () => {
 
   it("gets the client's error unchanged", async () => {
     const { test, a } = await start()
-    const { call, id } = await asked(test, a)
+    const { call, id } = await requested(test, a)
     const error = { code: -1, message: 'User rejected', data: { x: [1] } }
     test.upstreams.sendControl(a, { kind: 'refusal', serverRequestId: id, error: toJsonText(error) })
     expect(await answered(call)).toMatchObject({ answer: { id: 'ask-1', error } })
@@ -78,7 +78,7 @@ describe('a server-initiated request', () => {
 
   it('can be answered only once, and only by the session that received it', async () => {
     const { test, a, b } = await start()
-    const { call, id } = await asked(test, a)
+    const { call, id } = await requested(test, a)
     test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: id, result: asJsonText('{"from":"b"}') })
     test.upstreams.sendControl(a, {
       kind: 'answer',
@@ -92,7 +92,7 @@ describe('a server-initiated request', () => {
 
   it("gets its own client's response even if another session's request has the same server id", async () => {
     const { test, a, b } = await start()
-    const [one, two] = [await asked(test, a), await asked(test, b)]
+    const [one, two] = [await requested(test, a), await requested(test, b)]
     expect(one.id).not.toBe(two.id)
     test.upstreams.sendControl(b, { kind: 'answer', serverRequestId: two.id, result: asJsonText('{"from":"b"}') })
     test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: one.id, result: asJsonText('{"from":"a"}') })
@@ -102,7 +102,7 @@ describe('a server-initiated request', () => {
 
   it("gets the client's progress with the server's original token", async () => {
     const { test, a } = await start()
-    const { call, id } = await asked(test, a)
+    const { call, id } = await requested(test, a)
     const params = toJsonText({ progressToken: id, progress: 1, message: 'typing' })
     test.upstreams.sendControl(a, { kind: 'progress', serverRequestId: id, params })
     test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{}') })
@@ -111,10 +111,10 @@ describe('a server-initiated request', () => {
 
   it('that the server cancels is cancelled at the client, and a late response is dropped', async () => {
     const { test, a } = await start()
-    const heard: Heard[] = []
-    const call = test.call(name, 'withdraw', {}, { session: a, heard })
-    await waitFor('the cancel', () => heard.length === 2)
-    const [first, second] = heard
+    const received: Received[] = []
+    const call = test.call(name, 'withdraw', {}, { session: a, received })
+    await waitFor('the cancel', () => received.length === 2)
+    const [first, second] = received
     expect(second).toMatchObject({
       method: 'notifications/cancelled',
       params: { requestId: first?.id, reason: 'changed my mind' },
@@ -130,12 +130,12 @@ describe('a server-initiated request', () => {
   it('sent after its call is queued for the session and can still be answered', async () => {
     const { test, a } = await start()
     await test.call(name, 'later', { delayMs: 20 }, { session: a })
-    const notifySession = await waitFor('the mail', () =>
-      mailsTo(test, a).find(({ method }) => method === 'roots/list'),
+    const notification = await waitFor('the queued message', () =>
+      notificationsFor(test, a).find(({ method }) => method === 'roots/list'),
     )
     test.upstreams.sendControl(a, {
       kind: 'answer',
-      serverRequestId: notifySession.id as ServerRequestId,
+      serverRequestId: notification.id as ServerRequestId,
       result: asJsonText('{"roots":[]}'),
     })
     await waitFor('the answer', async () => {
@@ -150,9 +150,9 @@ describe('a server-initiated request', () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     // The first call opens the connection.
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
-    const askedAt = performance.now()
-    const { call, id } = await asked(test, a)
-    await waitFor('more than the time', () => performance.now() > askedAt + 600)
+    const requestedAt = performance.now()
+    const { call, id } = await requested(test, a)
+    await waitFor('more than the time', () => performance.now() > requestedAt + 600)
     test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{"late":1}') })
     expect(await answered(call)).toMatchObject({ answer: { result: { late: 1 } } })
   })
@@ -160,12 +160,12 @@ describe('a server-initiated request', () => {
   it('extends the deadline of an older call too, since either may have caused it', async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
-    const askedAt = performance.now()
-    const call = test.call(name, 'ask', question, { session: a })
-    const heard: Heard[] = []
-    void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, heard })
-    const { id } = await waitFor('the question', () => heard[0])
-    await waitFor('more than the time', () => performance.now() > askedAt + 600)
+    const requestedAt = performance.now()
+    const call = test.call(name, 'ask', serverRequest, { session: a })
+    const received: Received[] = []
+    void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, received })
+    const { id } = await waitFor('the server request', () => received[0])
+    await waitFor('more than the time', () => performance.now() > requestedAt + 600)
     test.upstreams.sendControl(a, {
       kind: 'answer',
       serverRequestId: id as ServerRequestId,
@@ -177,45 +177,45 @@ describe('a server-initiated request', () => {
   it("stops extending its call's deadline once it is answered", async () => {
     const { test, a } = await start({ timeoutMs: 150, timeoutMaxMs: 60_000 })
     await test.call(name, 'who', {}, { session: a, timeoutMs: 10_000 })
-    const { call, id } = await asked(test, a, { ...question, hangs: true })
+    const { call, id } = await requested(test, a, { ...serverRequest, hangs: true })
     test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText('{}') })
     expect(messageOf(await call)).toMatch(/^server sessions did not answer tools\/call ask within \d+ ms$/)
   })
 
   it("that is cancelled after its call has ended is cancelled through the session's queue", async () => {
     const { test, a } = await start()
-    const heard: Heard[] = []
-    expect((await test.call(name, 'leave', { delayMs: 50 }, { session: a, heard })).kind).toBe('result')
-    await waitFor('the cancel', () => mailsTo(test, a).length === 1)
-    expect(mailsTo(test, a)[0]).toMatchObject({
+    const received: Received[] = []
+    expect((await test.call(name, 'leave', { delayMs: 50 }, { session: a, received })).kind).toBe('result')
+    await waitFor('the cancel', () => notificationsFor(test, a).length === 1)
+    expect(notificationsFor(test, a)[0]).toMatchObject({
       method: 'notifications/cancelled',
-      params: { requestId: heard[0]?.id },
+      params: { requestId: received[0]?.id },
     })
-    expect(heard).toHaveLength(1)
+    expect(received).toHaveLength(1)
   })
 
   it('goes to a call with an attached caller even if another call is newer', async () => {
     const { test, a } = await start()
-    const waiting: Heard[] = []
-    const left: Heard[] = []
-    void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, heard: waiting })
-    void test.call(name, 'ask', question, { session: a, heard: left, isLeft: true })
-    expect(await waitFor('the question', () => waiting[0])).toMatchObject({ method: question.method })
+    const waiting: Received[] = []
+    const left: Received[] = []
+    void test.call(name, 'pause', { ms: 60_000, beats: 1 }, { session: a, received: waiting })
+    void test.call(name, 'ask', serverRequest, { session: a, received: left, isLeft: true })
+    expect(await waitFor('the server request', () => waiting[0])).toMatchObject({ method: serverRequest.method })
     expect(left).toEqual([])
   })
 
   it('is cancelled at the client when its server dies', async () => {
     const { test, a } = await start()
-    const { call, heard, id } = await asked(test, a)
+    const { call, received, id } = await requested(test, a)
     await test.call(name, 'die', {}, { session: a })
     expect((await call).kind).toBe('unknown')
-    expect(heard[1]).toMatchObject({ method: 'notifications/cancelled', params: { requestId: id } })
+    expect(received[1]).toMatchObject({ method: 'notifications/cancelled', params: { requestId: id } })
     expect(test.upstreams.figures().serverRequests).toBe(0)
   })
 
   it('is cancelled when too many newer ones are pending', async () => {
     const { test, a } = await start({}, { serverRequestsMax: 2 })
-    const calls = [await asked(test, a), await asked(test, a), await asked(test, a)]
+    const calls = [await requested(test, a), await requested(test, a), await requested(test, a)]
     const [first] = calls
     expect(await answered(first?.call ?? Promise.reject(new Error('no call')))).toMatchObject({
       answer: { error: { code: -32_603, message: '2 newer server-initiated requests are pending' } },
@@ -225,10 +225,10 @@ describe('a server-initiated request', () => {
 
   it('on a shared process is rejected, because it cannot be attributed', async () => {
     const { test, a } = await start({ isolation: 'shared' })
-    const heard: Heard[] = []
-    const outcome = await test.call(name, 'ask', question, { session: a, heard })
+    const received: Received[] = []
+    const outcome = await test.call(name, 'ask', serverRequest, { session: a, received })
     expect(resultOf(outcome).structuredContent).toMatchObject({ answer: { error: { code: -32_601 } } })
-    expect([heard, test.mails]).toEqual([[], []])
+    expect([received, test.notified]).toEqual([[], []])
   })
 })
 
@@ -267,30 +267,33 @@ describe('a task', () => {
     "sends its updates to the session's queue after its call, with the call's token (%s)",
     async (isolation) => {
       const { test, a, b } = await start({ isolation })
-      const heard: Heard[] = []
+      const received: Received[] = []
       const params = '{"name":"task","task":{"ttl":1000},"_meta":{"progressToken":"mine"}}'
-      const outcome = await test.call(name, '', {}, { session: a, heard, params })
+      const outcome = await test.call(name, '', {}, { session: a, received, params })
       expect(outcome).toEqual({ kind: 'result', result: '{"task":{"taskId":"task-1","status":"working","ttl":null}}' })
-      await waitFor('the mail', () => mailsTo(test, a).length === 2)
-      expect(mailsTo(test, a).map(({ text }) => text)).toEqual([
+      await waitFor('the queued message', () => notificationsFor(test, a).length === 2)
+      expect(notificationsFor(test, a).map(({ text }) => text)).toEqual([
         '{"jsonrpc":"2.0","method":"notifications/progress","params":{"progressToken":"mine","progress":7}}',
         '{"jsonrpc":"2.0","method":"notifications/tasks/status","params":{"taskId":"task-1","status":"completed","ttl":null}}',
       ])
-      expect([heard, mailsTo(test, b)]).toEqual([[], []])
+      expect([received, notificationsFor(test, b)]).toEqual([[], []])
     },
   )
 
   it('on a shared process is invisible to other sessions', async () => {
     const { test, a, b } = await start({ isolation: 'shared' })
     await test.call(name, '', {}, { session: a, params: '{"name":"task","task":{},"_meta":{"progressToken":1}}' })
-    const asked = (method: string, session: SessionId) =>
+    const requested = (method: string, session: SessionId) =>
       test.call(name, '', {}, { session, method, params: '{"taskId":"task-1"}' })
     for (const method of ['tasks/get', 'tasks/result', 'tasks/cancel'])
-      expect(await asked(method, b)).toEqual({ kind: 'error', error: '{"code":-32602,"message":"Task not found"}' })
-    expect(await asked('tasks/get', a)).toMatchObject({ kind: 'result' })
+      expect(await requested(method, b)).toEqual({ kind: 'error', error: '{"code":-32602,"message":"Task not found"}' })
+    expect(await requested('tasks/get', a)).toMatchObject({ kind: 'result' })
     const [own, other] = ['{"taskId":"task-1","ttl":null}', '{"taskId":"task-0","ttl":null}']
-    expect(await asked('tasks/list', a)).toEqual({ kind: 'result', result: `{"unusual":1,"tasks":[${other},${own}]}` })
-    expect(await asked('tasks/list', b)).toEqual({ kind: 'result', result: `{"unusual":1,"tasks":[${other}]}` })
+    expect(await requested('tasks/list', a)).toEqual({
+      kind: 'result',
+      result: `{"unusual":1,"tasks":[${other},${own}]}`,
+    })
+    expect(await requested('tasks/list', b)).toEqual({ kind: 'result', result: `{"unusual":1,"tasks":[${other}]}` })
   })
 })
 
@@ -314,20 +317,20 @@ describe('a client task', () => {
     const a = addSession(test, 'a', askable)
     const ids = new Map<ServerName, ServerRequestId>()
     for (const server of [name, other]) {
-      const heard: Heard[] = []
-      const call = test.call(server, 'ask', sampling, { session: a, heard })
-      const id = (await waitFor('the question', () => heard[0])).id as ServerRequestId
+      const received: Received[] = []
+      const call = test.call(server, 'ask', sampling, { session: a, received })
+      const id = (await waitFor('the server request', () => received[0])).id as ServerRequestId
       test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: task(`of ${server}`) })
       expect(await answered(call)).toMatchObject({ answer: { result: { task: { taskId: `of ${server}` } } } })
       ids.set(server, id)
     }
-    const heardBy = async (server: ServerName) =>
+    const receivedBy = async (server: ServerName) =>
       resultOf(await test.call(server, 'who', {}, { session: a })).structuredContent as Record<string, unknown[]>
-    return { test, a, other, serverRequestId: ids.get(name) as ServerRequestId, heardBy }
+    return { test, a, other, serverRequestId: ids.get(name) as ServerRequestId, receivedBy }
   }
 
   it('reports its progress and status only to the server that requested it', async () => {
-    const { test, a, other, serverRequestId: token, heardBy } = await startTwo()
+    const { test, a, other, serverRequestId: token, receivedBy } = await startTwo()
     const b = addSession(test, 'b', askable)
     const progress = (session: SessionId, value: number): void =>
       test.upstreams.sendControl(session, {
@@ -339,16 +342,16 @@ describe('a client task', () => {
     progress(a, 2)
     for (const session of [b, a]) test.upstreams.sendControl(session, status('of sessions', ',"x":1.0'))
     test.upstreams.sendControl(a, status('of nobody'))
-    expect(await heardBy(name)).toMatchObject({
+    expect(await receivedBy(name)).toMatchObject({
       progress: [{ progressToken: 'mine', progress: 2 }],
       statuses: [{ taskId: 'of sessions', status: 'completed', x: 1 }],
     })
-    expect(await heardBy(other)).toMatchObject({ progress: [], statuses: [] })
+    expect(await receivedBy(other)).toMatchObject({ progress: [], statuses: [] })
   })
 
   it("is the only entry that its server sees in the client's task list", async () => {
     const { test, a } = await startTwo()
-    const { call, id } = await asked(test, a, { method: 'tasks/list', params: {} })
+    const { call, id } = await requested(test, a, { method: 'tasks/list', params: {} })
     const list = '{"tasks":[{"taskId":"of other"},{"taskId":"of sessions","x":1.0}],"y":2.0}'
     test.upstreams.sendControl(a, { kind: 'answer', serverRequestId: id, result: asJsonText(list) })
     expect(await answered(call)).toMatchObject({

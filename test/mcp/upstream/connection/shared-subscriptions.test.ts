@@ -9,11 +9,11 @@ subscriptions.add(b, 'x://folder/')
 subscriptions.add(b, 'x://folder/file')
 
 it('an update reaches the subscribers of the resource and of its parents', () => {
-  const heard = (uri: string): string[] =>
+  const received = (uri: string): string[] =>
     subscriptions.subscribersOf(uri).map(({ session, uri: of }) => `${session} ${of}`)
-  expect(heard('x://folder/file#1')).toEqual(['b x://folder/file', 'a x://folder', 'b x://folder/'])
-  expect(heard('x://folder')).toEqual(['a x://folder'])
-  expect(heard('x://folders/file')).toEqual([])
+  expect(received('x://folder/file#1')).toEqual(['b x://folder/file', 'a x://folder', 'b x://folder/'])
+  expect(received('x://folder')).toEqual(['a x://folder'])
+  expect(received('x://folders/file')).toEqual([])
 })
 
 it('subscribers are found quickly for pathological URIs', () => {

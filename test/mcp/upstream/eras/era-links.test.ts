@@ -142,16 +142,16 @@ it('ends a legacy call whose input is impossible, endless, late or cancelled', a
   })
   await under.ready('s')
   const session = addSession(under, 'a', { capabilities: { roots: {} } })
-  const heard = []
-  const call = (options) => under.call('s', 't', {}, { session, heard, ...options })
+  const received = []
+  const call = (options) => under.call('s', 't', {}, { session, received, ...options })
   expect(messageOf(await under.call('s', 't'))).toContain('supports roots')
   expect(
-    messageOf(await call({ flows: () => under.upstreams.respond(heard.at(-1).id, { result: '{"roots":[]}' }) })),
+    messageOf(await call({ flows: () => under.upstreams.respond(received.at(-1).id, { result: '{"roots":[]}' }) })),
   ).toContain('32 rounds')
   expect(messageOf(await call({ timeoutMs: 300 }))).toContain('within 300 ms')
   const abort = new AbortController()
   expect(await call({ signal: abort.signal, flows: () => abort.abort() })).toEqual({ kind: 'cancelled' })
-  expect(heard.at(-1).method).toBe('notifications/cancelled')
+  expect(received.at(-1).method).toBe('notifications/cancelled')
   expect(under.upstreams.figures().serverRequests).toBe(0)
 })
 

@@ -6,7 +6,7 @@ import { LightSignal } from '../../../../src/std/signal.ts'
 
 /** A call whose server has asked for the client's roots. */
 async function suspend() {
-  const [started, responses, timers, heard] = [[], [], [], []]
+  const [started, responses, timers, received] = [[], [], [], []]
   const traffic = new Traffic({ monotonic: () => 0 })
   const calls = new SuspendedCalls({
     node: 'n1',
@@ -23,27 +23,27 @@ async function suspend() {
   const send = (params, continuation?) =>
     execute(
       { method: 'tools/call', params: JSON.stringify(params), client: { capabilities: '{"roots":{}}' }, continuation },
-      { onEvent: (text) => heard.push(JSON.parse(text)) },
+      { onEvent: (text) => received.push(JSON.parse(text)) },
       new LightSignal(),
     )
   const first = send({ _meta: { progressToken: 'first' } })
   started[0].listener.onEvent('{"id":"q","method":"roots/list"}')
   const continuation = continuationOf((await first).result)
   const retry = () => send({ inputResponses: { q: { roots: [] } }, _meta: { progressToken: 'second' } }, continuation)
-  return { calls, started, responses, timers, heard, retry, traffic }
+  return { calls, started, responses, timers, received, retry, traffic }
 }
 
 const done = { kind: 'result', result: '{}' }
 
 it('delivers the input once and reports progress with the token of the retry', async () => {
-  const { started, responses, heard, retry } = await suspend()
+  const { started, responses, received, retry } = await suspend()
   const outcome = retry()
   expect((await retry()).kind).toBe('error')
   started[0].listener.onEvent('{"method":"notifications/progress","params":{"progressToken":"first"}}')
   started[0].resolve(done)
   expect(await outcome).toEqual(done)
   expect(responses).toEqual([{ result: '{"roots":[]}' }])
-  expect(heard).toMatchObject([{ params: { progressToken: 'second' } }])
+  expect(received).toMatchObject([{ params: { progressToken: 'second' } }])
 })
 
 it('keeps a result that arrives while the client is away', async () => {

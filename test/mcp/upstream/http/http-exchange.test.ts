@@ -14,7 +14,7 @@ it('an endless response does not starve the event loop', async () => {
     })()
   })
   const pool = new Pool(new URL(server.url).origin)
-  const heard = { all: 0, inTurn: 0, mostInTurn: 0 }
+  const received = { all: 0, inTurn: 0, mostInTurn: 0 }
   const exchange = new HttpExchange(
     {
       target: { pool, origin: new URL(server.url).origin, path: '/' },
@@ -27,21 +27,21 @@ it('an endless response does not starve the event loop', async () => {
     {
       accepted: () => undefined,
       message() {
-        heard.all += 1
-        heard.inTurn += 1
-        heard.mostInTurn = Math.max(heard.mostInTurn, heard.inTurn)
+        received.all += 1
+        received.inTurn += 1
+        received.mostInTurn = Math.max(received.mostInTurn, received.inTurn)
       },
       ended: () => undefined,
     },
   )
   exchange.start()
-  while (heard.all < 500_000) {
-    heard.inTurn = 0
+  while (received.all < 500_000) {
+    received.inTurn = 0
     await new Promise(setImmediate)
   }
   exchange.abort()
   await pool.destroy()
   await server.close()
   // At 9 bytes per event, this is about 256 KiB.
-  expect(heard.mostInTurn).toBeLessThan(30_000)
+  expect(received.mostInTurn).toBeLessThan(30_000)
 })

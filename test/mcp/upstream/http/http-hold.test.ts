@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Flow } from '../../../../src/mcp/calls/call.ts'
 import { waitFor } from '../../../wait.ts'
 import { floodEvents, serveFlood, type Flood } from '../flood-server.ts'
-import { httpServer, startUpstreams, type Heard, type UnderTest } from '../upstreams-under-test.ts'
+import { httpServer, startUpstreams, type Received, type UnderTest } from '../upstreams-under-test.ts'
 
 const ends: (() => Promise<void>)[] = []
 
@@ -25,14 +25,14 @@ describe('a paused HTTP call', () => {
     [', also on a connection that ends with it', { connection: 'close' }],
   ])('blocks only its own stream and continues without loss when released%s', async (_, headers) => {
     const { flood, test } = await start(headers)
-    const heard: Heard[] = []
+    const received: Received[] = []
     let flow: Flow | null = null
     const outcome = test.call(
       'http',
       'flood',
       {},
       {
-        heard,
+        received,
         flows(each) {
           if (flow === null) each.hold()
           flow = each
@@ -40,12 +40,12 @@ describe('a paused HTTP call', () => {
       },
     )
     await waitFor('the server to wait', () => flood.isStuck())
-    expect(flood.said).toBeLessThan(floodEvents)
-    expect(heard.length).toBeLessThan(5)
+    expect(flood.sent).toBeLessThan(floodEvents)
+    expect(received.length).toBeLessThan(5)
     expect((await test.call('http', 'other')).kind).toBe('result')
     ;(flow as Flow | null)?.release()
     expect((await outcome).kind).toBe('result')
-    expect(heard.map(({ params }) => params?.['at'])).toEqual(Array.from({ length: floodEvents }, (_, at) => at + 1))
+    expect(received.map(({ params }) => params?.['at'])).toEqual(Array.from({ length: floodEvents }, (_, at) => at + 1))
   })
 
   it('is unpaused on cancellation, so that a server which must finish sending first is not blocked', async () => {
@@ -56,6 +56,6 @@ describe('a paused HTTP call', () => {
     cancelling.abort()
     expect((await outcome).kind).toBe('cancelled')
     await waitFor('its stream to be closed', () => flood.response?.destroyed)
-    expect(flood.said).toBe(floodEvents)
+    expect(flood.sent).toBe(floodEvents)
   })
 })

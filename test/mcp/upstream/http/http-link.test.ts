@@ -7,7 +7,7 @@ import type { ServerName } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import { openLink } from '../link-under-test.ts'
 import { answerInitialize, answerResult, listen, readMessage, sendEvent, type Message } from '../raw-http-server.ts'
-import { addSession, httpServer, startUpstreams, type Heard, type UnderTest } from '../upstreams-under-test.ts'
+import { addSession, httpServer, startUpstreams, type Received, type UnderTest } from '../upstreams-under-test.ts'
 
 const ends: (() => Promise<void>)[] = []
 
@@ -119,14 +119,14 @@ describe('the link to a Streamable HTTP server', () => {
 
   it("closes a cancelled call's stream after each cancellation, even if the server rejects it", async () => {
     const streams = new Map<number, ServerResponse>()
-    const told: number[] = []
+    const reported: number[] = []
     let sessions = 0
     const test = await start({
       limits: { callsInFlightMax: 1, notificationsInFlightMax: 1 },
       answer({ id, method, params }, response) {
         if (method === 'initialize') response.setHeader('mcp-session-id', `session-${(sessions += 1)}`)
         if (method === 'notifications/cancelled' && params?.requestId !== undefined) {
-          told.push(params.requestId)
+          reported.push(params.requestId)
           response.writeHead(400).end()
           return true
         }
@@ -142,7 +142,7 @@ describe('the link to a Streamable HTTP server', () => {
       const [id, stream] = await waitFor('the call', () => [...streams][round - 1])
       controller.abort()
       expect(await call).toEqual({ kind: 'cancelled' })
-      await waitFor('the cancel, and the end of the stream', () => told.includes(id) && stream.closed)
+      await waitFor('the cancel, and the end of the stream', () => reported.includes(id) && stream.closed)
     }
     expect(sessions).toBe(1)
   })
@@ -165,18 +165,18 @@ describe('the link to a Streamable HTTP server', () => {
 
   it('keeps responding to server requests without leaking slots', async () => {
     const answered = new Map<string, () => void>()
-    let asked = 0
+    let requested = 0
     const test = await start({
       limits: { notificationsInFlightMax: 1 },
       answer({ id, method }, response) {
         if (method === undefined && typeof id === 'string') answered.get(id)?.()
         if (method !== 'tools/call') return false
-        const question = `question-${(asked += 1)}`
-        answered.set(question, () => {
+        const serverRequest = `question-${(requested += 1)}`
+        answered.set(serverRequest, () => {
           sendEvent(response, { id, result: {} })
           response.end()
         })
-        sendEvent(response, { id: question, method: 'ping' })
+        sendEvent(response, { id: serverRequest, method: 'ping' })
         return true
       },
     })
@@ -197,14 +197,15 @@ describe('the link to a Streamable HTTP server', () => {
           return true
         }
         if (method !== 'tools/call') return false
-        for (const question of ['a', 'b', 'c', 'd', 'e']) sendEvent(response, { id: question, method: 'ping' })
+        for (const serverRequest of ['a', 'b', 'c', 'd', 'e'])
+          sendEvent(response, { id: serverRequest, method: 'ping' })
         sendEvent(response, { id, result: {} })
         response.end()
         return true
       },
     })
     expect((await test.call('http', 'x')).kind).toBe('result')
-    await waitFor('as many answers as may be under way', () => answers.length === 2)
+    await waitFor('the limit of in-flight responses', () => answers.length === 2)
     for (let taken = 0; taken < 5; taken += 1) {
       const { response } = await waitFor('the next answer', () => answers[taken])
       expect(answers.length).toBeLessThanOrEqual(taken + 2)
@@ -230,7 +231,7 @@ describe('the link to a Streamable HTTP server', () => {
           return true
         }
         if (method !== 'tools/call') return false
-        for (const question of ['refused', 'taken']) sendEvent(response, { id: question, method: 'ping' })
+        for (const serverRequest of ['refused', 'taken']) sendEvent(response, { id: serverRequest, method: 'ping' })
         sendEvent(response, { id, result: {} })
         response.end()
         return true
@@ -245,7 +246,7 @@ describe('the link to a Streamable HTTP server', () => {
   })
 
   it.each([
-    ['that can not be given', {}, 'did not receive the response to its request'],
+    ['that cannot be delivered', {}, 'did not receive the response to its request'],
     [
       'that waits behind too many others',
       { notificationsInFlightMax: 1, answersWaitingBytesMax: 1 },
@@ -262,7 +263,7 @@ describe('the link to a Streamable HTTP server', () => {
           return true
         }
         if (method !== 'tools/call') return false
-        for (const question of ['a', 'b', 'c']) sendEvent(response, { id: question, method: 'ping' })
+        for (const serverRequest of ['a', 'b', 'c']) sendEvent(response, { id: serverRequest, method: 'ping' })
         return true
       },
     })
@@ -273,10 +274,10 @@ describe('the link to a Streamable HTTP server', () => {
   })
 
   it('sends DELETE even after the link has ended, since the server may still have the session', async () => {
-    const heard: string[] = []
+    const received: string[] = []
     const { url, close } = await listen((request, response) => {
       void readMessage(request).then(({ id, method }) => {
-        heard.push(method ?? request.method ?? '')
+        received.push(method ?? request.method ?? '')
         if (method === 'initialize') answerInitialize(response.setHeader('mcp-session-id', 'its'), id)
         else if (id === 'asked') response.destroy()
         else response.writeHead(202).end()
@@ -288,7 +289,7 @@ describe('the link to a Streamable HTTP server', () => {
     test.link.answer('{"jsonrpc":"2.0","id":"asked","result":{}}')
     await waitFor('its end', () => test.ends.length > 0)
     await test.close()
-    expect([test.ends[0]?.kind, heard.at(-1)]).toEqual(['unreachable', 'DELETE'])
+    expect([test.ends[0]?.kind, received.at(-1)]).toEqual(['unreachable', 'DELETE'])
   })
 
   it.each(['keep-alive', 'close', 'close, te'])(
@@ -356,10 +357,10 @@ describe('the link to a Streamable HTTP server', () => {
         return true
       },
     })
-    const heard: Heard[] = []
-    const outcome = await test.call('http', 'x', {}, { meta: { progressToken: 'mine' }, heard })
+    const received: Received[] = []
+    const outcome = await test.call('http', 'x', {}, { meta: { progressToken: 'mine' }, received })
     expect(outcome).toEqual({ kind: 'result', result: '{"x":1}' })
-    expect(heard.map(({ params }) => params)).toEqual([{ progressToken: 'mine', progress: 1 }])
+    expect(received.map(({ params }) => params)).toEqual([{ progressToken: 'mine', progress: 1 }])
   })
 
   it('drops progress for a call that did not request it, even if the server guesses the token', async () => {
@@ -372,8 +373,8 @@ describe('the link to a Streamable HTTP server', () => {
         return true
       },
     })
-    const notifications: Heard[] = []
-    expect((await test.call('http', 'x', {}, { heard: notifications })).kind).toBe('result')
+    const notifications: Received[] = []
+    expect((await test.call('http', 'x', {}, { received: notifications })).kind).toBe('result')
     expect(notifications).toEqual([])
   })
 
@@ -417,7 +418,7 @@ describe('the link to a Streamable HTTP server', () => {
   it.each([
     ['goes on with', 'knows', 1],
     ['renews', 'has forgotten', 2],
-  ])('%s a session whose GET stream gets 400 if a ping shows that the server %s it', async (_, says, to) => {
+  ])('%s a session whose GET stream gets 400 if a ping shows that the server %s it', async (_, state, to) => {
     let sessions = 0
     let pings = 0
     const test = await start({
@@ -426,7 +427,7 @@ describe('the link to a Streamable HTTP server', () => {
         if (method === 'GET') response.writeHead(sessions === 1 ? 400 : 405).end()
         else if (method === 'ping') {
           pings += 1
-          if (says === 'knows') answerResult(response, id, {})
+          if (state === 'knows') answerResult(response, id, {})
           else response.writeHead(400).end()
         } else if (method === 'tools/call') answerResult(response, id, {})
         else return false
@@ -496,13 +497,13 @@ describe('a refused per-session initialize', () => {
     ['as its answer with another status', 403, '"ID"'],
     ['as a refused HTTP request', 400, 'null'],
   ])("sent %s is passed to the session's calls until the next attempt", async (_, status, id) => {
-    let asked = 0
+    let requested = 0
     const test = await start({
       isolation: 'session',
       limits: { restartDelayMinMs: 60_000, restartDelayMaxMs: 60_000 },
       answer(message, response) {
         if (message.method !== 'initialize' || message.params?.clientInfo?.name !== 'client a') return false
-        asked += 1
+        requested += 1
         response.writeHead(status, { 'content-type': 'application/json' })
         response.end(`{"jsonrpc":"2.0","error":${said},"id":${id.replace('"ID"', String(message.id))}}`)
         return true
@@ -514,6 +515,6 @@ describe('a refused per-session initialize', () => {
         kind: 'not-sent',
         error: { code: 'server-unavailable', retry: 'elsewhere', said },
       })
-    expect(asked).toBe(1)
+    expect(requested).toBe(1)
   })
 })

@@ -50,7 +50,7 @@ describe('a broken stream from the SDK server', () => {
   /**
    * The link that must receive the first notification before the first cut. Until then, there is no id to resume from.
    */
-  let heardBy: LinkUnderTest | null = null
+  let receivedBy: LinkUnderTest | null = null
 
   /** The `count` tool sends ten notifications and cuts its stream after every third. */
   async function serveSdk(): Promise<{ url: string; posts: () => number; gets: string[] }> {
@@ -66,7 +66,7 @@ describe('a broken stream from the SDK server', () => {
     server.setRequestHandler(CallToolRequestSchema, async (_, { sendNotification, requestId }) => {
       for (let progress = 1; progress <= 10; progress += 1) {
         await sendNotification({ method: 'notifications/progress', params: { progressToken: requestId, progress } })
-        if (progress === 1) await waitFor('the client to hear it', () => heardBy?.heard.length === 1)
+        if (progress === 1) await waitFor('delivery to the client', () => receivedBy?.received.length === 1)
         if (progress % 3 !== 0) continue
         const before = gets.length
         open.get('last')?.destroy()
@@ -94,16 +94,16 @@ describe('a broken stream from the SDK server', () => {
     const { url, posts, gets } = await serveSdk()
     const test = use(openLink(url))
     await test.begin()
-    heardBy = test
+    receivedBy = test
     expect(await test.request('tools/call', { name: 'count' })).toMatchObject({
       kind: 'answer',
       message: { result: { content: [{ text: 'counted' }] } },
     })
-    const heard = test.heard.filter(({ message }) => message['method'] === 'notifications/progress')
-    expect(heard.map(({ message }) => (message['params'] as { progress: number }).progress)).toEqual(
+    const received = test.received.filter(({ message }) => message['method'] === 'notifications/progress')
+    expect(received.map(({ message }) => (message['params'] as { progress: number }).progress)).toEqual(
       Array.from({ length: 10 }, (_, at) => at + 1),
     )
-    for (const { on } of heard) expect(on).toBe(2)
+    for (const { on } of received) expect(on).toBe(2)
     expect(posts()).toBe(1)
     expect(gets.filter((id) => id.startsWith('event-')).length).toBeGreaterThanOrEqual(2)
   })
@@ -119,9 +119,9 @@ async function serveRaw(options: {
   cancelled?: (response: ServerResponse) => void
   limits?: Partial<UpstreamLimits>
   session?: string
-}): Promise<{ test: LinkUnderTest; gets: readonly Get[]; said: string[]; close: () => Promise<void> }> {
+}): Promise<{ test: LinkUnderTest; gets: readonly Get[]; methods: string[]; close: () => Promise<void> }> {
   const gets: Get[] = []
-  const said: string[] = []
+  const methods: string[] = []
   const { url, close } = await listen((request, response) => {
     const after = request.headers['last-event-id']
     if (request.method === 'GET' && after === undefined)
@@ -133,7 +133,7 @@ async function serveRaw(options: {
       options.get(get, gets)
     } else
       void readMessage(request).then((message) => {
-        said.push(message.method ?? '')
+        methods.push(message.method ?? '')
         if (options.session !== undefined) response.setHeader('mcp-session-id', options.session)
         if (message.method === 'initialize') answerInitialize(response, message.id)
         else if (message.method === 'tools/call') options.post(message, response)
@@ -144,7 +144,7 @@ async function serveRaw(options: {
   ends.push(close)
   const test = use(openLink(url, { limits: { cancelDelayMs: 10, ...options.limits } }))
   await test.begin()
-  return { test, gets, said, close }
+  return { test, gets, methods, close }
 }
 
 function send(response: ServerResponse, text: string): ServerResponse {
@@ -168,7 +168,7 @@ describe('a stream that ends before its response', () => {
     const before = performance.now()
     expect((await test.request('tools/call')).kind).toBe('answer')
     expect(gets.map(({ after }) => after)).toEqual(['a', 'b', 'b', 'b'])
-    expect(test.heard.map(({ on }) => on)).toEqual([2])
+    expect(test.received.map(({ on }) => on)).toEqual([2])
     for (const [at, get] of gets.entries()) expect(get.at - (gets[at - 1]?.at ?? before)).toBeGreaterThanOrEqual(55)
   })
 
@@ -232,7 +232,7 @@ describe('a stream that ends before its response', () => {
       get: () => undefined,
     })
     const call = test.request('tools/call')
-    await waitFor('the event', () => test.heard.length === 1)
+    await waitFor('the event', () => test.received.length === 1)
     const before = performance.now()
     await close()
     expect(await call).toMatchObject({
@@ -271,12 +271,12 @@ describe('a stream that ends before its response', () => {
       get: ({ response }) => response.writeHead(500).end(),
     })
     expect((await test.request('tools/call')).kind).toBe('answer')
-    await waitFor('what it still said, and its end', () => test.heard.length === 1 && test.liveTimers() === 0)
+    await waitFor('its last message and its end', () => test.received.length === 1 && test.liveTimers() === 0)
     expect(gets).toEqual([])
   })
 
   it('can be cancelled and is then not resumed', async () => {
-    const { test, gets, said } = await serveRaw({
+    const { test, gets, methods } = await serveRaw({
       limits: { resumeDelayMs: 30 },
       // Delay the acknowledgement until the next resumption would have been due and would have arrived.
       cancelled(response) {
@@ -293,7 +293,7 @@ describe('a stream that ends before its response', () => {
     void test.request('tools/call')
     await waitFor('the wait after the first resumption', () => gets.length === 1 && test.liveTimers() === 1)
     expect(test.abandon(2)).toBe('sent')
-    await waitFor('the cancel', () => said.includes('notifications/cancelled') && test.liveTimers() === 0)
+    await waitFor('the cancel', () => methods.includes('notifications/cancelled') && test.liveTimers() === 0)
     expect(gets).toHaveLength(1)
   })
 })
@@ -328,9 +328,9 @@ describe('the standalone stream', () => {
       limits: { restartDelayMaxMs: 1000 },
     })
     await waitFor('the stream that was begun anew', () => begun.length === 2)
-    await waitFor('what it says', () => test.heard.length === 3)
+    await waitFor('its messages', () => test.received.length === 3)
     expect(gets.map(({ after }) => after)).toEqual(['s1', 't1'])
-    expect(test.heard.map(({ message, on }) => [message['method'], on])).toEqual([
+    expect(test.received.map(({ message, on }) => [message['method'], on])).toEqual([
       ['x', null],
       ['y', null],
       ['x', null],

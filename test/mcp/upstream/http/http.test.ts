@@ -13,7 +13,7 @@ import {
   resultOf,
   startUpstreams,
   testNode,
-  type Heard,
+  type Received,
   type UnderTest,
 } from '../upstreams-under-test.ts'
 import { recordDuration } from '../../../durations.ts'
@@ -69,9 +69,9 @@ describe('a Streamable HTTP server', () => {
     const test = await start()
     const { offer } = await test.ready('http')
     expect((JSON.parse(offer?.tools ?? '') as { name: string }[]).map((tool) => tool.name)).toContain('count')
-    const notifications: Heard[] = []
+    const notifications: Received[] = []
     const meta = { progressToken: 'mine' }
-    const outcome = await test.call('http', 'count', { steps: 4, delayMs: 5 }, { meta, heard: notifications })
+    const outcome = await test.call('http', 'count', { steps: 4, delayMs: 5 }, { meta, received: notifications })
     expect(resultOf(outcome).content[0]?.text).toBe('counted to 4')
     expect(notifications.map(({ params }) => params)).toEqual(
       [1, 2, 3, 4].map((progress) => ({ progressToken: 'mine', progress, total: 4 })),
@@ -98,14 +98,14 @@ describe('a Streamable HTTP server', () => {
   it('has its log messages delivered to the call whose stream carried them', async () => {
     const test = await start()
     await test.ready('http')
-    const [one, two]: [Heard[], Heard[]] = [[], []]
+    const [one, two]: [Received[], Received[]] = [[], []]
     await Promise.all([
-      test.call('http', 'log', { text: 'to one' }, { heard: one }),
-      test.call('http', 'log', { text: 'to two' }, { heard: two }),
+      test.call('http', 'log', { text: 'to one' }, { received: one }),
+      test.call('http', 'log', { text: 'to two' }, { received: two }),
     ])
-    const said = (heard: Heard[]) => heard.map(({ method, params }) => [method, params])
-    expect(said(one)).toEqual([['notifications/message', { level: 'info', data: 'to one' }]])
-    expect(said(two)).toEqual([['notifications/message', { level: 'info', data: 'to two' }]])
+    const summarize = (received: Received[]) => received.map(({ method, params }) => [method, params])
+    expect(summarize(one)).toEqual([['notifications/message', { level: 'info', data: 'to one' }]])
+    expect(summarize(two)).toEqual([['notifications/message', { level: 'info', data: 'to two' }]])
   })
 
   it('has its list changes picked up', async () => {
@@ -123,8 +123,8 @@ describe('a Streamable HTTP server', () => {
     await test.ready('http')
     const other = test.call('http', 'count', { steps: 20, delayMs: 10 })
     const before = performance.now()
-    const notifications: Heard[] = []
-    const outcome = await test.call('http', 'break', {}, { meta: { progressToken: 1 }, heard: notifications })
+    const notifications: Received[] = []
+    const outcome = await test.call('http', 'break', {}, { meta: { progressToken: 1 }, received: notifications })
     recordDuration(performance.now() - before, 1500)
     expect(notifications).toHaveLength(1)
     expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
@@ -138,11 +138,11 @@ describe('a Streamable HTTP server', () => {
     const controller = new AbortController()
     const input = (label: string) => ({ steps: 30, delayMs: 10, label })
     const cancelled = test.call('http', 'count', input('x'), { signal: controller.signal })
-    const kept = test.call('http', 'count', input('y'))
+    const surviving = test.call('http', 'count', input('y'))
     await waitFor('the start', async () => (await control('events')).includes('started x'))
     controller.abort()
     expect(await cancelled).toEqual({ kind: 'cancelled' })
-    expect((await kept).kind).toBe('result')
+    expect((await surviving).kind).toBe('result')
     const events = await control('events')
     expect(events).toContain('cancelled x')
     expect(events).not.toContain('finished x')
@@ -341,27 +341,24 @@ describe('a Streamable HTTP server', () => {
   it.each([
     ['by the connection that sessions share', false],
     ['by that of a session', true],
-  ])(
-    'that returns is reconnected as quickly after many outages as after the first, %s',
-    async (_whose, hasSessions) => {
-      const { url, away, close } = await listenToCalls(hasSessions)
-      try {
-        const delays = { restartDelayMinMs: 100, restartDelayMaxMs: 600_000 }
-        const test = await start({ url, limits: { ...delays, httpHealthyAfterMs: 0 } })
-        const session = addSession(test, 'a')
-        const ends = (kind: string): Promise<true> =>
-          waitFor(kind, async () => (await test.call('http', 'x', {}, { session })).kind === kind)
-        for (let times = 1; times <= 12; times += 1) {
-          expect(await ends('result')).toBe(true)
-          const comeBack = away()
-          await ends('not-sent')
-          comeBack()
-        }
-      } finally {
-        await close()
+  ])('that returns is reconnected as quickly after many outages as after the first, %s', async (_kind, hasSessions) => {
+    const { url, away, close } = await listenToCalls(hasSessions)
+    try {
+      const delays = { restartDelayMinMs: 100, restartDelayMaxMs: 600_000 }
+      const test = await start({ url, limits: { ...delays, httpHealthyAfterMs: 0 } })
+      const session = addSession(test, 'a')
+      const ends = (kind: string): Promise<true> =>
+        waitFor(kind, async () => (await test.call('http', 'x', {}, { session })).kind === kind)
+      for (let times = 1; times <= 12; times += 1) {
+        expect(await ends('result')).toBe(true)
+        const comeBack = away()
+        await ends('not-sent')
+        comeBack()
       }
-    },
-  )
+    } finally {
+      await close()
+    }
+  })
 
   it('that keeps failing right after each return is retried with growing backoff', async () => {
     const { url, away, close } = await listenToCalls(true)
@@ -429,24 +426,25 @@ describe('a Streamable HTTP server', () => {
   it.each([
     ['/mcp', '/mcp/'],
     ['/mcp/?a=1', '/mcp?a=1'],
-  ])('configured as %s but served at %s is redirected once and then called directly', async (asked, own) => {
+  ])('configured as %s but served at %s is redirected once and then called directly', async (requested, servedPath) => {
     const paths: string[] = []
     const { url, close } = await listen((request, response) => {
       void (async () => {
         const { id, method } = await readMessage(request)
         paths.push(`${method ?? request.method} ${request.url}`)
         // Behind a proxy, the server knows itself by another host name.
-        if (request.url !== own) response.writeHead(307, { location: `http://inside.example${own}` }).end('moved')
+        if (request.url !== servedPath)
+          response.writeHead(307, { location: `http://inside.example${servedPath}` }).end('moved')
         else if (method === 'initialize') answerInitialize(response, id)
         else if (id === undefined) response.writeHead(request.method === 'POST' ? 202 : 405).end()
         else answerResult(response, id, { content: [] })
       })()
     })
     try {
-      const test = await start({ url: new URL(asked, url).href })
+      const test = await start({ url: new URL(requested, url).href })
       await test.ready('http')
       expect((await test.call('http', 'x')).kind).toBe('result')
-      expect(paths.filter((each) => !each.endsWith(` ${own}`))).toEqual([`initialize ${asked}`])
+      expect(paths.filter((each) => !each.endsWith(` ${servedPath}`))).toEqual([`initialize ${requested}`])
     } finally {
       await close()
     }

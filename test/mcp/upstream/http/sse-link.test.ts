@@ -18,22 +18,22 @@ function use(link: LinkUnderTest): LinkUnderTest {
   return link
 }
 
-type Heard = { readonly method: string; readonly url: string; readonly headers: IncomingMessage['headers'] }
+type Received = { readonly method: string; readonly url: string; readonly headers: IncomingMessage['headers'] }
 
 async function serve(
   answer: (request: IncomingMessage, response: ServerResponse) => void,
-): Promise<{ url: string; heard: Heard[] }> {
-  const heard: Heard[] = []
+): Promise<{ url: string; received: Received[] }> {
+  const received: Received[] = []
   const { url, close } = await listen((request, response) => {
-    heard.push({ method: request.method ?? '', url: request.url ?? '', headers: request.headers })
+    received.push({ method: request.method ?? '', url: request.url ?? '', headers: request.headers })
     answer(request, response)
   })
   ends.push(close)
-  return { url: url.replace(/\/mcp$/, '/sse'), heard }
+  return { url: url.replace(/\/mcp$/, '/sse'), received }
 }
 
 /** The SDK's HTTP+SSE server: `GET /sse` and `POST /messages?sessionId=`. */
-async function serveSdk(): Promise<{ url: string; heard: Heard[]; sessions: Map<string, SSEServerTransport> }> {
+async function serveSdk(): Promise<{ url: string; received: Received[]; sessions: Map<string, SSEServerTransport> }> {
   const sessions = new Map<string, SSEServerTransport>()
   const served = await serve((request, response) => {
     const { pathname, searchParams } = new URL(request.url ?? '', 'http://x')
@@ -66,7 +66,7 @@ function makeServer(): Server {
 
 describe('an HTTP+SSE server', () => {
   it('is detected, opens a session and answers requests on its stream', async () => {
-    const { url, heard, sessions } = await serveSdk()
+    const { url, received, sessions } = await serveSdk()
     const test = use(openLink(url, { headers: { Authorization: 'Bearer x' } }))
     expect(await test.begin()).toMatchObject({ kind: 'answer', message: { result: { serverInfo: { name: 'old' } } } })
     expect([test.link.hasSession, test.link.hasStreams]).toEqual([true, false])
@@ -74,12 +74,12 @@ describe('an HTTP+SSE server', () => {
     expect(answers.map((answer) => (answer.kind === 'answer' ? answer.message['result'] : answer))).toEqual(
       ['chatty', 'b', 'c'].map((text) => ({ content: [{ type: 'text', text }] })),
     )
-    expect(test.heard.map(({ message, on }) => [message['params'], on])).toEqual(
+    expect(test.received.map(({ message, on }) => [message['params'], on])).toEqual(
       [1, 2, 3].map((progress) => [{ progressToken: 7, progress }, null]),
     )
-    expect(heard.slice(0, 2).map(({ method, url: path }) => `${method} ${path}`)).toEqual(['POST /sse', 'GET /sse'])
-    for (const { headers } of heard) expect(headers.authorization).toBe('Bearer x')
-    expect(heard.at(-1)?.headers['mcp-protocol-version']).toBe('2025-11-25')
+    expect(received.slice(0, 2).map(({ method, url: path }) => `${method} ${path}`)).toEqual(['POST /sse', 'GET /sse'])
+    for (const { headers } of received) expect(headers.authorization).toBe('Bearer x')
+    expect(received.at(-1)?.headers['mcp-protocol-version']).toBe('2025-11-25')
     await test.link.close()
     await waitFor('the end of the session', () => sessions.size === 0)
   })
@@ -89,23 +89,23 @@ describe('an HTTP+SSE server', () => {
     const test = use(openLink(url))
     await test.begin()
     const called = test.request('tools/call', { name: 'asking' })
-    const { message } = await waitFor('the question', () => test.heard[0])
+    const { message } = await waitFor('the server request', () => test.received[0])
     test.link.answer(JSON.stringify({ jsonrpc: '2.0', id: message['id'], result: {} }))
     expect((await called).kind).toBe('answer')
   })
 
   it('is not probed for Streamable HTTP if the transport is configured or already detected', async () => {
-    const { url, heard } = await serveSdk()
+    const { url, received } = await serveSdk()
     const configured = use(openLink(url, { transport: 'sse' }))
     expect((await configured.begin()).kind).toBe('answer')
-    expect(heard[0]).toMatchObject({ method: 'GET', url: '/sse' })
+    expect(received[0]).toMatchObject({ method: 'GET', url: '/sse' })
     const first = use(openLink(url))
     expect((await first.begin()).kind).toBe('answer')
-    const before = heard.length
+    const before = received.length
     const second = first.again()
     ends.unshift(() => second.link.close())
     expect((await second.begin()).kind).toBe('answer')
-    expect(heard[before]).toMatchObject({ method: 'GET', url: '/sse' })
+    expect(received[before]).toMatchObject({ method: 'GET', url: '/sse' })
   })
 
   it('is probed again when the detected transport stops working', async () => {
@@ -143,25 +143,25 @@ describe('an HTTP+SSE server', () => {
     ends.unshift(() => third.link.close())
     expect((await third.begin()).kind).toBe('answer')
     expect(third.link.hasStreams).toBe(true)
-    expect(old.heard).toEqual([])
+    expect(old.received).toEqual([])
   })
 
   it.each([401, 403, 406, 500])('is not tried if the POST is refused with %d', async (status) => {
-    const { url, heard } = await serve((_, response) => response.writeHead(status).end())
+    const { url, received } = await serve((_, response) => response.writeHead(status).end())
     const test = use(openLink(url))
     expect((await test.begin()).kind).toBe(status === 500 ? 'unknown' : 'rejected')
-    expect(heard).toHaveLength(1)
+    expect(received).toHaveLength(1)
   })
 
   it('is not tried if the refusal is a JSON-RPC response to initialize', async () => {
-    const { url, heard } = await serve((_, response) => {
+    const { url, received } = await serve((_, response) => {
       const error = { code: -32_602, message: 'Unsupported protocol version' }
       response.writeHead(400, { 'content-type': 'application/json' })
       response.end(JSON.stringify({ jsonrpc: '2.0', id: 1, error }))
     })
     const test = use(openLink(url))
     expect(await test.begin()).toMatchObject({ kind: 'answer', message: { error: { code: -32_602 } } })
-    expect(heard).toHaveLength(1)
+    expect(received).toHaveLength(1)
   })
 
   it.each([400, 404, 405])(
@@ -186,9 +186,9 @@ describe('an HTTP+SSE server', () => {
 async function serveRaw(
   post: (message: Message, at: { response: ServerResponse; stream: ServerResponse }) => boolean,
   endpoint = (): string => '/messages?s=1',
-): Promise<{ url: string; heard: Heard[]; test: LinkUnderTest; stream: () => ServerResponse }> {
+): Promise<{ url: string; received: Received[]; test: LinkUnderTest; stream: () => ServerResponse }> {
   let stream: ServerResponse | undefined
-  const { url, heard } = await serve((request, response) => {
+  const { url, received } = await serve((request, response) => {
     if (request.method === 'GET') {
       stream = response
       sendEvent(response)
@@ -205,7 +205,7 @@ async function serveRaw(
   const test = use(
     openLink(url, { transport: 'sse', limits: { lingerMs: 20, cancelDelayMs: 100, notifyTimeoutMs: 50 } }),
   )
-  return { url, heard, test, stream: () => stream as unknown as ServerResponse }
+  return { url, received, test, stream: () => stream as unknown as ServerResponse }
 }
 
 describe('a failing HTTP+SSE server', () => {
@@ -256,13 +256,13 @@ describe('a failing HTTP+SSE server', () => {
   it.each(['http://127.0.0.2:1/messages', 'https://evil.example/messages', '//evil.example/x', 'http://[/'])(
     'that announces the endpoint %s is sent nothing',
     async (endpoint) => {
-      const { test, heard } = await serveRaw(
+      const { test, received } = await serveRaw(
         () => false,
         () => endpoint,
       )
       expect(await test.begin()).toMatchObject({ kind: 'not-sent' })
       expect(test.ends).toEqual([{ kind: 'dead', reason: 'announced a message endpoint outside its origin' }])
-      expect(heard.map(({ method }) => method)).toEqual(['GET'])
+      expect(received.map(({ method }) => method)).toEqual(['GET'])
     },
   )
 
@@ -289,11 +289,11 @@ describe('a failing HTTP+SSE server', () => {
   })
 
   it('receives a cancellation after its request, however slow the acknowledgement is', async () => {
-    const said: string[] = []
+    const methods: string[] = []
     const cancelled: unknown[] = []
     const open: ServerResponse[] = []
     const { test } = await serveRaw(({ id, method, params }, { response, stream }) => {
-      said.push(method ?? '')
+      methods.push(method ?? '')
       if (method === 'answered') sendEvent(stream, { id, result: {} })
       if (method === 'notifications/cancelled') cancelled.push(params?.requestId)
       if (method === 'slow') open.push(response)
@@ -302,7 +302,7 @@ describe('a failing HTTP+SSE server', () => {
     await test.begin()
     void test.request('slow')
     void test.request('quick')
-    await waitFor('both requests', () => said.includes('slow') && said.includes('quick'))
+    await waitFor('both requests', () => methods.includes('slow') && methods.includes('quick'))
     // Once this is answered, the quick request has been acknowledged.
     await test.request('answered')
     expect(test.abandon(2)).toBe('sent')
@@ -314,11 +314,11 @@ describe('a failing HTTP+SSE server', () => {
   })
 
   it('never receives a request that was abandoned before the endpoint was known', async () => {
-    const { url, heard } = await serve((_, response) => sendEvent(response))
+    const { url, received } = await serve((_, response) => sendEvent(response))
     const test = use(openLink(url, { transport: 'sse' }))
     void test.request('initialize')
     expect(test.abandon(1)).toBe('withdrawn')
-    await waitFor('the stream', () => heard.length === 1)
+    await waitFor('the stream', () => received.length === 1)
   })
 
   it('is not sent the requests that still wait for a connection when the link closes', async () => {

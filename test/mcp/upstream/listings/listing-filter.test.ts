@@ -5,7 +5,7 @@ import { ListingFilter } from '../../../../src/mcp/upstream/listings/listing-fil
 import type { OfferedNames } from '../../../../src/model/configured-server.ts'
 
 const rules = (given: Partial<OfferedNames> = {}): OfferedNames => ({ tools: [], resources: [], prompts: [], ...given })
-const allowance = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>
+const filter = (given: { allow?: Partial<OfferedNames>; deny?: Partial<OfferedNames> }): ListingFilter =>
   new ListingFilter({ allow: rules(given.allow), deny: rules(given.deny) })
 
 describe('the listing filter', () => {
@@ -26,7 +26,7 @@ describe('the listing filter', () => {
     [['r.*'], [], false],
     [['read_file*read_file'], [], false],
   ])('with allow %j and deny %j the tool read_file: %s', (allow, deny, expected) => {
-    expect(allowance({ allow: { tools: allow }, deny: { tools: deny } }).allows('tools', 'read_file')).toBe(expected)
+    expect(filter({ allow: { tools: allow }, deny: { tools: deny } }).allows('tools', 'read_file')).toBe(expected)
   })
 
   it.each([
@@ -54,7 +54,7 @@ describe('the listing filter', () => {
     ['x://app/a', [], ['x://app/%2a'], true],
     ['x://app/%2A', ['x://app/%2A'], [], true],
   ])('the resource %j with allow %j and deny %j: %s', (uri, allow, deny, expected) => {
-    const under = allowance({ allow: { resources: allow }, deny: { resources: deny } })
+    const under = filter({ allow: { resources: allow }, deny: { resources: deny } })
     expect(under.allows('resources', uri)).toBe(expected)
   })
 
@@ -64,7 +64,7 @@ describe('the listing filter', () => {
       fc.property(text, text, (pattern, name) => {
         const parts = pattern.split('*').map((part) => part.replaceAll('.', String.raw`\.`))
         const expected = pattern === '' ? name === '' : new RegExp(`^${parts.join('[^]*')}$`).test(name)
-        expect(allowance({ deny: { tools: [pattern] } }).allows('tools', name)).toBe(!expected)
+        expect(filter({ deny: { tools: [pattern] } }).allows('tools', name)).toBe(!expected)
       }),
       { numRuns: 2000 },
     )
@@ -72,7 +72,7 @@ describe('the listing filter', () => {
 
   it('is fast for a pathological pattern', () => {
     const name = 'a'.repeat(50_000)
-    expect(allowance({ deny: { tools: [`${'a*'.repeat(400)}b`] } }).allows('tools', name)).toBe(true)
+    expect(filter({ deny: { tools: [`${'a*'.repeat(400)}b`] } }).allows('tools', name)).toBe(true)
   })
 
   it('keeps the text of the remaining entries unchanged', () => {
@@ -83,24 +83,24 @@ describe('the listing filter', () => {
       resourceTemplates: asJsonText('[{"uriTemplate":"x://{id}"},{"uriTemplate":"y://{id}"}]'),
       prompts: asJsonText('[{"name":"b"}]'),
     }
-    const seen = allowance({ allow: { resources: ['x:*'] }, deny: { tools: ['b'] } }).offered(offer)
+    const seen = filter({ allow: { resources: ['x:*'] }, deny: { tools: ['b'] } }).offered(offer)
     expect(seen).toEqual({
       ...offer,
       tools: '[{"name":"a", "n":1.0},{"name":"c","x":[1, 2]}]',
       resources: '[{"uri":"x://1"}]',
       resourceTemplates: '[{"uriTemplate":"x://{id}"}]',
     })
-    expect(allowance({}).offered(offer)).toBe(offer)
+    expect(filter({}).offered(offer)).toBe(offer)
   })
 
   it('removes entries without a valid name', () => {
     const tools = asJsonText('[{"name":{"toString":1}},{"name":7},{},{"name":"a"}]')
-    expect(allowance({ deny: { tools: ['b'] } }).listed('tools', tools)).toBe('[{"name":"a"}]')
+    expect(filter({ deny: { tools: ['b'] } }).listed('tools', tools)).toBe('[{"name":"a"}]')
   })
 })
 
 describe('a call that names a hidden entry', () => {
-  const of = allowance({ deny: { tools: ['rm'], resources: ['x://secret/*'], prompts: ['p'] } })
+  const of = filter({ deny: { tools: ['rm'], resources: ['x://secret/*'], prompts: ['p'] } })
   const refused = (method: string, params: unknown): unknown => {
     const outcome = of.refusal({ method, params: toJsonText(params) })
     return outcome?.kind === 'error' ? JSON.parse(outcome.error) : outcome

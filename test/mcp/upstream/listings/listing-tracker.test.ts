@@ -11,7 +11,7 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 
 it('settled waits for the changes announced before it, but not for later ones', async () => {
   const fires: (() => void)[] = []
-  const asked: Deferred<ListReply>[] = []
+  const requested: Deferred<ListReply>[] = []
   const tracker = new ListingTracker({
     server: 'x',
     log: silentLog,
@@ -27,14 +27,14 @@ it('settled waits for the changes announced before it, but not for later ones', 
     isListed: () => true,
     ask: () => {
       const reply = deferred<ListReply>()
-      asked.push(reply)
+      requested.push(reply)
       return reply.promise
     },
     changed: () => undefined,
   })
   const answer = async (nth: number): Promise<void> => {
-    await waitFor(`request ${nth}`, () => asked.length > nth)
-    asked[nth]?.resolve({ kind: 'result', text: asJsonText('{"tools":[]}') })
+    await waitFor(`request ${nth}`, () => requested.length > nth)
+    requested[nth]?.resolve({ kind: 'result', text: asJsonText('{"tools":[]}') })
   }
   const started = tracker.start(asJsonText('{"capabilities":{"tools":{"listChanged":true}}}'))
   await answer(0)
@@ -43,7 +43,7 @@ it('settled waits for the changes announced before it, but not for later ones', 
 
   tracker.markStale(['tools'])
   fires[0]?.()
-  await waitFor('the first asking', () => asked.length === 2)
+  await waitFor('the first asking', () => requested.length === 2)
   tracker.markStale(['tools'])
   let isSettled = false
   const settled = tracker.settled().then(() => (isSettled = true))
@@ -51,7 +51,7 @@ it('settled waits for the changes announced before it, but not for later ones', 
   await waitFor('the next asking', () => fires.length === 2)
   expect(isSettled).toBe(false)
   fires[1]?.()
-  await waitFor('the second asking', () => asked.length === 3)
+  await waitFor('the second asking', () => requested.length === 3)
   tracker.markStale(['tools'])
   await answer(2)
   await settled
@@ -60,7 +60,7 @@ it('settled waits for the changes announced before it, but not for later ones', 
 
 it('constantly changing lists are refetched in a burst of ten, then every ten seconds', async () => {
   const clock = new ManualClock()
-  const askedAtMs: number[] = []
+  const requestedAtMs: number[] = []
   const tracker = new ListingTracker({
     server: 'x',
     log: silentLog,
@@ -68,9 +68,9 @@ it('constantly changing lists are refetched in a burst of ten, then every ten se
     limits: defaultLimits,
     isListed: () => true,
     ask: () => {
-      askedAtMs.push(clock.monotonic())
+      requestedAtMs.push(clock.monotonic())
       tracker.markStale(['tools'])
-      return Promise.resolve({ kind: 'result', text: asJsonText(`{"tools":[{"name":"${askedAtMs.length}"}]}`) })
+      return Promise.resolve({ kind: 'result', text: asJsonText(`{"tools":[{"name":"${requestedAtMs.length}"}]}`) })
     },
     changed: () => undefined,
   })
@@ -81,7 +81,7 @@ it('constantly changing lists are refetched in a burst of ten, then every ten se
     await new Promise(setImmediate)
   }
   tracker.end()
-  const inFirst = (ms: number): number => askedAtMs.filter((at) => at - beganAtMs <= ms).length - 1
+  const inFirst = (ms: number): number => requestedAtMs.filter((at) => at - beganAtMs <= ms).length - 1
   expect([inFirst(5000), inFirst(60_000)]).toEqual([10, 15])
 })
 

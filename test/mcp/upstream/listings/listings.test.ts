@@ -5,15 +5,15 @@ import { composeListings, fetchList } from '../../../../src/mcp/upstream/listing
 
 /** Fetches tools from a server that returns these pages and then repeats the last. */
 const listed = (pages: readonly string[], limits: Partial<UpstreamLimits> = {}) => {
-  let asked = 0
+  let requested = 0
   return fetchList(
     {
       server: 'files',
       isListed: () => true,
       limits: { ...defaultLimits, ...limits },
       ask: () => {
-        const text = asJsonText(pages[Math.min(asked, pages.length - 1)] ?? '')
-        asked += 1
+        const text = asJsonText(pages[Math.min(requested, pages.length - 1)] ?? '')
+        requested += 1
         return Promise.resolve({ kind: 'result', text })
       },
     },

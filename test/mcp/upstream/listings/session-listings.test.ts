@@ -54,10 +54,10 @@ async function play(test: UnderTest, session: SessionId, ...steps: object[]): Pr
   resultOf(await test.call(name, 'script', { steps: [...steps, { answer: '{"content":[]}' }] }, { session }))
 }
 
-const changesTold = (test: UnderTest): string[] =>
-  test.mails.map(({ message }) => message).filter((message) => message.includes('list_changed'))
-const told = (test: UnderTest, count: number): Promise<true> =>
-  waitFor(`${count} changes`, () => changesTold(test).length >= count)
+const changesNotified = (test: UnderTest): string[] =>
+  test.notified.map(({ message }) => message).filter((message) => message.includes('list_changed'))
+const waitForChanges = (test: UnderTest, count: number): Promise<true> =>
+  waitFor(`${count} changes`, () => changesNotified(test).length >= count)
 const shownToAll = (test: UnderTest, tool: string): Promise<true> =>
   waitFor(
     `${tool} to be offered to all`,
@@ -65,10 +65,10 @@ const shownToAll = (test: UnderTest, tool: string): Promise<true> =>
   )
 /** Triggers one more change as a barrier, and returns the number of notifications before it. */
 async function changesUntilAnother(test: UnderTest, session: SessionId): Promise<number> {
-  const before = changesTold(test).length
+  const before = changesNotified(test).length
   await play(test, session, { growOwn: true })
-  await waitFor('another change', () => changesTold(test).length > before)
-  return changesTold(test).length - 1
+  await waitFor('another change', () => changesNotified(test).length > before)
+  return changesNotified(test).length - 1
 }
 
 describe('per-session lists', () => {
@@ -80,7 +80,7 @@ describe('per-session lists', () => {
     // Only a hidden tool changes.
     await play(test, session, { growOwn: true })
     expect(await list(test, session)).toHaveLength(5)
-    expect(changesTold(test)).toEqual([])
+    expect(changesNotified(test)).toEqual([])
   })
 
   it.each([
@@ -92,14 +92,14 @@ describe('per-session lists', () => {
     const session = open(test, roots)
     await list(test, session)
     await play(test, session, { listed })
-    expect(changesTold(test)).toEqual([])
+    expect(changesNotified(test)).toEqual([])
     for (const count of [1, 2]) {
       await play(test, session, { growOwn: true })
-      await told(test, count)
+      await waitForChanges(test, count)
     }
     await list(test, session)
     expect(await changesUntilAnother(test, session)).toBe(2)
-    expect(new Set(changesTold(test))).toEqual(
+    expect(new Set(changesNotified(test))).toEqual(
       new Set(['{"jsonrpc":"2.0","method":"notifications/tools/list_changed"}']),
     )
   })
@@ -108,8 +108,8 @@ describe('per-session lists', () => {
     const test = await start()
     const session = addSession(test, 'a', { path: `/mcp/${name}`, capabilities: {} })
     await play(test, session, { growOwn: true })
-    await told(test, 1)
-    expect(test.mails.map((notifySession) => notifySession.session)).toEqual([session])
+    await waitForChanges(test, 1)
+    expect(test.notified.map((notification) => notification.session)).toEqual([session])
   })
 
   it('leave changes of the shared listings to the catalog', async () => {
@@ -125,7 +125,7 @@ describe('per-session lists', () => {
     const test = await start()
     const session = open(test, { ...whole, opensAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['not-sent'])
-    await told(test, 1)
+    await waitForChanges(test, 1)
     expect(await list(test, session)).toContain('conditional')
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
@@ -141,7 +141,7 @@ describe('per-session lists', () => {
     const test = await start()
     const session = open(test, { ...whole, listsAfterMs: 300 })
     expect(await list(test, session, 100)).toEqual(['unknown'])
-    await told(test, 1)
+    await waitForChanges(test, 1)
   })
 
   it.each([
@@ -152,7 +152,7 @@ describe('per-session lists', () => {
     const session = open(test, { ...roots, listsAfterMs: 60 })
     await list(test, session)
     expect(await list(test, session, 20)).toEqual(['unknown'])
-    await told(test, 1)
+    await waitForChanges(test, 1)
     expect(await changesUntilAnother(test, session)).toBe(1)
   })
 
@@ -192,12 +192,12 @@ describe('per-session lists', () => {
     const other = addSession(test, 'b', { path: `/mcp/${name}`, capabilities: { roots: whole } })
     await play(test, session, { growOwn: true })
     await changesUntilAnother(test, other)
-    expect(test.mails.map((notifySession) => notifySession.session)).toEqual([other])
+    expect(test.notified.map((notification) => notification.session)).toEqual([other])
   })
 })
 
 /** Tracks one session, whose current connection is `test.upstream`. */
-function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = new Set<object>()): SessionListings {
+function listsOf(test: { upstream: Listed; readonly notified: string[] }, timers = new Set<object>()): SessionListings {
   return new SessionListings({
     server: name,
     clock: countingClock(timers),
@@ -206,7 +206,7 @@ function listsOf(test: { upstream: Listed; readonly mails: string[] }, timers = 
     find: () => test.upstream,
     offered: () => Promise.resolve(null),
     allowed: (_kind, list) => list,
-    notifySession: (_session, message) => test.mails.push(message),
+    notifySession: (_session, message) => test.notified.push(message),
   })
 }
 
@@ -222,30 +222,30 @@ const itsTools = (): Promise<ListReply> =>
   Promise.resolve({ kind: 'result', text: asJsonText('{"tools":[{"name":"own"}]}') })
 
 it("a session's lists are checked again if its connection is replaced during a fetch", async () => {
-  const asked = deferred<void>()
+  const requested = deferred<void>()
   const lost = deferred<ListReply>()
   const first = upstreamThat(() => {
-    asked.resolve()
+    requested.resolve()
     return lost.promise
   })
-  const test = { upstream: first, mails: [] as string[] }
+  const test = { upstream: first, notified: [] as string[] }
   const lists = listsOf(test)
   lists.changed(one, ['tools'])
-  await asked.promise
+  await requested.promise
   test.upstream = upstreamThat(itsTools)
   lists.recheck(one)
   lost.reject(new Error('its session is lost'))
-  await waitFor('the change', () => test.mails.length === 1)
+  await waitFor('the change', () => test.notified.length === 1)
   lists.stop()
 })
 
 it('forgetting a session drops its known lists and cancels its pending check', async () => {
-  const test = { upstream: upstreamThat(itsTools), mails: [] as string[] }
+  const test = { upstream: upstreamThat(itsTools), notified: [] as string[] }
   const timers = new Set<object>()
   const lists = listsOf(test, timers)
   for (const count of [1, 2]) {
     lists.changed(one, ['tools'])
-    await waitFor('the change', () => test.mails.length === count)
+    await waitFor('the change', () => test.notified.length === count)
     lists.forget(one)
   }
   lists.changed(one, ['tools'])

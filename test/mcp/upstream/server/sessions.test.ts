@@ -9,14 +9,14 @@ import type { ServerName, SessionId } from '../../../../src/model/ids.ts'
 import { waitFor } from '../../../wait.ts'
 import {
   addSession,
-  heardOf,
+  parseMessage,
   isAlive,
   messageOf,
   resultOf,
   startUpstreams,
   stdioServer,
   testNode,
-  type Heard,
+  type Received,
   type UnderTest,
 } from '../upstreams-under-test.ts'
 
@@ -54,7 +54,7 @@ async function start(
 type Who = { pid: number; client: Record<string, unknown>; said: string[] }
 
 /** Expects the first call after a lost process to report the loss instead of being forwarded. */
-async function tellLoss(test: UnderTest, session: SessionId): Promise<void> {
+async function expectStateLoss(test: UnderTest, session: SessionId): Promise<void> {
   const outcome = await test.call(name, 'who', {}, { session })
   expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })
   expect(messageOf(outcome)).toContain("lost this session's state")
@@ -66,8 +66,8 @@ async function who(test: UnderTest, session?: SessionId): Promise<Who> {
 }
 
 const pids = (): number[] => (existsSync(record) ? readFileSync(record, 'utf8').trim().split('\n').map(Number) : [])
-const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
+const notificationsFor = (test: UnderTest, session: SessionId): Received[] =>
+  test.notified.filter((notification) => notification.session === session).map(({ message }) => parseMessage(message))
 const subscriptionsTo = (...uris: string[]) => uris.map((uri) => ({ server: name, uri }))
 const pinned = { pins: new Map([[name, testNode]]) }
 
@@ -118,9 +118,14 @@ describe('a per-session process', () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
     const { pid } = await who(test, a)
-    const heard: Heard[] = []
-    const call = test.call(name, 'pause', { ms: 20, beats: 10_000 }, { session: a, heard, meta: { progressToken: 1 } })
-    await waitFor('the call to be under way', () => heard.length > 0)
+    const received: Received[] = []
+    const call = test.call(
+      name,
+      'pause',
+      { ms: 20, beats: 10_000 },
+      { session: a, received, meta: { progressToken: 1 } },
+    )
+    await waitFor('the call to start', () => received.length > 0)
     test.sessions.delete(a)
     test.upstreams.sessionsEnded([a])
     expect((await call).kind).toBe('unknown')
@@ -256,7 +261,7 @@ describe('a per-session process', () => {
     test.upstreams.pinned({ session: a, server: name, node: testNode })
     await waitFor('the process of a', () => pids().length === 3)
     expect((await call).kind).toBe('result')
-    await tellLoss(test, a)
+    await expectStateLoss(test, a)
     expect((await who(test, a)).said).toContain('subscribe a://1')
     expect(pids()).toHaveLength(3)
   })
@@ -264,10 +269,10 @@ describe('a per-session process', () => {
   it('ends once it is idle after the session is pinned to another node', async () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
-    const heard: Heard[] = []
+    const received: Received[] = []
     const [idle, busy] = [await who(test, a), await who(test, b)]
-    const call = test.call(name, 'pause', { ms: 50, beats: 4 }, { session: b, heard, meta: { progressToken: 1 } })
-    await waitFor('the call to be under way', () => heard.length > 0)
+    const call = test.call(name, 'pause', { ms: 50, beats: 4 }, { session: b, received, meta: { progressToken: 1 } })
+    await waitFor('the call to start', () => received.length > 0)
     for (const session of [a, b]) test.upstreams.pinned({ session, server: name, node: 'elsewhere' as typeof testNode })
     await waitFor('the idle one to end', () => !isAlive(idle.pid))
     expect(await call).toMatchObject({ kind: 'result' })
@@ -281,7 +286,7 @@ describe('a per-session process', () => {
     running.push(test)
     const [a] = [addSession(test, 'a', { ...subscribed, ...pinned }), addSession(test, 'b', subscribed)]
     await waitFor('the upstream of a', () => test.upstreams.figures().own.get(name) === 1)
-    await tellLoss(test, a)
+    await expectStateLoss(test, a)
     expect((await who(test, a)).said).toContain('subscribe a://1')
     expect(pids()).toHaveLength(2)
   })
@@ -292,7 +297,7 @@ describe('a per-session process', () => {
     const a = addSession(test, 'a', { subscriptions: subscriptionsTo('a://1'), ...pinned })
     test.upstreams.pinned({ session: a, server: name, node: testNode })
     await waitFor('the upstream of a', () => test.upstreams.figures().own.get(name) === 1)
-    await tellLoss(test, a)
+    await expectStateLoss(test, a)
     expect([(await who(test, a)).said, (await who(test)).said]).toEqual([
       ['notifications/initialized', 'subscribe a://1'],
       ['notifications/initialized'],
@@ -320,8 +325,8 @@ describe('a per-session process', () => {
   it('is not started for a notification before the first call, and does not receive it later', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
-    const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: null } as const
-    test.upstreams.sendControl(a, { ...word, server: name })
+    const message = { kind: 'notification', method: 'notifications/roots/list_changed', params: null } as const
+    test.upstreams.sendControl(a, { ...message, server: name })
     // The server has no cached roots to invalidate, and asks for them when it needs them.
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
     expect(pids()).toHaveLength(2)
@@ -331,9 +336,13 @@ describe('a per-session process', () => {
     const test = await start({ isolation: 'session' })
     const [a, b] = [addSession(test, 'a'), addSession(test, 'b')]
     await Promise.all([who(test, a), who(test, b)])
-    const word = { kind: 'notification', method: 'notifications/roots/list_changed', params: asJsonText('{}') } as const
-    test.upstreams.sendControl(a, { ...word, server: null })
-    test.upstreams.sendControl(a, { ...word, server: 'other' as ServerName })
+    const message = {
+      kind: 'notification',
+      method: 'notifications/roots/list_changed',
+      params: asJsonText('{}'),
+    } as const
+    test.upstreams.sendControl(a, { ...message, server: null })
+    test.upstreams.sendControl(a, { ...message, server: 'other' as ServerName })
     expect((await who(test, a)).said).toEqual(['notifications/initialized', 'notifications/roots/list_changed'])
     expect((await who(test, b)).said).toEqual(['notifications/initialized'])
   })
@@ -353,18 +362,18 @@ describe('a per-session process', () => {
   it('has messages in a call delivered to that call, and the others queued unchanged for the session', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a')
-    const heard: Heard[] = []
+    const received: Received[] = []
     const odd = { method: 'notifications/odd', params: { b: 1, a: [1] }, delayMs: 20 }
-    await test.call(name, 'say', odd, { session: a, heard })
-    expect(heard.map(({ text }) => text)).toEqual([
+    await test.call(name, 'say', odd, { session: a, received })
+    expect(received.map(({ text }) => text)).toEqual([
       '{"jsonrpc":"2.0","method":"notifications/odd","params":{"b":1,"a":[1]}}',
     ])
     const updated = { method: 'notifications/resources/updated', params: { uri: 'a://1' }, delayMs: 20 }
-    await test.call(name, 'say', updated, { session: a, heard })
-    expect(heard).toHaveLength(1)
-    await test.call(name, 'later', { delayMs: 10 }, { session: a, heard })
-    await waitFor('the mail', () => mailsTo(test, a).length === 4)
-    expect(mailsTo(test, a).map(({ method }) => method)).toEqual([
+    await test.call(name, 'say', updated, { session: a, received })
+    expect(received).toHaveLength(1)
+    await test.call(name, 'later', { delayMs: 10 }, { session: a, received })
+    await waitFor('the queued message', () => notificationsFor(test, a).length === 4)
+    expect(notificationsFor(test, a).map(({ method }) => method)).toEqual([
       'notifications/resources/updated',
       'notifications/message',
       'notifications/odd',
@@ -377,20 +386,25 @@ describe('a log message on a shared process', () => {
   const message = { method: 'notifications/message', params: { level: 'error', data: 1 } }
 
   it.each([
-    ['the newest call of the session whose calls are under way', 'a', 1],
+    ['the newest call of the only session with calls in flight', 'a', 1],
     ['nobody while those of another are too', 'b', 0],
     ["nobody while an operator's is too", undefined, 0],
-  ])('is delivered to %s', async (_whom, sayer, count) => {
+  ])('is delivered to %s', async (_whom, caller, count) => {
     const test = await start({ isolation: 'shared' })
     const a = addSession(test, 'a')
     addSession(test, 'b')
-    const before: Heard[] = []
-    const heard: Heard[] = []
+    const before: Received[] = []
+    const received: Received[] = []
     const over = new AbortController()
-    const first = test.call(name, 'pause', { ms: 60_000, beats: 0 }, { session: a, heard: before, signal: over.signal })
-    const session = sayer === undefined ? {} : { session: sayer as SessionId }
-    await test.call(name, 'say', message, { ...session, heard })
-    expect([before.length, heard.length, test.mails.length]).toEqual([0, count, 0])
+    const first = test.call(
+      name,
+      'pause',
+      { ms: 60_000, beats: 0 },
+      { session: a, received: before, signal: over.signal },
+    )
+    const session = caller === undefined ? {} : { session: caller as SessionId }
+    await test.call(name, 'say', message, { ...session, received })
+    expect([before.length, received.length, test.notified.length]).toEqual([0, count, 0])
     over.abort()
     await first
   })
@@ -398,7 +412,10 @@ describe('a log message on a shared process', () => {
 
 describe('a session that lost its process', () => {
   /** Returns a pinned session whose process was killed while idle. */
-  const bereft = async (test: UnderTest, session: Parameters<typeof addSession>[2] = {}): Promise<SessionId> => {
+  const sessionWithLostState = async (
+    test: UnderTest,
+    session: Parameters<typeof addSession>[2] = {},
+  ): Promise<SessionId> => {
     const a = addSession(test, 'a', session)
     const { pid } = await who(test, a)
     addSession(test, 'a', { ...session, ...pinned })
@@ -411,15 +428,15 @@ describe('a session that lost its process', () => {
 
   it('is told once, by its next call, and then starts afresh', async () => {
     const test = await start({ isolation: 'session' })
-    const a = await bereft(test)
-    await tellLoss(test, a)
+    const a = await sessionWithLostState(test)
+    await expectStateLoss(test, a)
     expect((await who(test, a)).pid).toBe((await who(test, a)).pid)
   })
 
   it('is told if the process was on another node', async () => {
     const test = await start({ isolation: 'session' })
     const a = addSession(test, 'a', { pins: new Map([[name, 'elsewhere' as typeof testNode]]) })
-    await tellLoss(test, a)
+    await expectStateLoss(test, a)
     expect((await who(test, a)).said).toEqual(['notifications/initialized'])
   })
 
@@ -438,14 +455,14 @@ describe('a session that lost its process', () => {
 
   it('is told by the first stateful call, not by stateless ones before it', async () => {
     const test = await start({ isolation: 'session' })
-    const a = await bereft(test)
+    const a = await sessionWithLostState(test)
     for (const [method, params] of [
       ['tools/list', '{}'],
       ['logging/setLevel', '{"level":"info"}'],
       ['resources/subscribe', '{"uri":"a://1"}'],
     ] as const)
       expect((await test.call(name, '', {}, { session: a, method, params })).kind).toBe('result')
-    await tellLoss(test, a)
+    await expectStateLoss(test, a)
   })
 
   it('is not told again if a failed call already reported the loss', async () => {
@@ -459,7 +476,7 @@ describe('a session that lost its process', () => {
 
   it('is not told if it had its own process only because it accepts server requests', async () => {
     const test = await start()
-    expect((await who(test, await bereft(test, askable))).client).toMatchObject(askable)
+    expect((await who(test, await sessionWithLostState(test, askable))).client).toMatchObject(askable)
   })
 
   it('gets an unknown outcome for a lost task on every request', async () => {
@@ -469,7 +486,7 @@ describe('a session that lost its process', () => {
       test.call(name, '', {}, { session, method: 'tasks/get', params: '{"taskId":"task-1"}' })
     // For a task that never existed, the server's own error is returned.
     expect((await get(addSession(test, 'b'))).kind).toBe('error')
-    const a = await bereft(test)
+    const a = await sessionWithLostState(test)
     for (let times = 0; times < 2; times += 1) {
       const outcome = await get(a)
       expect(outcome).toMatchObject({ kind: 'unknown', error: { code: 'outcome-unknown' } })

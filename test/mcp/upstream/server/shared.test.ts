@@ -7,12 +7,12 @@ import { waitFor } from '../../../wait.ts'
 import { startAskingServer, type AskingServer, type OpenCall } from '../asking-http-server.ts'
 import {
   addSession,
-  heardOf,
+  parseMessage,
   httpServer,
   startUpstreams,
   testNode,
   type CallOptions,
-  type Heard,
+  type Received,
   type UnderTest,
 } from '../upstreams-under-test.ts'
 
@@ -50,16 +50,16 @@ async function start(
 
 /** Starts a call and waits until it reaches the server. */
 async function open({ server, test }: { server: AskingServer; test: UnderTest }, tool: string, options: CallOptions) {
-  const heard: Heard[] = []
-  const outcome = test.call(name, tool, {}, { ...options, heard })
+  const received: Received[] = []
+  const outcome = test.call(name, tool, {}, { ...options, received })
   const call: OpenCall = await waitFor('the call', () => server.calls.get(tool))
-  return { heard, outcome, call }
+  return { received, outcome, call }
 }
 
-const whats = ({ heard }: AskingServer, of: RegExp): string[] =>
-  heard.map(({ what }) => what).filter((what) => of.test(what))
-const mailsTo = (test: UnderTest, session: SessionId): Heard[] =>
-  test.mails.filter((notifySession) => notifySession.session === session).map(({ message }) => heardOf(message))
+const requestsMatching = ({ received }: AskingServer, of: RegExp): string[] =>
+  received.map(({ what }) => what).filter((what) => of.test(what))
+const notificationsFor = (test: UnderTest, session: SessionId): Received[] =>
+  test.notified.filter((notification) => notification.session === session).map(({ message }) => parseMessage(message))
 const setLevel = (level: string) => ({ method: 'logging/setLevel', params: toJsonText({ level }) })
 const subscribe = (uri: string) => ({ method: 'resources/subscribe', params: toJsonText({ uri }) })
 const unsubscribe = (uri: string) => ({ method: 'resources/unsubscribe', params: toJsonText({ uri }) })
@@ -70,21 +70,21 @@ function dropped({ server, test }: { server: AskingServer; test: UnderTest }): n
   server.announce(log('error'))
   return test.log.lines.filter(({ event }) => event === 'upstream-notification-dropped').length
 }
-const levelsOf = (heard: Heard[]) => heard.map(({ params }) => params?.['level'])
+const levelsOf = (received: Received[]) => received.map(({ params }) => params?.['level'])
 
 describe('a server-initiated request on a shared connection', () => {
   it('for a URL elicitation routes its completion to the same session, on any stream', async () => {
     const { server, test, a } = await start(false)
-    const { heard, call } = await open({ server, test }, 'one', { session: a })
+    const { received, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
     const params = { mode: 'url', elicitationId: 'e-1', url: 'https://example.com', message: 'Go there' }
     call.send({ id: 1, method: 'elicitation/create', params })
-    await waitFor('the question', () => heard.length === 1)
+    await waitFor('the server request', () => received.length === 1)
     call.end()
     for (const elicitationId of ['e-2', 'e-1'])
       server.announce({ method: 'notifications/elicitation/complete', params: { elicitationId } })
-    await waitFor('the mail', () => test.mails.length > 0)
-    expect(test.mails.map(({ session, message }) => [session, heardOf(message).params])).toEqual([
+    await waitFor('the queued message', () => test.notified.length > 0)
+    expect(test.notified.map(({ session, message }) => [session, parseMessage(message).params])).toEqual([
       [a, { elicitationId: 'e-1' }],
     ])
   })
@@ -101,8 +101,8 @@ describe('a server-initiated request on a shared connection', () => {
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
     for (const elicitationId of ['two', 'three', 'one'])
       server.announce({ method: 'notifications/elicitation/complete', params: { elicitationId } })
-    await waitFor('the mail', () => test.mails.length > 1)
-    expect(test.mails.map(({ session, message }) => [session, heardOf(message).params])).toEqual([
+    await waitFor('the queued message', () => test.notified.length > 1)
+    expect(test.notified.map(({ session, message }) => [session, parseMessage(message).params])).toEqual([
       [b, { elicitationId: 'two' }],
       [a, { elicitationId: 'one' }],
     ])
@@ -110,26 +110,26 @@ describe('a server-initiated request on a shared connection', () => {
 
   it('stays pending for as long as its call, even if the server is unreachable in between', async () => {
     const { server, test, a } = await start(false)
-    const { heard, outcome, call } = await open({ server, test }, 'one', { session: a })
+    const { received, outcome, call } = await open({ server, test }, 'one', { session: a })
     call.send({ id: 'first', method: 'elicitation/create', params: {} })
-    await waitFor('the question', () => heard.length === 1)
+    await waitFor('the server request', () => received.length === 1)
     const back = server.away()
     await waitFor('a call that is not sent', async () => (await test.call(name, 'x')).kind === 'not-sent')
     back()
     await test.ready(name)
     call.send({ id: 'second', method: 'elicitation/create', params: {} })
-    await waitFor('the next question', () => heard.length === 2)
-    expect(heard.map(({ method }) => method)).toEqual(['elicitation/create', 'elicitation/create'])
+    await waitFor('the next server request', () => received.length === 2)
+    expect(received.map(({ method }) => method)).toEqual(['elicitation/create', 'elicitation/create'])
     test.upstreams.sendControl(a, {
       kind: 'answer',
-      serverRequestId: heard[0]?.id as ServerRequestId,
+      serverRequestId: received[0]?.id as ServerRequestId,
       result: asJsonText('{"x":1}'),
     })
-    await waitFor('the answer', () => server.heard.some(({ message }) => message.id === 'first'))
+    await waitFor('the answer', () => server.received.some(({ message }) => message.id === 'first'))
     call.end()
     expect((await outcome).kind).toBe('result')
     await waitFor('the end of the other', () => test.upstreams.figures().serverRequests === 0)
-    expect(test.mails.map(({ message }) => heardOf(message).method)).toEqual(['notifications/cancelled'])
+    expect(test.notified.map(({ message }) => parseMessage(message).method)).toEqual(['notifications/cancelled'])
   })
 
   it("is not cancelled by an ambiguous cancellation outside a call's stream", async () => {
@@ -138,16 +138,16 @@ describe('a server-initiated request on a shared connection', () => {
     const two = await open({ server, test }, 'two', { session: b })
     const cancel = { method: 'notifications/cancelled', params: { requestId: 0 } }
     for (const { call } of [one, two]) call.send({ id: 0, method: 'elicitation/create', params: {} })
-    await waitFor('the questions', () => one.heard.length + two.heard.length === 2)
+    await waitFor('the server requests', () => one.received.length + two.received.length === 2)
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
     const before = dropped({ server, test })
     server.announce(cancel)
     await waitFor('what follows', () => dropped({ server, test }) > before + 1)
     expect(test.upstreams.figures().serverRequests).toBe(2)
     two.call.send(cancel)
-    await waitFor('the cancel', () => two.heard.length === 2)
+    await waitFor('the cancel', () => two.received.length === 2)
     server.announce(cancel)
-    await waitFor('the other cancel', () => one.heard.length === 2)
+    await waitFor('the other cancel', () => one.received.length === 2)
     for (const { call } of [two, one]) call.end()
   })
 
@@ -156,13 +156,13 @@ describe('a server-initiated request on a shared connection', () => {
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
     for (const { call } of [two, one]) call.send({ id: 0, method: 'elicitation/create', params: {} })
-    await waitFor('the questions', () => one.heard.length + two.heard.length === 2)
+    await waitFor('the server requests', () => one.received.length + two.received.length === 2)
     test.upstreams.sendControl(b, {
       kind: 'answer',
-      serverRequestId: two.heard[0]?.id as ServerRequestId,
+      serverRequestId: two.received[0]?.id as ServerRequestId,
       result: asJsonText('{"from":"b"}'),
     })
-    const answer = await waitFor('the answer', () => server.heard.find(({ what }) => what === 'answer'))
+    const answer = await waitFor('the answer', () => server.received.find(({ what }) => what === 'answer'))
     expect(answer.message).toEqual({ jsonrpc: '2.0', id: 0, result: { from: 'b' } })
     for (const { call } of [two, one]) call.end()
     expect([(await one.outcome).kind, (await two.outcome).kind]).toEqual(['result', 'result'])
@@ -173,13 +173,13 @@ describe('a server-initiated request on a shared connection', () => {
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: b })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
-    const begin = async ({ call, heard }: typeof one, session: SessionId, taskId: string): Promise<void> => {
-      const before = heard.length
+    const begin = async ({ call, received }: typeof one, session: SessionId, taskId: string): Promise<void> => {
+      const before = received.length
       call.send({ id: taskId, method: 'sampling/createMessage', params: { task: {} } })
-      const question = (await waitFor('the question', () => heard[before])).id as ServerRequestId
+      const serverRequest = (await waitFor('the server request', () => received[before])).id as ServerRequestId
       test.upstreams.sendControl(session, {
         kind: 'answer',
-        serverRequestId: question,
+        serverRequestId: serverRequest,
         result: toJsonText({ task: { taskId } }),
       })
     }
@@ -188,45 +188,45 @@ describe('a server-initiated request on a shared connection', () => {
     await begin(two, b, 'of both')
     const get = (taskId: string) => ({ id: `get ${taskId}`, method: 'tasks/get', params: { taskId } })
     two.call.send(get('of a'))
-    await waitFor('the question in the call of another', () => mailsTo(test, a).length === 1)
+    await waitFor("the request in another session's call", () => notificationsFor(test, a).length === 1)
     server.announce(get('of a'))
-    await waitFor('the question in no call', () => mailsTo(test, a).length === 2)
+    await waitFor('the request outside a call', () => notificationsFor(test, a).length === 2)
     two.call.send(get('of both'))
-    await waitFor('the question in its own call', () => two.heard.length === 2)
-    expect([...mailsTo(test, a), two.heard[1]].map((heard) => heard?.params)).toEqual([
+    await waitFor('the request in its own call', () => two.received.length === 2)
+    expect([...notificationsFor(test, a), two.received[1]].map((received) => received?.params)).toEqual([
       { taskId: 'of a' },
       { taskId: 'of a' },
       { taskId: 'of both' },
     ])
     for (const taskId of ['of both', 'of nobody']) server.announce(get(taskId))
     const refused = await waitFor('the refusals', () => {
-      const answers = server.heard.filter(({ what, message }) => what === 'answer' && 'error' in message)
+      const answers = server.received.filter(({ what, message }) => what === 'answer' && 'error' in message)
       return answers.length === 2 ? answers : undefined
     })
     expect(refused.map(({ message }) => message.id)).toEqual(['get of both', 'get of nobody'])
-    expect([one.heard.length, mailsTo(test, a).length, mailsTo(test, b).length]).toEqual([2, 2, 0])
+    expect([one.received.length, notificationsFor(test, a).length, notificationsFor(test, b).length]).toEqual([2, 2, 0])
     for (const { call } of [two, one]) call.end()
   })
 
   it.each([
     ['that came on no stream of a call', 'announce'],
-    ['whose client can not be asked', 'unable'],
+    ['whose client accepts no server requests', 'unable'],
     ["of an operator's call", 'nobody'],
   ])('%s is refused', async (_what, way) => {
     const { server, test, a, c } = await start(false)
     const options = { announce: { session: a }, unable: { session: c } }[way] ?? {}
-    const { heard, call } = await open({ server, test }, 'one', options)
-    const question = { id: 'q', method: 'elicitation/create', params: {} }
+    const { received, call } = await open({ server, test }, 'one', options)
+    const serverRequest = { id: 'q', method: 'elicitation/create', params: {} }
     await waitFor('the answer', () => {
-      if (way === 'announce') server.announce(question)
-      else call.send(question)
-      return server.heard.find(({ what }) => what === 'answer')
+      if (way === 'announce') server.announce(serverRequest)
+      else call.send(serverRequest)
+      return server.received.find(({ what }) => what === 'answer')
     })
-    expect(server.heard.find(({ what }) => what === 'answer')?.message).toMatchObject({
+    expect(server.received.find(({ what }) => what === 'answer')?.message).toMatchObject({
       id: 'q',
       error: { code: -32_601 },
     })
-    expect([heard, test.mails]).toEqual([[], []])
+    expect([received, test.notified]).toEqual([[], []])
   })
 })
 
@@ -235,11 +235,11 @@ it("a server-initiated request on the GET stream extends the deadlines of its co
   const first = await open({ server, test }, 'first', { session: a, timeoutMs: 10_000 })
   first.call.end()
   await first.outcome
-  const askedAt = performance.now()
+  const requestedAt = performance.now()
   const { call, outcome } = await open({ server, test }, 'asks', { session: a })
   server.announce({ id: 'q', method: 'elicitation/create', params: {} })
-  await waitFor('the question', () => mailsTo(test, a).length > 0)
-  await waitFor('more than the time', () => performance.now() > askedAt + 600)
+  await waitFor('the server request', () => notificationsFor(test, a).length > 0)
+  await waitFor('more than the time', () => performance.now() > requestedAt + 600)
   call.end()
   expect((await outcome).kind).toBe('result')
 })
@@ -247,10 +247,10 @@ it("a server-initiated request on the GET stream extends the deadlines of its co
 describe('log messages on a shared connection', () => {
   it("are dropped outside a call's stream, even while a call is in flight", async () => {
     const { server, test, a } = await start(false)
-    const { heard, call } = await open({ server, test }, 'one', { session: a })
+    const { received, call } = await open({ server, test }, 'one', { session: a })
     await waitFor('the GET stream', () => dropped({ server, test }) > 0)
     call.end()
-    expect([heard, test.mails]).toEqual([[], []])
+    expect([received, test.notified]).toEqual([[], []])
   })
 
   it("keep the level confirmed to one session when another session's level is refused later", async () => {
@@ -258,7 +258,9 @@ describe('log messages on a shared connection', () => {
     const refused = test.call(name, '', {}, { session: a, ...setLevel('debug') })
     const taken = test.call(name, '', {}, { session: b, ...setLevel('notice') })
     expect([(await refused).kind, (await taken).kind]).toEqual(['error', 'result'])
-    await waitFor('the level of the other', () => whats(server, /setLevel/).includes('logging/setLevel info'))
+    await waitFor('the level of the other', () =>
+      requestsMatching(server, /setLevel/).includes('logging/setLevel info'),
+    )
   })
 
   it('are requested at the most verbose level and filtered per session', async () => {
@@ -266,41 +268,41 @@ describe('log messages on a shared connection', () => {
     expect((await test.call(name, '', {}, { session: a, ...setLevel('error') })).kind).toBe('result')
     expect((await test.call(name, '', {}, { session: b, ...setLevel('debug') })).kind).toBe('result')
     expect((await test.call(name, '', {}, { session: a, ...setLevel('warning') })).kind).toBe('result')
-    expect(whats(server, /setLevel/)).toEqual(['logging/setLevel info', 'logging/setLevel debug'])
+    expect(requestsMatching(server, /setLevel/)).toEqual(['logging/setLevel info', 'logging/setLevel debug'])
     const opened = await Promise.all([a, b, c].map((session) => open({ server, test }, session, { session })))
     for (const { call } of opened)
       for (const level of ['debug', 'info', 'notice', 'warning', 'odd']) call.send(log(level))
-    await waitFor('the last', () => opened.every(({ heard }) => levelsOf(heard).includes('odd')))
-    expect(opened.map(({ heard }) => levelsOf(heard))).toEqual([
+    await waitFor('the last', () => opened.every(({ received }) => levelsOf(received).includes('odd')))
+    expect(opened.map(({ received }) => levelsOf(received))).toEqual([
       ['warning', 'odd'],
       ['debug', 'info', 'notice', 'warning', 'odd'],
       ['info', 'notice', 'warning', 'odd'],
     ])
     test.sessions.delete(b)
     test.upstreams.sessionsEnded([b])
-    await waitFor('the level of those that are left', () => whats(server, /setLevel/).length === 3)
-    expect(whats(server, /setLevel/)[2]).toBe('logging/setLevel info')
+    await waitFor('the level of those that are left', () => requestsMatching(server, /setLevel/).length === 3)
+    expect(requestsMatching(server, /setLevel/)[2]).toBe('logging/setLevel info')
   })
 
   it('are all delivered while no session has set a level', async () => {
     const { server, test, c } = await start(false)
-    const { heard, call } = await open({ server, test }, 'one', { session: c })
+    const { received, call } = await open({ server, test }, 'one', { session: c })
     call.send(log('debug'))
-    await waitFor('the message', () => heard.length === 1)
+    await waitFor('the message', () => received.length === 1)
     server.announce(log('error'))
     call.send(log('info'))
-    await waitFor('the next', () => heard.length === 2)
-    expect([levelsOf(heard), test.mails]).toEqual([['debug', 'info'], []])
+    await waitFor('the next', () => received.length === 2)
+    expect([levelsOf(received), test.notified]).toEqual([['debug', 'info'], []])
   })
 
   it('follow the level in the session record, even if it was set through another node', async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { level: 'debug' })
-    const { heard, call } = await open({ server, test }, 'one', { session: d })
-    await waitFor('the level', () => whats(server, /setLevel/).length === 1)
+    const { received, call } = await open({ server, test }, 'one', { session: d })
+    await waitFor('the level', () => requestsMatching(server, /setLevel/).length === 1)
     call.send(log('debug'))
-    await waitFor('the message', () => heard.length === 1)
-    expect(whats(server, /setLevel/)).toEqual(['logging/setLevel debug'])
+    await waitFor('the message', () => received.length === 1)
+    expect(requestsMatching(server, /setLevel/)).toEqual(['logging/setLevel debug'])
   })
 
   it('drop the level of a session that ended while changing it', async () => {
@@ -314,7 +316,7 @@ describe('log messages on a shared connection', () => {
     expect((await last).kind).toBe('cancelled')
     await test.call(name, '', {}, { session: b, ...setLevel('error') })
     expect((await test.call(name, '', {}, { session: b, ...setLevel('info') })).kind).toBe('result')
-    expect(whats(server, /setLevel/).at(-1)).toBe('logging/setLevel info')
+    expect(requestsMatching(server, /setLevel/).at(-1)).toBe('logging/setLevel info')
   })
 
   it('keep their level when the server refuses another', async () => {
@@ -322,10 +324,10 @@ describe('log messages on a shared connection', () => {
     await test.call(name, '', {}, { session: a, ...setLevel('error') })
     const refused = await test.call(name, '', {}, { session: a, ...setLevel('debug') })
     expect(refused).toEqual({ kind: 'error', error: '{"code":-32602,"message":"not that level"}' })
-    const { heard, call } = await open({ server, test }, 'one', { session: a })
+    const { received, call } = await open({ server, test }, 'one', { session: a })
     for (const level of ['warning', 'error']) call.send(log(level))
-    await waitFor('the message', () => heard.length > 0)
-    expect(levelsOf(heard)).toEqual(['error'])
+    await waitFor('the message', () => received.length > 0)
+    expect(levelsOf(received)).toEqual(['error'])
   })
 })
 
@@ -337,10 +339,10 @@ describe('subscriptions on a shared connection', () => {
     const ending = test.call(name, '', {}, { session: a, ...unsubscribe('a://1') })
     const beginning = test.call(name, '', {}, { session: b, ...subscribe('a://1') })
     await test.call(name, '', {}, { session: b, ...subscribe('a://2') })
-    await waitFor('the end', () => whats(server, /unsubscribe a/).length === 1)
+    await waitFor('the end', () => requestsMatching(server, /unsubscribe a/).length === 1)
     released.resolve()
     expect([(await ending).kind, (await beginning).kind]).toEqual(['result', 'result'])
-    expect(whats(server, /1/)).toEqual([
+    expect(requestsMatching(server, /1/)).toEqual([
       'resources/subscribe a://1',
       'resources/unsubscribe a://1',
       'resources/unsubscribe a://1 is done',
@@ -354,7 +356,7 @@ describe('subscriptions on a shared connection', () => {
     test.sessions.delete(a)
     test.upstreams.sessionsEnded([a])
     expect((await call).kind).toBe('result')
-    await waitFor('the end', () => whats(server, /subscribe/).includes('resources/unsubscribe a://1'))
+    await waitFor('the end', () => requestsMatching(server, /subscribe/).includes('resources/unsubscribe a://1'))
     const late = await test.call(name, '', {}, { session: a, ...subscribe('a://2') })
     expect(late).toMatchObject({ kind: 'rejected', error: { code: 'not-found' } })
     const level = await test.call(name, '', {}, { session: a, ...setLevel('debug') })
@@ -366,29 +368,32 @@ describe('subscriptions on a shared connection', () => {
     for (const session of [a, b, a])
       expect((await test.call(name, '', {}, { session, ...subscribe('x://1') })).kind).toBe('result')
     await test.call(name, '', {}, { session: c, ...subscribe('x://2') })
-    expect(whats(server, /subscribe/)).toEqual(['resources/subscribe x://1', 'resources/subscribe x://2'])
+    expect(requestsMatching(server, /subscribe/)).toEqual(['resources/subscribe x://1', 'resources/subscribe x://2'])
     for (const uri of ['x://1', 'x://1/part', 'x://10', 'x://2#part']) server.announce(updated(uri))
-    await waitFor('the mail', () => mailsTo(test, c).length === 1)
-    const urisOf = (session: SessionId) => mailsTo(test, session).map(({ params }) => params?.['uri'])
+    await waitFor('the queued message', () => notificationsFor(test, c).length === 1)
+    const urisOf = (session: SessionId) => notificationsFor(test, session).map(({ params }) => params?.['uri'])
     expect([urisOf(a), urisOf(b), urisOf(c)]).toEqual([
       ['x://1', 'x://1/part'],
       ['x://1', 'x://1/part'],
       ['x://2#part'],
     ])
     expect((await test.call(name, '', {}, { session: a, ...unsubscribe('x://1') })).kind).toBe('result')
-    expect(whats(server, /unsubscribe/)).toEqual([])
+    expect(requestsMatching(server, /unsubscribe/)).toEqual([])
     expect((await test.call(name, '', {}, { session: b, ...unsubscribe('x://1') })).kind).toBe('result')
     test.upstreams.sessionsEnded([c])
-    await waitFor('the end of both', () => whats(server, /unsubscribe/).length === 2)
-    expect(whats(server, /unsubscribe/)).toEqual(['resources/unsubscribe x://1', 'resources/unsubscribe x://2'])
+    await waitFor('the end of both', () => requestsMatching(server, /unsubscribe/).length === 2)
+    expect(requestsMatching(server, /unsubscribe/)).toEqual([
+      'resources/unsubscribe x://1',
+      'resources/unsubscribe x://2',
+    ])
   })
 
   it('to a URI that ends with a separator cover the resources below it', async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://all/') })
     for (const uri of ['x://all', 'x://allways', 'x://all/one/two']) server.announce(updated(uri))
-    await waitFor('the mail', () => mailsTo(test, a).length > 0)
-    expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://all/one/two'])
+    await waitFor('the queued message', () => notificationsFor(test, a).length > 0)
+    expect(notificationsFor(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://all/one/two'])
   })
 
   it('are restored with the log level after a reconnect', async () => {
@@ -396,17 +401,17 @@ describe('subscriptions on a shared connection', () => {
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     await test.call(name, '', {}, { session: a, ...setLevel('debug') })
     server.forget()
-    await waitFor('the second handshake', () => whats(server, /initialize$/).length === 2)
-    await waitFor('all to be said again', () => whats(server, /subscribe|setLevel/).length === 4)
-    expect(whats(server, /subscribe|setLevel/).sort()).toEqual([
+    await waitFor('the second handshake', () => requestsMatching(server, /initialize$/).length === 2)
+    await waitFor('the replay', () => requestsMatching(server, /subscribe|setLevel/).length === 4)
+    expect(requestsMatching(server, /subscribe|setLevel/).sort()).toEqual([
       'logging/setLevel debug',
       'logging/setLevel debug',
       'resources/subscribe x://1',
       'resources/subscribe x://1',
     ])
-    await waitFor('a change to be heard', () => {
+    await waitFor('a change notification', () => {
       server.announce(updated('x://1'))
-      return mailsTo(test, a).length > 0
+      return notificationsFor(test, a).length > 0
     })
   })
 
@@ -421,19 +426,19 @@ describe('subscriptions on a shared connection', () => {
     const pins = { d: testNode, e: 'elsewhere', nobody: testNode }
     for (const [id, node] of Object.entries(pins))
       test.upstreams.pinned({ session: id as SessionId, server: name, node: node as typeof testNode })
-    await waitFor('the subscription', () => whats(server, /subscribe/).length > 0)
+    await waitFor('the subscription', () => requestsMatching(server, /subscribe/).length > 0)
     server.announce(updated('x://1'))
-    await waitFor('the mail', () => mailsTo(test, d).length === 1)
-    expect(whats(server, /subscribe/)).toEqual(['resources/subscribe x://1'])
+    await waitFor('the queued message', () => notificationsFor(test, d).length === 1)
+    expect(requestsMatching(server, /subscribe/)).toEqual(['resources/subscribe x://1'])
   })
 
   it('end here when the session is pinned to another node', async () => {
     const { server, test, a } = await start(false)
     await test.call(name, '', {}, { session: a, ...subscribe('x://1') })
     test.upstreams.pinned({ session: a, server: name, node: 'elsewhere' as typeof testNode })
-    await waitFor('the end of it here', () => whats(server, /unsubscribe/).length === 1)
+    await waitFor('the end of it here', () => requestsMatching(server, /unsubscribe/).length === 1)
     server.announce(updated('x://1'))
-    expect(mailsTo(test, a)).toEqual([])
+    expect(notificationsFor(test, a)).toEqual([])
   })
 
   it('follow local changes while the record lags behind', async () => {
@@ -444,17 +449,17 @@ describe('subscriptions on a shared connection', () => {
     addSession(test, 'a', { ...askable, subscriptions: [{ server: name, uri: 'x://1' }] })
     test.upstreams.pinned({ session: a, server: name, node: testNode })
     for (const uri of ['x://1', 'x://2']) server.announce(updated(uri))
-    await waitFor('the mail', () => mailsTo(test, a).length > 0)
-    expect(mailsTo(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://2'])
+    await waitFor('the queued message', () => notificationsFor(test, a).length > 0)
+    expect(notificationsFor(test, a).map(({ params }) => params?.['uri'])).toEqual(['x://2'])
   })
 
   it('made through another node stay when the session adds more here', async () => {
     const { server, test } = await start(false)
     const d = addSession(test, 'd', { subscriptions: [{ server: name, uri: 'x://1' }] })
     await test.call(name, '', {}, { session: d, ...subscribe('x://2') })
-    await waitFor('both', () => whats(server, /subscribe/).length === 2)
+    await waitFor('both', () => requestsMatching(server, /subscribe/).length === 2)
     for (const uri of ['x://1', 'x://2']) server.announce(updated(uri))
-    await waitFor('the mail', () => mailsTo(test, d).length === 2)
+    await waitFor('the queued message', () => notificationsFor(test, d).length === 2)
   })
 
   it('adopted from the record end when the record drops them', async () => {
@@ -464,8 +469,8 @@ describe('subscriptions on a shared connection', () => {
     for (const session of [d, e]) test.upstreams.pinned({ session, server: name, node: testNode })
     addSession(test, 'd')
     server.announce(updated('x://1'))
-    await waitFor('the mail', () => mailsTo(test, e).length === 1)
-    expect(mailsTo(test, d)).toEqual([])
+    await waitFor('the queued message', () => notificationsFor(test, e).length === 1)
+    expect(notificationsFor(test, d)).toEqual([])
   })
 })
 
@@ -476,7 +481,7 @@ describe('an HTTP server with sessions', () => {
     const one = await open({ server, test }, 'one', { session: a })
     const two = await open({ server, test }, 'two', { session: c })
     expect(one.call.session).not.toBe(two.call.session)
-    const opened = server.heard.find(({ what, session }) => what === 'initialize' && session === one.call.session)
+    const opened = server.received.find(({ what, session }) => what === 'initialize' && session === one.call.session)
     expect(opened?.message.params).toMatchObject({
       capabilities: { elicitation: {} },
       clientInfo: { name: 'client a' },
@@ -484,20 +489,20 @@ describe('an HTTP server with sessions', () => {
     one.call.end()
     await one.outcome
     test.upstreams.sessionsEnded([a])
-    const left = await waitFor('the leave', () => server.heard.find(({ what }) => what === 'DELETE'))
+    const left = await waitFor('the leave', () => server.received.find(({ what }) => what === 'DELETE'))
     expect(left.session).toBe(one.call.session)
   })
 
   it('has GET stream messages queued for the session, and call stream messages delivered to the call', async () => {
     const { server, test, a } = await start(true)
-    const { heard, call } = await open({ server, test }, 'one', { session: a })
-    await waitFor('the mail', () => {
+    const { received, call } = await open({ server, test }, 'one', { session: a })
+    await waitFor('the queued message', () => {
       server.announce(log('debug'))
-      return mailsTo(test, a).length > 0
+      return notificationsFor(test, a).length > 0
     })
     for (const what of [log('info'), updated('x://1'), { id: 1, method: 'roots/list' }]) call.send(what)
-    await waitFor('the rest', () => heard.length === 3)
-    expect(heard.map(({ method }) => method)).toEqual([
+    await waitFor('the rest', () => received.length === 3)
+    expect(received.map(({ method }) => method)).toEqual([
       'notifications/message',
       'notifications/resources/updated',
       'roots/list',
@@ -513,7 +518,7 @@ describe('an HTTP server with sessions', () => {
     const [two, three] = await Promise.all(calls)
     expect(two?.call.session).toBe(three?.call.session)
     expect(two?.call.session).not.toBe(first.call.session)
-    const said = server.heard.filter(
+    const said = server.received.filter(
       ({ session, what }) => session === two?.call.session && /subscribe|setLevel/.test(what),
     )
     expect(said.map(({ what }) => what).sort()).toEqual(['logging/setLevel error', 'resources/subscribe x://1'])
@@ -535,8 +540,8 @@ it('per-session connections receive notifications even while nearly as many othe
   for (const session of await enter('old', 19))
     test.upstreams.pinned({ session, server: name, node: 'another' as typeof testNode })
   const sessions = await enter('new', 20)
-  await waitFor('all to hear it', () => {
+  await waitFor('delivery to all', () => {
     server.announce(updated('x://1'))
-    return sessions.every((session) => mailsTo(test, session).length > 0)
+    return sessions.every((session) => notificationsFor(test, session).length > 0)
   })
 })

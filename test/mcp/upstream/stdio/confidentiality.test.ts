@@ -39,10 +39,10 @@ describe("a server's secret", () => {
     const test = await start()
     const text = `$SECRET or ${encodeURIComponent(password)} in /srv/shared`
     const masked = '[redacted] or [redacted] in /srv/shared'
-    const heard = []
-    const error = messageOf(await test.call('s', 'say', { error: text, log: text }, { heard }))
+    const received = []
+    const error = messageOf(await test.call('s', 'say', { error: text, log: text }, { received }))
     expect(JSON.parse(error)).toEqual({ code: -32_000, message: masked, data: { n: 1 } })
-    expect(heard.map(({ params }) => params)).toEqual([{ level: 'critical', data: masked }])
+    expect(received.map(({ params }) => params)).toEqual([{ level: 'critical', data: masked }])
     expect(resultOf(await test.call('s', 'say', { failure: text })).content[0].text).toBe(masked)
     expect(resultOf(await test.call('s', 'say', { text: '$SECRET' })).content[0].text).toBe(password)
   })
@@ -88,8 +88,8 @@ describe('a log message of a shared process', () => {
     if (ending === 'was cancelled') abort.abort()
     await abandoned
     const [toAlice, toBob] = [[], []]
-    await test.call('s', 'say', {}, { session: bob, heard: toBob })
-    await test.call('s', 'say', {}, { session: alice, heard: toAlice })
+    await test.call('s', 'say', {}, { session: bob, received: toBob })
+    await test.call('s', 'say', {}, { session: alice, received: toAlice })
     expect(toBob).toEqual([])
     expect(toAlice.map(({ params }) => params.data)).toEqual(['about alice'])
   })

@@ -5,14 +5,14 @@ import { LineSplitter } from '../../../../src/mcp/upstream/stdio/line-splitter.t
 const bytesMax = 12
 
 function split(chunks: readonly Uint8Array[]): { lines: string[]; cut: string[] } {
-  const told = { lines: [] as string[], cut: [] as string[] }
+  const output = { lines: [] as string[], cut: [] as string[] }
   const splitter = new LineSplitter(bytesMax, {
-    line: (text) => told.lines.push(text),
-    tooLong: (beginning) => told.cut.push(beginning),
+    line: (text) => output.lines.push(text),
+    tooLong: (beginning) => output.cut.push(beginning),
   })
   for (const chunk of chunks) splitter.push(Buffer.from(chunk))
   splitter.finish()
-  return told
+  return output
 }
 
 describe('a stream of lines', () => {
@@ -27,11 +27,11 @@ describe('a stream of lines', () => {
         const chunks = at.slice(1).map((end, index) => bytes.subarray(at[index], end))
         const whole = lines.map(([each, end]) => (end === '\n' ? each : `${each}\r`))
         const fits = (each: string): boolean => Buffer.byteLength(each) <= bytesMax
-        const told = split(chunks)
-        expect(told.lines).toEqual(
+        const output = split(chunks)
+        expect(output.lines).toEqual(
           whole.filter((each) => fits(each) && each !== '').map((each) => each.replace(/\r$/, '')),
         )
-        expect(told.cut).toEqual(
+        expect(output.cut).toEqual(
           whole.filter((each) => !fits(each)).map((each) => Buffer.from(each).subarray(0, bytesMax).toString()),
         )
       }),

@@ -7,11 +7,11 @@ import { endGroup, startTimeOf } from '../../../../src/mcp/upstream/stdio/proces
 import { waitFor } from '../../../wait.ts'
 
 /** Counts the scans of all processes. */
-const looks = vi.hoisted(() => ({ count: 0 }))
+const scans = vi.hoisted(() => ({ count: 0 }))
 vi.mock('node:fs', async (importOriginal) => {
   const original = await importOriginal<typeof fs>()
   const readdir = (folder: string): string[] => {
-    looks.count += 1
+    scans.count += 1
     return original.readdirSync(folder)
   }
   return { ...original, readdirSync: readdir }
@@ -23,5 +23,5 @@ it('polling a group that outlives its leader does not scan all processes each ti
   await waitFor('the leader to be gone', () => startTimeOf(group) === null)
   expect(await endGroup({ group, clock: realClock, limits: defaultLimits, graceMs: 1000 })).toBe(true)
   // Once for the grace period, once for SIGTERM, and once after the process that was found has exited.
-  expect(looks.count).toBeLessThanOrEqual(3)
+  expect(scans.count).toBeLessThanOrEqual(3)
 })

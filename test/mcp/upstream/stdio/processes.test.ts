@@ -34,11 +34,11 @@ const nextTurn = (): Promise<void> =>
     setImmediate(resolve)
   })
 
-/** Runs `life-parent.mjs` until it has printed the pids, then kills only that process. */
+/** Runs `parent-process.mjs` until it has printed the pids, then kills only that process. */
 async function leaveBehind(fixture: string): Promise<Pids> {
   const parent = spawn(
     process.execPath,
-    ['--import', 'tsx', path.join(import.meta.dirname, 'life-parent.mjs'), dataDir, fixture],
+    ['--import', 'tsx', path.join(import.meta.dirname, 'parent-process.mjs'), dataDir, fixture],
     { stdio: ['ignore', 'pipe', 'inherit'] },
   )
   const exited = new Promise((resolve) => {

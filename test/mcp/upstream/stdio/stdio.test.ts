@@ -11,7 +11,7 @@ import {
   resultOf,
   startUpstreams,
   stdioServer,
-  type Heard,
+  type Received,
   type UnderTest,
 } from '../upstreams-under-test.ts'
 
@@ -39,7 +39,7 @@ afterEach(async () => {
 })
 
 /** JSON nested too deeply for a recursive function. */
-const abyss = '['.repeat(20_000) + ']'.repeat(20_000)
+const deeplyNested = '['.repeat(20_000) + ']'.repeat(20_000)
 
 /** Waits for the first `failed` status whose reason contains `text`. */
 const failure = (test: UnderTest, text: string) =>
@@ -136,14 +136,14 @@ describe('a stdio server', () => {
   it('delivers progress in order to two callers that use the same token', async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
-    const one: Heard[] = []
-    const two: Heard[] = []
+    const one: Received[] = []
+    const two: Received[] = []
     const outcomes = await Promise.all([
-      test.call('slow', 'count', { steps: 5, delayMs: 10 }, { meta: { progressToken: 7 }, heard: one }),
-      test.call('slow', 'count', { steps: 3, delayMs: 15 }, { meta: { progressToken: 7 }, heard: two }),
+      test.call('slow', 'count', { steps: 5, delayMs: 10 }, { meta: { progressToken: 7 }, received: one }),
+      test.call('slow', 'count', { steps: 3, delayMs: 15 }, { meta: { progressToken: 7 }, received: two }),
     ])
     expect(outcomes.map((outcome) => resultOf(outcome).content[0]?.text)).toEqual(['counted to 5', 'counted to 3'])
-    const seen = (list: Heard[]) =>
+    const seen = (list: Received[]) =>
       list.map(({ method, params }) => {
         const { progressToken, progress, total } = params ?? {}
         return [method, progressToken, progress, total]
@@ -155,9 +155,9 @@ describe('a stdio server', () => {
   it('restores the original text of a progress token', async () => {
     const test = await start([stdioServer('slow')])
     await test.ready('slow')
-    const notifications: Heard[] = []
+    const notifications: Received[] = []
     const params = '{"name":"count","arguments":{"steps":1,"delayMs":1},"_meta":{"progressToken":"\\u0037"}}'
-    await test.call('slow', '', {}, { params, heard: notifications })
+    await test.call('slow', '', {}, { params, received: notifications })
     expect(notifications[0]?.text).toContain('"progressToken":"\\u0037"')
   })
 
@@ -170,22 +170,22 @@ describe('a stdio server', () => {
     ])
     await Promise.all([test.ready('one'), test.ready('two')])
     const controller = new AbortController()
-    const notifications: Heard[] = []
+    const notifications: Received[] = []
     const input = (label: string) => ({ steps: 20, delayMs: 10, label })
     const cancelled = test.call('one', 'count', input('x'), {
       signal: controller.signal,
       meta: { progressToken: 1 },
-      heard: notifications,
+      received: notifications,
     })
-    const kept = test.call('one', 'count', input('y'))
+    const surviving = test.call('one', 'count', input('y'))
     const elsewhere = test.call('two', 'count', input('x'))
     await waitFor('progress', () => notifications.length > 2)
     controller.abort()
     expect(await cancelled).toEqual({ kind: 'cancelled' })
-    const heard = notifications.length
-    expect(await kept).toMatchObject({ kind: 'result' })
+    const received = notifications.length
+    expect(await surviving).toMatchObject({ kind: 'result' })
     expect(await elsewhere).toMatchObject({ kind: 'result' })
-    expect(notifications.length).toBe(heard)
+    expect(notifications.length).toBe(received)
     expect(readFileSync(a, 'utf8').trim().split('\n').sort()).toEqual([
       'cancelled x',
       'finished y',
@@ -256,16 +256,16 @@ describe('a stdio server', () => {
   it('has a log message delivered to the only in-flight call, and unmatched progress dropped', async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
-    const notifications: Heard[] = []
-    await test.call('asking', 'log', {}, { meta: { progressToken: 1 }, heard: notifications })
+    const notifications: Received[] = []
+    await test.call('asking', 'log', {}, { meta: { progressToken: 1 }, received: notifications })
     expect(notifications.map(({ method }) => method)).toEqual(['notifications/message'])
   })
 
   it('has progress dropped after the result', async () => {
     const test = await start([stdioServer('asking')])
     await test.ready('asking')
-    const notifications: Heard[] = []
-    const outcome = await test.call('asking', 'late', {}, { meta: { progressToken: 1 }, heard: notifications })
+    const notifications: Received[] = []
+    const outcome = await test.call('asking', 'late', {}, { meta: { progressToken: 1 }, received: notifications })
     expect(resultOf(outcome).content[0]?.text).toBe('done')
     await test.call('asking', 'log')
     expect(notifications).toEqual([])
@@ -283,8 +283,8 @@ describe('a stdio server', () => {
 
   it.each([
     ['an elicitation', `"method":"notifications/elicitation/complete","params":{"elicitationId":{"toString":1}}`],
-    ['a question that it cancels', `"method":"notifications/cancelled","params":{"requestId":${abyss}}`],
-    ['a question', `"id":${abyss},"method":"elicitation/create","params":{"message":"Who?"}`],
+    ['a cancellation', `"method":"notifications/cancelled","params":{"requestId":${deeplyNested}}`],
+    ['a server request', `"id":${deeplyNested},"method":"elicitation/create","params":{"message":"Who?"}`],
   ])('keeps working after sending %s with an id that cannot be converted to a string', async (_what, members) => {
     const test = await start([stdioServer('chatty')])
     await test.ready('chatty')
