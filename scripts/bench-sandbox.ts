@@ -1,12 +1,13 @@
 /** What a sandbox adds to the start of a stdio server and to a call. Both variants run on one node, in alternation. */
 import { readFileSync } from 'node:fs'
+import { loadavg } from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { waitFor } from '../test/wait.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
 import { repositoryRoot } from './lib/node-process.ts'
 import { callTool, createAgent, openSession } from './lib/raw-mcp.ts'
-import { median, printTable } from './lib/table.ts'
+import { printTable, quantile } from './lib/table.ts'
 
 const { values } = parseArgs({
   options: { starts: { type: 'string', default: '21' }, calls: { type: 'string', default: '5000' } },
@@ -59,15 +60,19 @@ try {
     }
   for (let round = 0; round < Number(values.starts); round += 1)
     for (const name of names) starts[name].push(await startMs(name))
-  const row = (title: string, samples: typeof starts, digits: number): string[] => {
-    const [plain, sandboxed] = [median(samples.plain), median(samples.sandboxed)]
-    const figures = [plain, sandboxed, sandboxed - plain].map((ms) => ms.toFixed(digits))
+  const row = (title: string, samples: typeof starts, share: number): string[] => {
+    const [plain, sandboxed] = [quantile(samples.plain, share), quantile(samples.sandboxed, share)]
+    const figures = [plain, sandboxed, sandboxed - plain].map((ms) => ms.toFixed(samples === starts ? 0 : 3))
     return [title, ...figures, `${((sandboxed / plain - 1) * 100).toFixed(1)} %`]
   }
-  printTable(
-    ['median', 'plain ms', 'sandboxed ms', 'added ms', 'added'],
-    [row('start', starts, 0), row('call', calls, 3)],
-  )
+  const rows = [
+    row('start, median', starts, 0.5),
+    row('start, fastest', starts, 0),
+    row('call, median', calls, 0.5),
+    row('call, 10th percentile', calls, 0.1),
+  ]
+  printTable(['', 'plain ms', 'sandboxed ms', 'added ms', 'added'], rows)
+  console.log(`load average: ${loadavg()[0]?.toFixed(1)}`)
 } finally {
   await agent.close()
   await cluster.stop()

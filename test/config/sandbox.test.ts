@@ -1,6 +1,12 @@
-import { describe, expect, it } from 'vitest'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { parse } from 'yaml'
 import { sandboxKeysOf } from '../../src/cli/commands/server-sandbox.ts'
-import { loadConfigObject } from '../../src/config/load.ts'
+import { deriveDevNodes } from '../../src/config/dev.ts'
+import { initialFiles } from '../../src/features/security/tls/initial-files.ts'
+import { loadConfig, loadConfigObject } from '../../src/config/load.ts'
 import { checkEntry } from '../../src/features/servers/registry/registration.ts'
 
 const load = (file: object, env = {}) => loadConfigObject(file, { needsSecret: false, env })
@@ -73,8 +79,8 @@ describe('a registered entry', () => {
     expect(check({ command: null, url: 'https://a.org' }).server.sandbox).toBeFalsy()
   })
 
-  it.each(['/srv', '/srv//a/./b', 'notes/a', `${process.cwd()}/notes`])('may name %s', (path) => {
-    expect(check({ sandbox: { read: [path] } }).server.sandbox?.read).toEqual([path])
+  it.each(['/srv', '/srv//a/./b', 'notes/a', `${process.cwd()}/notes`])('may name %s', (named) => {
+    expect(check({ sandbox: { read: [named] } }).server.sandbox?.read).toEqual([named])
   })
 
   it.each([
@@ -94,6 +100,27 @@ describe('a registered entry', () => {
     const allow = (host: string) => () => check({ sandbox: { allowHosts: [host] } }, { allowHosts: ['*.a.org'] })
     for (const host of ['b.a.org', '*.a.org', 'b.a.org:8443']) expect(allow(host)).not.toThrow()
     for (const host of ['*', '*.org', 'b.org']) expect(allow(host)).toThrow('is not in registry.allowHosts')
+  })
+})
+
+describe('generated configurations', () => {
+  it('of init allow sandboxed commands, and hide the keys and the other nodes on the machine', async () => {
+    const layout = { name: 'a', hosts: ['127.0.0.1', '127.0.0.1'], port: 6270, aliases: [], root: '/c' }
+    const { files } = await initialFiles(layout, Date.now())
+    expect(parse(files.get('n1/cluster.yaml') ?? '')).toMatchObject({
+      registry: { allowCommands: 'sandboxed' },
+      node: { privatePaths: ['/c/admin.key', '/c/ca-key.pem', '/c/n2'] },
+    })
+  })
+
+  it('of dev hide the original file and every node, and allow commands on request', () => {
+    const dataDir = mkdtempSync(path.join(tmpdir(), 'quorate-dev-'))
+    onTestFinished(() => rmSync(dataDir, { recursive: true }))
+    const nodes = deriveDevNodes({ base: load({}), baseFile: 'mcp.json', count: 3, dataDir, allowCommands: true })
+    expect(loadConfig({ file: nodes[0].configFile }).config).toMatchObject({
+      registry: { allowCommands: true },
+      node: { privatePaths: ['mcp.json', ...nodes.map((node) => node.dataDir)] },
+    })
   })
 })
 

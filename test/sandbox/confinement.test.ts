@@ -42,7 +42,8 @@ async function addToFile(name: string, entry: object) {
 }
 
 const failureOf = async (name: string) =>
-  (await serverWhen(node, name, (server) => server.replicas[0]?.reason)).replicas[0].reason
+  (await serverWhen(node, name, (server) => server.replicas[0]?.reason?.includes('cannot be started'))).replicas[0]
+    .reason
 
 beforeAll(async () => {
   allowed = await listen()
@@ -257,6 +258,24 @@ describe('registered entries', () => {
     await register('by-registry', { command: 'npx', args: ['-y', `--registry=${other.url}`, 'some-server'] })
     await waitFor('the refusal', () => /^(?=.*by-registry).*sandbox-host-refused/m.test(log()))
     expect(other.connections).toBe(0)
+  })
+})
+
+describe('a reload', () => {
+  const isDown = async (name: string) => (await call(node, `${name}__env`)).status !== 200
+
+  it('stops an unconfined server, even if it cannot start in its new sandbox', async () => {
+    await addToFile('late', {})
+    await hostsOf(node, 'late')
+    expect(await read('late', at('unnamed.txt'))).toBe('unnamed')
+    await addToFile('late', { sandbox: { read: [at('nowhere')] } })
+    await waitFor('the unconfined server to stop', () => isDown('late'))
+  })
+
+  it('stops a registered server whose script is no longer allowed', async () => {
+    editConfig(node, (config) => (config.registry.allowPaths = [at('shared')]))
+    await api(node, 'POST /config/reload', {})
+    await waitFor('the server to stop', () => isDown('bounded'))
   })
 })
 

@@ -58,7 +58,7 @@ export class Supervisor {
     }
     this.#cancel(name)
     if (current !== undefined && satisfies(current, spec)) this.#running.set(name, spec)
-    else if (gate === null) this.#set(spec, current)
+    else if (gate === null || (gate.rollout === null && mustBeConfined(current, spec))) this.#set(spec, current)
     else if (!this.#reinstate(spec, current)) void this.#tryOut(spec, gate)
   }
 
@@ -240,9 +240,19 @@ export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
   return a === b || sameValue({ ...a, ...liveSettings }, { ...b, ...liveSettings })
 }
 
+/** After a reload that adds a sandbox or changes its bounds, the old process must not stay as a fallback. */
+function mustBeConfined(current: ReplicaSpec | undefined, { server }: ReplicaSpec): boolean {
+  if (current === undefined || !server.sandbox) return false
+  const boundsOf = ({ link }: ConfiguredServer): unknown => (link.kind === 'stdio' ? link.sandboxBounds : undefined)
+  return !current.server.sandbox || !sameValue(boundsOf(current.server), boundsOf(server))
+}
+
 /** The old process enforces its own filters, so it keeps no sessions once those have changed. */
 function drainTimes({ server: old }: ReplicaSpec, { server }: ReplicaSpec): { drainMs: number; graceMs: number } {
-  const isSameAccess = sameValue([old.allow, old.deny, old.pinning], [server.allow, server.deny, server.pinning])
+  const isSameAccess = sameValue(
+    [old.allow, old.deny, old.pinning, old.sandbox],
+    [server.allow, server.deny, server.pinning, server.sandbox],
+  )
   return { drainMs: isSameAccess ? rolloutSettingsOf(server).drainMs : 0, graceMs: old.timeoutMaxMs }
 }
 

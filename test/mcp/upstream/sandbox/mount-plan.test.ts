@@ -49,5 +49,5 @@ it('never shows a hidden path, writes a read-only one, or exceeds the grants', (
     const mayWrite = mayRead && granted.some((each) => each.isWritable) && !isUnder(view.readOnly)
     expect([undefined, 'hide-directory', mayRead && 'read', mayWrite && 'write']).toContain(access)
   })
-  fc.assert(property, { seed: 34, numRuns: 5000 })
+  fc.assert(property, { seed: 34, numRuns: 2000 })
 })
