@@ -55,6 +55,7 @@ const [dashboard, ...bundles] = await Promise.all([
   build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
   // Threads share no loaded code, so shared chunks would only bring the worker code that it does not use.
   build({ ...modules, entryPoints: { 'consensus/worker': 'src/cluster/consensus/worker.ts' } }),
+  build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
   build({ ...common, entryPoints: { 'vendor/undici': 'undici' }, format: 'cjs', outExtension: { '.js': '.cjs' } }),
 ])
 await writeInventory(root, [dashboard, ...bundles.map(({ metafile }) => metafile)])

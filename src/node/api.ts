@@ -8,13 +8,14 @@ import { contextOf, type AuthenticationOptions } from '../api/http/authenticatio
 
 /** Builds the listener for all HTTP requests. */
 export function wireApi(
-  parts: Parts<'failed' | 'traffic' | 'operations' | 'draining' | 'gateway'>,
+  parts: Parts<'access' | 'failed' | 'traffic' | 'operations' | 'draining' | 'gateway'>,
   authentication: AuthenticationOptions,
 ): RequestListener {
   const { config, operations, draining, traffic, gateway, failed, clock, log } = parts
   const admin = makeAdmin({
     operations,
     contextOf,
+    mayInvoke: (request, operation) => !parts.access.isEnabled || parts.access.mayInvoke(request, operation),
     holdDrain: (outgoing) => traffic.beginUntilClosed(outgoing),
     clock,
     log,

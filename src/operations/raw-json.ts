@@ -30,11 +30,21 @@ export const rawJsonObject = rawJson
 
 /** Like `JSON.stringify`, but writes each RawJson unchanged. */
 export function stringifyJson(value: unknown): JsonText {
+  // The built-in is many times faster.
+  return hasRawJson(value) ? stringifyParts(value) : toJsonText(value ?? null)
+}
+
+function hasRawJson(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return value instanceof RawJson || (Array.isArray(value) ? value : Object.values(value)).some(hasRawJson)
+}
+
+function stringifyParts(value: unknown): JsonText {
   if (value instanceof RawJson) return value.text
-  if (Array.isArray(value)) return asJsonText(`[${value.map(stringifyJson).join(',')}]`)
+  if (Array.isArray(value)) return asJsonText(`[${value.map(stringifyParts).join(',')}]`)
   if (!isObject(value) || typeof value['toJSON'] === 'function') return toJsonText(value ?? null)
   const members = Object.entries(value)
     .filter(([, member]) => member !== undefined && typeof member !== 'function')
-    .map(([name, member]) => `${JSON.stringify(name)}:${stringifyJson(member)}`)
+    .map(([name, member]) => `${JSON.stringify(name)}:${stringifyParts(member)}`)
   return asJsonText(`{${members.join(',')}}`)
 }

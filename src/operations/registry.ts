@@ -53,6 +53,18 @@ export class OperationRegistry {
     return this.#entries.get(name)?.operation
   }
 
+  /**
+   * Passes a request that its caller may not make through the stages, so that they deny, charge and record it. `known` is the
+   * part of the input that has been read. The handler never runs.
+   */
+  async refuse(operation: Operation, known: Invocation['input'], context: OperationContext): Promise<never> {
+    const run = (): never => {
+      throw new OperatingError('denied', `the rights to ${operation.name} changed during the request; send it again`)
+    }
+    await this.#invoke({ operation, input: known, context, run })
+    return run()
+  }
+
   /** Validates the input, then runs the stages and the handler. */
   async invoke<Input extends z.ZodType, Output extends z.ZodType>(
     { name }: Operation<Input, Output>,

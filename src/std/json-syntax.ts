@@ -4,7 +4,8 @@
  */
 export function isJson(text: string): boolean {
   /** The closing characters of the open objects and arrays, innermost last. */
-  const open: number[] = []
+  let open = shallowStack
+  let depth = 0
   let at = skipSpace(text, 0)
   for (;;) {
     const code = text.charCodeAt(at)
@@ -12,7 +13,8 @@ export function isJson(text: string): boolean {
     if (closer !== none) {
       at = skipSpace(text, at + 1)
       if (text.charCodeAt(at) !== closer) {
-        open.push(closer)
+        if (depth === open.length) open = doubled(open)
+        open[depth++] = closer
         if (closer === closeBrace) at = skipName(text, at)
         if (at === none) return false
         continue
@@ -23,18 +25,25 @@ export function isJson(text: string): boolean {
       if (at === none) return false
     }
     at = skipSpace(text, at)
-    let innermost = open.at(-1)
-    while (innermost !== undefined && text.charCodeAt(at) === innermost) {
-      open.pop()
-      innermost = open.at(-1)
+    while (depth > 0 && text.charCodeAt(at) === open[depth - 1]) {
+      depth -= 1
       at = skipSpace(text, at + 1)
     }
-    if (innermost === undefined) return at === text.length
+    if (depth === 0) return at === text.length
     if (text.charCodeAt(at) !== comma) return false
     at = skipSpace(text, at + 1)
-    if (innermost === closeBrace) at = skipName(text, at)
+    if (open[depth - 1] === closeBrace) at = skipName(text, at)
     if (at === none) return false
   }
+}
+
+/** One byte a level, since a text may be nested as deep as it is long. */
+const shallowStack: Uint8Array = new Uint8Array(64)
+
+function doubled(stack: Uint8Array): Uint8Array {
+  const larger = new Uint8Array(2 * stack.length)
+  larger.set(stack)
+  return larger
 }
 
 export const quote = 0x22
@@ -95,6 +104,11 @@ function isHexDigit(text: string, at: number): boolean {
 
 /** Skips a number, `true`, `false` or `null`. */
 function skipLiteral(text: string, from: number): number {
+  // Most numbers are short integers, for which the pattern is several times slower.
+  let end = from
+  while (text.charCodeAt(end) >= 0x30 && text.charCodeAt(end) <= 0x39) end += 1
+  const isInteger = end === from + 1 || (end > from && text.charCodeAt(from) !== 0x30)
+  if (isInteger && text.charCodeAt(end) === comma) return end
   literal.lastIndex = from
   return literal.test(text) ? literal.lastIndex : none
 }

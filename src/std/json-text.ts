@@ -27,9 +27,9 @@ export function asJsonText(text: string): JsonText {
  * The members of an object, optionally only those in `names`. Empty if the text is not an object. As in JSON.parse, the
  * last of duplicate names wins.
  */
-export function jsonMembers(text: string, names?: ReadonlySet<string>): Map<string, JsonRange> {
+export function jsonMembers(text: string, names?: ReadonlySet<string>, from = 0): Map<string, JsonRange> {
   const members = new Map<string, JsonRange>()
-  eachMember(text, 0, (raw, start, end) => {
+  eachMember(text, from, (raw, start, end) => {
     const name = nameOf(raw)
     if (names?.has(name) !== false) members.set(name, { start, end })
   })
@@ -112,6 +112,21 @@ export function* jsonStrings(text: string): Generator<JsonRange> {
     const end = skipString(text, start)
     yield { start, end }
     start = text.indexOf('"', end)
+  }
+}
+
+/** Counts the members or elements of the value at `from`, up to `max`. A scalar has none. */
+export function jsonWidth(text: string, from: number, max: number): number {
+  let at = skipSpace(text, from)
+  const first = text.charCodeAt(at)
+  if (first !== openBrace && first !== openBracket) return 0
+  at = skipSpace(text, at + 1)
+  if (text.charCodeAt(at) === closeBrace || text.charCodeAt(at) === closeBracket) return 0
+  for (let width = 1; ; width += 1) {
+    if (first === openBrace) at = skipSpace(text, skipSpace(text, skipString(text, at)) + 1)
+    at = skipSpace(text, skipValue(text, at))
+    if (width >= max || text.charCodeAt(at) !== comma) return width
+    at = skipSpace(text, at + 1)
   }
 }
 

@@ -11,6 +11,7 @@ import { answerError, isInternalError } from './error-response.ts'
 import type { ErrorAnswer } from './error-response.ts'
 import type { Api, RouteOptions } from './operation-routes.ts'
 import { KvKeys } from './kv-keys.ts'
+import { LargeBodies } from './large-bodies.ts'
 import { anonymousContext } from '../../model/principal.ts'
 import { traceIdOf } from '../../model/trace.ts'
 
@@ -28,6 +29,7 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     health,
     operations,
     contextOf = () => anonymousContext,
+    mayInvoke = () => true,
     holdDrain = () => undefined,
   } = options
   const answerFailure = (error: unknown, incoming?: IncomingMessage): ErrorAnswer => {
@@ -45,7 +47,15 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     if (error instanceof InvariantError) onBroken(error)
     return answer
   }
-  const routeOptions = { operations, contextOf, holdDrain, clock, answerFailure }
+  const routeOptions = {
+    operations,
+    contextOf,
+    mayInvoke,
+    largeBodies: new LargeBodies(),
+    holdDrain,
+    clock,
+    answerFailure,
+  }
   // A router cannot grow after its first request, so it is rebuilt if operations are registered later.
   let built: { readonly api: Api; readonly size: number } | undefined
   const api = (): Api => {
@@ -72,6 +82,7 @@ export type AdminOptions = {
   readonly operations: RouteOptions['operations']
   /** Default: no principal. */
   readonly contextOf?: RouteOptions['contextOf']
+  readonly mayInvoke?: RouteOptions['mayInvoke']
   readonly holdDrain?: RouteOptions['holdDrain']
   readonly clock: Clock
   readonly log: Log

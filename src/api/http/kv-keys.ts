@@ -8,7 +8,7 @@ import { RawJson } from '../../operations/raw-json.ts'
 import { Deadline, deadlineExceeded } from './deadline.ts'
 import { HttpContext } from './http-context.ts'
 import { httpStatus } from '../../model/http-status.ts'
-import type { RouteOptions } from './operation-routes.ts'
+import { authorizeBody, type RouteOptions } from './operation-routes.ts'
 import { checkedJson, readTextBody } from './request-body.ts'
 import {
   idempotencyKeyOf,
@@ -81,11 +81,14 @@ export class KvKeys {
     const { operations, contextOf } = this.#options
     const { key, ifRevision, idempotencyKey } = writeOf(incoming)
     const request = contextOf(incoming)
+    const refusal = authorizeBody(incoming, kvPut, { key }, this.#options)
+    if (refusal !== undefined) return refusal
     let hasBody = false
+    const allowance = this.#options.largeBodies.allowanceFor(incoming, outgoing)
     const late = (): OperatingError =>
       hasBody ? deadlineExceeded(kvPut) : new OperatingError('bad-request', 'timed out waiting for the request body')
     const { revision } = await this.#begin(incoming, outgoing).step(late, async (limits) => {
-      const value = new RawJson(checkedJson(await readTextBody(incoming, valueBytesMax)))
+      const value = new RawJson(checkedJson(await readTextBody(incoming, valueBytesMax, allowance)))
       // The client has already been told that nothing was written.
       if (limits.over !== null) throw limits.over
       hasBody = true

@@ -1,12 +1,12 @@
 import type { IncomingMessage } from 'node:http'
-import { jsonKind, jsonMembers, sliceJson } from '../../std/json-text.ts'
-import type { JsonText } from '../../std/json-text.ts'
+import { jsonKind } from '../../std/json-text.ts'
+import { jsonFields, measureFields, parseFields } from '../../operations/json-input.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
 import type { JsonSchema } from '../../operations/json-schema.ts'
 import type { Operation } from '../../operations/operation.ts'
-import { RawJson } from '../../operations/raw-json.ts'
 import { quoted } from '../../operations/validation.ts'
 import { hasBody, locationOf } from './field-location.ts'
+import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
 import { checkedJson, readTextBody } from './request-body.ts'
 import { badRequest, ifMatchOf, queryOf, searchParamsOf } from './request-input.ts'
 
@@ -19,7 +19,11 @@ export class InputReader {
     this.#operation = operation
   }
 
-  async read(incoming: IncomingMessage, params: Readonly<Record<string, string>>): Promise<Record<string, unknown>> {
+  async read(
+    incoming: IncomingMessage,
+    params: Readonly<Record<string, string>>,
+    allowance: BodyAllowance,
+  ): Promise<Record<string, unknown>> {
     const operation = this.#operation
     const fields = operation.ignoresQuery === true ? [] : this.#queryFields(incoming)
     for (const [name, text] of Object.entries(params)) fields.push([name, fromText(text, this.#fields.get(name))])
@@ -28,8 +32,8 @@ export class InputReader {
       if (text !== undefined) fields.push([name, fromText(String(text), this.#fields.get(name))])
     }
     if (!hasBody(operation)) return Object.fromEntries(fields)
-    const text = await readTextBody(incoming, operation.bodyBytesMax ?? bodyBytesDefault)
-    return Object.fromEntries([...this.#bodyFields(text, params), ...fields])
+    const text = await readTextBody(incoming, operation.bodyBytesMax ?? bodyBytesDefault, allowance)
+    return Object.fromEntries([...(await this.#bodyFields(text, params, allowance)), ...fields])
   }
 
   get #fields(): ReadonlyMap<string, FieldSchema> {
@@ -47,16 +51,29 @@ export class InputReader {
     })
   }
 
-  #bodyFields(text: string, params: Readonly<Record<string, string>>): Field[] {
-    const { body, bodyRequired = false, rawFields = [] } = this.#operation
-    const valueOf = (name: string, json: JsonText): unknown =>
-      rawFields.includes(name) ? new RawJson(json) : JSON.parse(json)
-    if (body !== undefined)
-      return [[body.field, body.format === 'text' ? text : valueOf(body.field, checkedJson(text))]]
-    if (text === '' && !bodyRequired) return []
-    if (jsonKind(checkedJson(text)) !== 'object') throw badRequest('the request body must be a JSON object')
-    return Array.from(jsonMembers(text), ([name, range]): Field => {
-      const value = valueOf(name, sliceJson(text, range))
+  async #bodyFields(
+    text: string,
+    params: Readonly<Record<string, string>>,
+    allowance: BodyAllowance,
+  ): Promise<Field[]> {
+    const operation = this.#operation
+    const { body, bodyRequired = false } = operation
+    if (body?.format === 'text') return [[body.field, text]]
+    if (body === undefined && text === '' && !bodyRequired) return []
+    const json = checkedJson(text)
+    if (body === undefined && jsonKind(json) !== 'object') throw badRequest('the request body must be a JSON object')
+    const isLarge = text.length > smallBodyBytes
+    if (isLarge) await allowance.turn()
+    const texts = body === undefined ? jsonFields(json) : [[body.field, json] as const]
+    const values = measureFields(operation, texts)
+    if (isLarge) {
+      allowance.take(values * bytesPerValue)
+      await allowance.turn()
+    }
+    const fields = parseFields(operation, texts)
+    if (isLarge) await allowance.turn()
+    if (body !== undefined) return fields
+    return fields.map(([name, value]): Field => {
       const location = locationOf(this.#operation, name)
       // A document that was read with GET may repeat its own name.
       if (location === 'body' || (location === 'path' && value === params[name])) return [name, value]
@@ -69,6 +86,8 @@ type Field = [name: string, value: unknown]
 type FieldSchema = JsonSchema | boolean | undefined
 
 const bodyBytesDefault = 4 * 1024 * 1024
+/** The heap that an empty object in a list takes. */
+const bytesPerValue = 64
 
 /** Text that does not look like the expected type stays text, so that validation reports it. */
 function fromText(text: string, schema: FieldSchema): unknown {

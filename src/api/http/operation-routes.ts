@@ -8,12 +8,13 @@ import type { Clock } from '../../std/clock.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { Operation, OperationContext } from '../../operations/operation.ts'
 import { stringifyJson } from '../../operations/raw-json.ts'
-import type { OperationRegistry } from '../../operations/registry.ts'
+import { operationContext, type OperationRegistry } from '../../operations/registry.ts'
 import { ByteStream, EventStream } from '../../operations/streams.ts'
 import { Deadline, deadlineExceeded } from './deadline.ts'
 import type { ErrorAnswer } from './error-response.ts'
-import { pathParameter } from './field-location.ts'
+import { hasBody, pathParameter } from './field-location.ts'
 import type { Limits } from './http-context.ts'
+import type { LargeBodies } from './large-bodies.ts'
 import { InputReader } from './operation-input.ts'
 import { idempotencyKeyOf, searchParamsOf, timeoutOf } from './request-input.ts'
 import { sendBytes, sendEvents } from './stream-responses.ts'
@@ -27,6 +28,9 @@ export type RouteOptions = {
   readonly clock: Clock
   /** The principal and trace of a request that the HTTP front has admitted. */
   readonly contextOf: (incoming: IncomingMessage) => RequestContext
+  /** Whether the principal's roles allow the operation at all. */
+  readonly mayInvoke: (request: RequestContext, operation: Operation) => boolean
+  readonly largeBodies: LargeBodies
   /** Extends a drain's wait for an operation to its upload and its response. */
   readonly holdDrain: (outgoing: ServerResponse) => void
   /** Logs a failure and builds its response. */
@@ -40,7 +44,9 @@ export function mountOperations(api: Api, options: RouteOptions): void {
     api.on(method, routePath(operation), async (c, next) => {
       if (selectedBy !== undefined && !searchParamsOf(c.env.incoming).has(selectedBy)) return next()
       if (operation.drain === 'wait') options.holdDrain(c.env.outgoing)
-      const input = await reader.read(c.env.incoming, c.req.param())
+      const { incoming, outgoing } = c.env
+      await authorizeBody(incoming, operation, c.req.param(), options)
+      const input = await reader.read(incoming, c.req.param(), options.largeBodies.allowanceFor(incoming, outgoing))
       const exchange = { operation, input }
       const isStreamed = operation.reportsProgress === true && c.env.incoming.headers.accept === 'text/event-stream'
       const output = await (isStreamed
@@ -49,6 +55,18 @@ export function mountOperations(api: Api, options: RouteOptions): void {
       return respond(c, { operation, input, output }, options)
     })
   }
+}
+
+/** Rejects before the body is read if the caller may not invoke the operation. `known` is the input that is known without it. */
+export function authorizeBody(
+  incoming: IncomingMessage,
+  operation: Operation,
+  known: Readonly<Record<string, unknown>>,
+  { operations, contextOf, mayInvoke }: RouteOptions,
+): Promise<never> | undefined {
+  const request = contextOf(incoming)
+  if (!hasBody(operation) || mayInvoke(request, operation)) return undefined
+  return operations.refuse(operation, known, operationContext({ request, via: 'http' }))
 }
 
 type Exchange = { readonly operation: Operation; readonly input: unknown; readonly output?: unknown }

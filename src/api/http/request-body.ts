@@ -1,16 +1,29 @@
 import { isUtf8 } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
+import { refusingOverBudget } from '../../model/over-budget.ts'
+import { parseJson } from '../../std/json-budget.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { asJsonText } from '../../std/json-text.ts'
 import { Pieces } from '../../std/pieces.ts'
 import type { JsonText } from '../../std/json-text.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
 
 /** Reads a body. An oversized one is refused as soon as its declared or received length exceeds the limit. */
-export async function readTextBody(incoming: IncomingMessage, bytesMax: number): Promise<string> {
-  const bytes = await readBytes(incoming, bytesMax)
+export async function readTextBody(
+  incoming: IncomingMessage,
+  bytesMax: number,
+  allowance?: BodyAllowance,
+): Promise<string> {
+  const bytes = await readBytes(incoming, bytesMax, allowance)
+  if (bytes.length > smallBodyBytes) await allowance?.turn()
   if (isUtf8(bytes)) return bytes.toString()
   throw new OperatingError('bad-request', 'the request body is not valid UTF-8')
+}
+
+export function parseBody(text: string): unknown {
+  const json = checkedJson(text)
+  return refusingOverBudget('the request body', () => parseJson(json))
 }
 
 export function checkedJson(text: string): JsonText {
@@ -18,7 +31,7 @@ export function checkedJson(text: string): JsonText {
   throw new OperatingError('bad-request', `the request body is ${text === '' ? 'empty; expected' : 'not valid'} JSON`)
 }
 
-function readBytes(incoming: IncomingMessage, bytesMax: number): Promise<Buffer> {
+function readBytes(incoming: IncomingMessage, bytesMax: number, allowance: BodyAllowance | undefined): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const pieces = new Pieces()
     let length = 0
@@ -32,7 +45,15 @@ function readBytes(incoming: IncomingMessage, bytesMax: number): Promise<Buffer>
     incoming.on('data', (chunk: Buffer) => {
       length += chunk.length
       if (length > bytesMax) fail('too-large')
-      else if (!isSettled) pieces.add(chunk)
+      if (isSettled) return
+      try {
+        allowance?.take(chunk.length)
+        pieces.add(chunk)
+      } catch (error) {
+        isSettled = true
+        pieces.clear()
+        reject(error as Error)
+      }
     })
     incoming.on('end', () => {
       isSettled = true

@@ -2,11 +2,12 @@
 import type { Call, Outcome } from '../../mcp/calls/call.ts'
 import { httpStatus } from '../../model/http-status.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { asJsonText, jsonKind, jsonMember, jsonMembers, sliceJson, toJsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonKind, jsonMember, sliceJson, toJsonText } from '../../std/json-text.ts'
 import type { JsonText } from '../../std/json-text.ts'
+import { jsonFields, measureFields, parseFields } from '../../operations/json-input.ts'
 import { jsonSchemaOf } from '../../operations/json-schema.ts'
 import type { McpCaller, Operation } from '../../operations/operation.ts'
-import { RawJson, stringifyJson } from '../../operations/raw-json.ts'
+import { stringifyJson } from '../../operations/raw-json.ts'
 import { patched, textAt } from '../../mcp/protocol/modern.ts'
 
 export type BuiltinTier = 'off' | 'read' | 'all'
@@ -31,17 +32,14 @@ export function toolDefinition(name: string, { summary, description, input, muta
   }
 }
 
-export function operationInput({ rawFields = [] }: Operation, params: JsonText): Record<string, unknown> {
+export function operationInput(operation: Operation, params: JsonText): Record<string, unknown> {
   const range = jsonMember(params, 'arguments')
   const text = range === undefined ? 'null' : sliceJson(params, range)
   if (text === 'null') return {}
   if (jsonKind(text) !== 'object') throw new OperatingError('bad-request', 'arguments must be a JSON object')
-  return Object.fromEntries(
-    Array.from(jsonMembers(text), ([name, at]) => {
-      const value = sliceJson(text, at)
-      return [name, rawFields.includes(name) ? new RawJson(value) : (JSON.parse(value) as unknown)]
-    }),
-  )
+  const fields = jsonFields(text)
+  measureFields(operation, fields)
+  return Object.fromEntries(parseFields(operation, fields))
 }
 
 /** The tasks extension is withheld, because the gateway would route a task's follow-ups to the built-in server. */

@@ -1,10 +1,11 @@
 /** Reads JSON with comments and trailing commas. */
-import { parseTree, printParseErrorCode, visit, type Node, type ParseError } from 'jsonc-parser'
+import { createScanner, parseTree, printParseErrorCode, visit, type Node, type ParseError } from 'jsonc-parser'
 import { LineCounter } from 'yaml'
 import { pastedHint } from './pasted.ts'
-import { mapNode, scalarNode, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
+import { checkTokens, mapNode, scalarNode, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
 
 export function readJson(text: string, builder: TreeBuilder): TreeNode {
+  checkTokens(tokensOf(text))
   const lines = new LineCounter()
   lines.addNewLine(0)
   for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1)
@@ -38,6 +39,15 @@ export function readJson(text: string, builder: TreeBuilder): TreeNode {
     return map
   }
   return root === undefined ? scalarNode(null, 1) : convert(root, [])
+}
+
+/** Line breaks count too, because each has its entry in the table of lines. */
+function* tokensOf(text: string): Generator<void> {
+  const scanner = createScanner(text)
+  while (scanner.getPosition() < text.length) {
+    scanner.scan()
+    if (!' \t'.includes(text.charAt(scanner.getTokenOffset()))) yield
+  }
 }
 
 /** Whether the text has JSON comments, which YAML would read as data. Unquoted URLs and globs do not count. */

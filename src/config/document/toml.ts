@@ -1,9 +1,10 @@
 /** Reads TOML. */
 import { parse, TomlError } from 'smol-toml'
 import { pastedHint } from './pasted.ts'
-import type { Path, TreeBuilder, TreeNode } from './tree.ts'
+import { checkTokens, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
 
 export function readToml(text: string, builder: TreeBuilder): TreeNode {
+  checkTokens(text.matchAll(/[\n,=[{.]/g))
   const lines = text.split('\n')
   try {
     return builder.fromValue(parse(text, { integersAsBigInt: 'asNeeded' }), [], locator(lines))

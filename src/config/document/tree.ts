@@ -21,6 +21,16 @@ export type TreeNode = ScalarNode | ListNode | MapNode
 const depthMax = 64
 const valuesMax = 200_000
 const charactersMax = 16_000_000
+/** The parsers build a syntax tree before the first value is counted, so the tokens of the text are counted before that. */
+const tokensMax = 500_000
+
+class TooManyTokens extends RangeError {}
+
+/** Readers call this before they parse. It stops at the limit. */
+export function checkTokens(tokens: Iterable<unknown>): void {
+  const iterator = tokens[Symbol.iterator]()
+  for (let count = 0; iterator.next().done !== true; count++) if (count === tokensMax) throw new TooManyTokens()
+}
 
 /** Collects diagnostics and enforces limits while a reader builds a tree. */
 export class TreeBuilder {
@@ -37,6 +47,8 @@ export class TreeBuilder {
     } catch (error) {
       if (!(error instanceof RangeError)) throw error
       this.problems.length = 0
+      if (error instanceof TooManyTokens)
+        return this.reject(1, [], `the document is too large: it exceeds the limit of ${tokensMax} tokens`)
       return this.reject(
         this.#line,
         [],

@@ -1,11 +1,12 @@
 /** Reads YAML, rejecting the mistakes that are valid YAML but lose data. */
 import { closest } from 'fastest-levenshtein'
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, visit } from 'yaml'
+import { isAlias, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, parseDocument, visit } from 'yaml'
 import type { Alias, Node, Scalar, YAMLError, YAMLMap } from 'yaml'
 import { describePasted, pastedHint } from './pasted.ts'
-import { mapNode, scalarNode, type MapNode, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
+import { checkTokens, mapNode, scalarNode, type MapNode, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
 
 export function readYaml(text: string, builder: TreeBuilder): TreeNode {
+  checkTokens(new Lexer().lex(text))
   return new YamlReader(text, builder).read()
 }
 

@@ -17,6 +17,10 @@ export const limits = {
   unfinishedRuns: 50_000,
   /** Control requests that a run's owner has not processed yet. */
   pendingControls: 256,
+  /** Words and symbols in all expressions of one definition. */
+  expressionTokens: 250_000,
+  /** One field starts no further stored value once it has read this many values. 64 characters count as one. */
+  readValues: 1_500_000,
   valueDepth: jsonBudget.depth,
   /** Inputs, arguments, a result or outputs. */
   valueBytes: jsonBudget.bytes,
@@ -24,6 +28,7 @@ export const limits = {
   inlineBytes: 4 * KiB,
   /** Blob data that one response about a run includes. */
   viewBytes: 64 * MiB,
+  viewValues: jsonBudget.values + 10_000,
   errorLength: 2000,
   durationMs: 366 * 24 * 3_600_000,
 } as const

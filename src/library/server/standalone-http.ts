@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
 import { answerError } from '../../api/http/error-response.ts'
-import { checkedJson, readTextBody } from '../../api/http/request-body.ts'
+import { parseBody, readTextBody } from '../../api/http/request-body.ts'
 import { callerFingerprint, logHookFailure } from '../../features/security/access/hook.ts'
 import { Cors } from '../../mcp/gateway/cors.ts'
 import { claimsModern } from '../../mcp/gateway/modern/request.ts'
@@ -94,8 +94,7 @@ class HttpSessions {
   async serve(req: IncomingMessage, res: ServerResponse, data: JsonObject | undefined): Promise<void> {
     const { stateless } = this.#options
     if (stateless && req.method !== 'POST') throw new OperatingError('method-not-allowed', 'use POST')
-    const body: unknown =
-      req.method === 'POST' ? JSON.parse(checkedJson(await readTextBody(req, bodyBytesMax))) : undefined
+    const body: unknown = req.method === 'POST' ? parseBody(await readTextBody(req, bodyBytesMax)) : undefined
     if (res.destroyed) return
     const id = stateless ? undefined : req.headers['mcp-session-id']
     const owner = ownerOf(req, data)

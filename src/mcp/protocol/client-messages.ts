@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { asJsonText, detachJson, jsonKind, jsonScalar, sliceJson } from '../../std/json-text.ts'
 import type { JsonScalar, JsonText } from '../../std/json-text.ts'
 import { errorText, memberText, parsePayload, resultText, rpcCodes, type Envelope } from './json-rpc.ts'
+import { excessWidth } from './message-width.ts'
 
 /** Validates and classifies the messages that clients send, over HTTP or through `quorate stdio`. */
 export type Incoming = Request | Notification | Response | Bad
@@ -80,6 +81,10 @@ function classify(envelope: Envelope): Incoming {
   if (jsonScalar(text, members.get('jsonrpc')) !== '2.0')
     return bad(rpcCodes.invalidRequest, 'jsonrpc must be "2.0"', id)
   const method = jsonScalar(text, members.get('method'))
+  for (const name of ['params', 'result', 'error']) {
+    const excess = excessWidth(text, members.get(name))
+    if (excess !== null) return bad(rpcCodes.invalidRequest, `"${name}" ${excess}`, id)
+  }
   if (typeof method !== 'string') {
     const isResponse = memberText(envelope, 'method') === undefined && (members.has('result') || members.has('error'))
     if (!isResponse) return bad(rpcCodes.invalidRequest, 'method must be a string', id)

@@ -1,4 +1,5 @@
 import { isObject } from '../../std/is-object.ts'
+import { jsonBudget, parseJson } from '../../std/json-budget.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { asJsonText, jsonElements, jsonKind, jsonMembers, sliceJson, toJsonText } from '../../std/json-text.ts'
 import type { JsonRange, JsonText } from '../../std/json-text.ts'
@@ -87,10 +88,13 @@ export function rpcError(code: number, message: string, data?: Readonly<Record<s
   return toJsonText(data === undefined ? { code, message } : { code, message, data })
 }
 
-/** Returns undefined unless the text is a JSON object. Builds the whole value, so keep it off the per-call path. */
+/** Callers that walk a value check its depth themselves, with a message of their own. */
+const objectBudget = { ...jsonBudget, depth: 100_000 }
+
+/** Returns undefined unless the text is a JSON object within the shared budget. Builds the whole value, so keep it off the per-call path. */
 export function parseObject(text: string): Record<string, unknown> | undefined {
   try {
-    const value: unknown = JSON.parse(text)
+    const value = parseJson(text, objectBudget)
     return isObject(value) ? value : undefined
   } catch {
     return undefined

@@ -10,13 +10,14 @@ import {
   type JsonText,
 } from '../../std/json-text.ts'
 import { memberText, parsePayload, type Envelope } from './json-rpc.ts'
+import { excessWidth } from './message-width.ts'
 
 /** Classifies the messages that servers send. It is lenient: whatever can be matched to a request is accepted. */
 export type ServerMessage =
   | { readonly kind: 'result'; readonly id: number; readonly result: JsonText }
   | { readonly kind: 'error'; readonly id: number; readonly error: JsonText }
-  /** A response with a valid id but neither a result nor a valid error. */
-  | { readonly kind: 'bad-answer'; readonly id: number }
+  /** A response with a valid id but neither a result nor a valid error, or with one that is over a limit. */
+  | { readonly kind: 'bad-answer'; readonly id: number; readonly excess?: string }
   | ServerRequest
   | ServerNotification
   | { readonly kind: 'rubbish' }
@@ -47,6 +48,7 @@ function classify(envelope: Envelope): ServerMessage {
   if (typeof method === 'string') {
     // A structured log line on stdout may have a `method` too, such as "GET".
     if (!members.has('jsonrpc') && method !== 'ping' && !method.includes('/')) return malformed
+    if (excessWidth(text, members.get('params')) !== null) return malformed
     const id = memberText(envelope, 'id')
     return id === undefined
       ? { kind: 'notification', method, text, members }
@@ -54,6 +56,8 @@ function classify(envelope: Envelope): ServerMessage {
   }
   const id = ownId(jsonScalar(text, members.get('id')))
   if (Number.isNaN(id)) return malformed
+  const excess = excessWidth(text, members.get('result')) ?? excessWidth(text, members.get('error'))
+  if (excess !== null) return { kind: 'bad-answer', id, excess }
   const result = memberText(envelope, 'result')
   if (result !== undefined) return { kind: 'result', id, result }
   const error = memberText(envelope, 'error')

@@ -76,7 +76,11 @@ describe('an operation over HTTP', () => {
     ['invalid "wait"', '?wait=yes', '{}'],
     ['unknown query parameter "spec"', '?spec=1', '{}'],
     ['"name" belongs in the path', '', '{"name":"b"}'],
-    ['nested too deeply', '', `{"spec":{"replicas":1,"extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}}`],
+    [
+      'nested deeper than the limit of 128 levels',
+      '',
+      `{"spec":{"replicas":1,"extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}}`,
+    ],
   ])('answers 400: %s', async (message, query, body) => {
     const { operations, send } = await start()
     operations.register(thingPut, () => ({}))

@@ -103,11 +103,9 @@ describe('expressions', () => {
 
   it('takes the output from structured content, JSON text or text', () => {
     const text = (value) => ({ content: [{ type: 'text', text: value }] })
-    expect([{ ...text('1'), structuredContent: { a: 1 } }, text('[1]'), text('1 apple')].map(outputOf)).toEqual([
-      { a: 1 },
-      [1],
-      '1 apple',
-    ])
+    expect(
+      [{ ...text('1'), structuredContent: { a: 1 } }, text('[1]'), text('1 apple')].map((result) => outputOf(result)),
+    ).toEqual([{ a: 1 }, [1], '1 apple'])
   })
 })
 

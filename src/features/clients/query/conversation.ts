@@ -3,6 +3,7 @@ import type { Config } from '../../../config/schema.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
+import { exceededLimit } from '../../../std/json-budget.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { asJsonText, jsonMember, sliceJson, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
@@ -180,6 +181,8 @@ function requestedCall({ id, name, arguments: given }: ModelToolCall, fallbackId
 }
 
 function resultOf(result: JsonText): CallResult {
+  const exceeded = exceededLimit(result)
+  if (exceeded !== null) return { status: 'failed', output: `the call finished, but its result ${exceeded.message}` }
   const { content, isError } = parseObject(result) ?? {}
   const texts = (Array.isArray(content) ? content : []).filter(isObject).map((block) => {
     const { text, uri } = isObject(block['resource']) ? block['resource'] : block

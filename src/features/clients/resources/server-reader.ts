@@ -3,6 +3,7 @@ import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
 import { parseObject, rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
+import { exceededLimit } from '../../../std/json-budget.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -66,6 +67,8 @@ export class ServerReader {
     if (outcome.kind !== 'result') throw failureOf(what, outcome)
     this.bytes += Buffer.byteLength(outcome.result)
     if (this.bytes > bytesMax) throw sizeExceeded(bytesMax)
+    const exceeded = exceededLimit(outcome.result)
+    if (exceeded !== null) throw new OperatingError('too-large', `the result of ${what} ${exceeded.message}`)
     const parsed = schema.safeParse(parseObject(outcome.result))
     if (parsed.success) return parsed.data
     const field = parsed.error.issues[0]?.path.join('.') || 'result'

@@ -57,7 +57,7 @@ export function recordChildOutcome(draft: Draft, ref: TaskRef, outcome: ChildOut
   if (outcome.isInDoubt && !ref.isCompensation) draft.update(ref, { isInDoubt: true })
   if (status === 'compensation-failed') draft.fail(ref, error)
   else if (ref.isCompensation) draft.finish(ref, status === 'failed' ? 'skipped' : 'succeeded')
-  else if (status === 'succeeded') draft.finish(ref, 'succeeded', { result: draft.ports.store(outputs) })
+  else if (status === 'succeeded') draft.finish(ref, 'succeeded', { result: draft.ports.store(draft.read(outputs)) })
   else if (draft.isStopping) draft.finish(ref, 'cancelled', { error })
   else if (!isUnrepeatable) retryOrFail(draft, ref, error, ref.action.retry.maxAttempts ?? 1)
   else if (isChildStopped)

@@ -125,6 +125,10 @@ export class Draft {
     return this.ports.read(payload)
   }
 
+  output(result: Payload): unknown {
+    return this.ports.output(result)
+  }
+
   update(ref: TaskRef, changes: Partial<Task>): void {
     const before = this.get(ref.key)
     // Adding properties after a spread is several times slower on Node 20.

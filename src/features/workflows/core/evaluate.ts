@@ -1,5 +1,7 @@
 /** Evaluates a template in a run. Only the values that it mentions are read. */
 import { Budget, ValueError } from '../../../expressions/budget.ts'
+import { withinBudget } from '../../../expressions/value.ts'
+import { checkValue } from '../../../std/json-budget.ts'
 import type { Template } from '../definition/template.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
@@ -7,6 +9,7 @@ import { publicStatus, valueOf } from './values.ts'
 
 /** Throws ValueError. */
 export function evaluate(draft: Draft, template: Template, ref: TaskRef | null): unknown {
+  draft.weight += draft.ports.takeWork()
   const variables: Record<string, unknown> = {}
   for (const name of template.variables) variables[name] = variable(draft, name, ref)
   const steps = new Map<string, unknown>()
@@ -16,10 +19,12 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null):
   variables.steps = steps
   const budget = new Budget()
   try {
-    return template.render(variables, budget)
+    const value = template.render(variables, budget)
+    withinBudget(() => checkValue(value))
+    return value
   } finally {
     // Costly expressions end the turn early, so a wide fan-out cannot block the event loop for long.
-    draft.weight += budget.spent
+    draft.weight += budget.spent + draft.ports.takeWork()
   }
 }
 
@@ -54,9 +59,7 @@ function stepVariable(draft: Draft, name: string, item: number | null): unknown 
   const read = (field: 'output' | 'result'): unknown =>
     task.items === undefined
       ? valueOf(field, draft, step, item)
-      : draft.ports.cached(`${key}.${field}`, (source) =>
-          valueOf(field, { tasks: draft.tasks, read: source }, step, item),
-        )
+      : draft.ports.cached(`${key}.${field}`, (source) => valueOf(field, { ...source, tasks: draft.tasks }, step, item))
   const values: { output?: unknown; result?: unknown } = {}
   return {
     status: publicStatus(task, draft.tasks.get(taskKey(name, item, true))),

@@ -3,12 +3,20 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
 import type { Failure, Incarnation, NewRun, Payload, RunStatus, Task } from '../state/records.ts'
 
-export type EnginePorts = {
+/** Both throw ValueError for a value that is over the budget. */
+export type StoredValues = {
+  read(payload: Payload): unknown
+  /** The `output` of a tool result. */
+  output(result: Payload): unknown
+}
+
+export type EnginePorts = StoredValues & {
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
   store(value: unknown): Payload
-  read(payload: Payload): unknown
+  /** The work of reading and storing since the last call. What is read between two calls shares one limit. */
+  takeWork(): number
   /** Caches the list that a finished `forEach` step yields. Throws ValueError if it is too large. */
-  cached(key: string, build: (read: (payload: Payload) => unknown) => unknown): unknown
+  cached(key: string, build: (values: StoredValues) => unknown): unknown
   route(action: ToolAction, preferred: NodeId | undefined): Route
   isIdempotent(tool: string): boolean
   /** Throws ValueError. */
@@ -45,7 +53,8 @@ export type AttemptOutcome =
 /** Null: the child was not created, for example because its definition had just been replaced. */
 export type ChildOutcome = {
   readonly status: RunStatus
-  readonly outputs: unknown
+  /** JSON text. */
+  readonly outputs: string
   readonly error: Failure | undefined
   readonly hasUnrepeatableTask: boolean
   readonly isInDoubt: boolean

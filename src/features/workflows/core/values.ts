@@ -1,11 +1,12 @@
 /** The values that expressions and API clients see of a step. */
 import { isObject } from '../../../std/is-object.ts'
 import type { Step } from '../definition/compile-step.ts'
-import { limits } from '../limits.ts'
-import type { Payload, Task, TaskStatus } from '../state/records.ts'
+import type { Task, TaskStatus } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
+import type { StoredValues } from './ports.ts'
+import { ValueReader } from './value-reader.ts'
 
-export type TaskSource = { readonly tasks: ReadonlyMap<string, Task>; read(payload: Payload): unknown }
+export type TaskSource = StoredValues & { readonly tasks: ReadonlyMap<string, Task> }
 
 export function textOf(result: unknown): string {
   const content: unknown[] = isObject(result) && Array.isArray(result.content) ? result.content : []
@@ -13,26 +14,17 @@ export function textOf(result: unknown): string {
   return texts.filter((text) => typeof text === 'string').join('\n')
 }
 
-/** Every item of a fan-out may read the same large result, so its text is parsed once. */
-const parsedOutputs = new WeakMap<object, unknown>()
-
-/** A tool result's `structuredContent`, else its text parsed as JSON, else the text. */
-export function outputOf(result: unknown): unknown {
+/** A tool result's `structuredContent`, else its text parsed as JSON, else the text. Throws ValueError. */
+export function outputOf(result: unknown, reader = new ValueReader()): unknown {
   if (!isObject(result)) return null
   if (result.structuredContent !== undefined && result.structuredContent !== null) return result.structuredContent
-  if (parsedOutputs.has(result)) return parsedOutputs.get(result)
   const text = textOf(result)
-  const output = parseOrKeep(text)
-  if (text.length > limits.inlineBytes) parsedOutputs.set(result, output)
-  return output
-}
-
-function parseOrKeep(text: string): unknown {
   if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return text
   try {
-    return JSON.parse(text)
-  } catch {
-    return text
+    return reader.parse(text)
+  } catch (error) {
+    if (error instanceof SyntaxError) return text
+    throw error
   }
 }
 
@@ -42,8 +34,7 @@ export function valueOf(field: 'output' | 'result', source: TaskSource, step: St
   if (task?.items !== undefined)
     return Array.from({ length: task.items }, (_, index) => valueOf(field, source, step, index))
   if (task?.result === undefined) return null
-  const result = source.read(task.result)
-  return field === 'output' && step.action.kind === 'tool' ? outputOf(result) : result
+  return field === 'output' && step.action.kind === 'tool' ? source.output(task.result) : source.read(task.result)
 }
 
 export type StepStatus = Exclude<TaskStatus, 'delayed'> | 'compensating' | 'compensated' | 'compensation-failed'

@@ -1,15 +1,17 @@
 /** Checks a definition and turns it into steps with compiled expressions and dependencies. */
+import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { limits } from '../limits.ts'
 import { compileStep, templateCompiler, type Step } from './compile-step.ts'
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
-import { compileInputs, type InputsCheck } from './inputs.ts'
 import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
 import { nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
 import type { Template } from './template.ts'
 
 export type Section = 'steps' | 'finally'
+/** Each problem costs an error and a search for a similar name. */
+const problemsMax = 1000
 const sections = ['steps', 'finally'] as const
 
 export type CompiledWorkflow = {
@@ -20,7 +22,7 @@ export type CompiledWorkflow = {
   readonly tools: ReadonlySet<string>
   readonly isReversible: boolean
   readonly outputs: Template
-  readonly checkInputs: InputsCheck
+  readonly checkInputs: SchemaCheck
   /** What the definition uses that needs feature level 3, such as `the function "sum"`. */
   readonly level3Uses: ReadonlySet<string>
 }
@@ -31,7 +33,9 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
   if (!parsed.success) throw new DefinitionError(schemaProblems(parsed.error.issues))
   const definition = parsed.data
   const problems: Problem[] = []
-  const report: Report = (path, message) => void problems.push({ path, message })
+  const report: Report = (path, message) => {
+    if (problems.push({ path, message }) === problemsMax) throw new DefinitionError(problems)
+  }
   const mainNames = new Set(Object.keys(definition.steps))
   const allNames = new Set([...mainNames, ...Object.keys(definition.finally ?? {})])
   if (mainNames.size === 0 || allNames.size > limits.steps)
@@ -88,7 +92,7 @@ function cycleProblems(edges: CompiledWorkflow['edges'], label: string): Problem
 }
 
 /** Compiles the inputs schema and checks the schedule against it. */
-function compileTriggers(definition: Definition, report: Report): InputsCheck {
+function compileTriggers(definition: Definition, report: Report): SchemaCheck {
   function attempt<Value>(path: Path, label: string, work: () => Value): Value | undefined {
     try {
       return work()
@@ -98,7 +102,7 @@ function compileTriggers(definition: Definition, report: Report): InputsCheck {
     }
   }
   const { inputs, expose } = definition
-  const check = inputs && attempt(['inputs'], 'invalid JSON Schema', () => compileInputs(inputs))
+  const check = inputs && attempt(['inputs'], 'invalid JSON Schema', () => compileSchema(inputs, 'inputs'))
   if (expose === true && (inputs?.type ?? 'object') !== 'object')
     report(['inputs', 'type'], 'the inputs of an exposed workflow must be an object')
   const schedule = scheduleOf(definition)

@@ -2,12 +2,43 @@
  * Mistakes that compile, but change a value silently or are certain to fail in the middle of a run. Only new definitions are
  * checked, so a stricter rule never makes a stored run unreadable.
  */
+import { schemaSize, schemaSizeMax } from '../../../expressions/json-schema.ts'
 import { isObject } from '../../../std/is-object.ts'
-import type { Path, Problem } from './problems.ts'
+import { limits } from '../limits.ts'
+import { DefinitionError, type Path, type Problem } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
-import { isInterpolated } from './template.ts'
+import { expressionSources, isInterpolated } from './template.ts'
 
 type SourceLine = (path: Path) => string
+
+/** Refuses a definition that would be too costly to compile. Throws DefinitionError. */
+export function checkSize(definition: Readonly<Record<string, unknown>>): void {
+  const refuse = (path: Path, message: string): never => {
+    throw new DefinitionError([{ path, message }])
+  }
+  const { inputs, ...rest } = definition
+  if (expressionSize(rest) > limits.expressionTokens)
+    refuse([], `the expressions exceed the limit of ${limits.expressionTokens} tokens in all; split the workflow`)
+  let size = 0
+  try {
+    size = schemaSize(inputs)
+  } catch {
+    // The compiler reports it.
+  }
+  if (size > schemaSizeMax) refuse(['inputs'], `the schema exceeds the limit of ${schemaSizeMax} subschemas`)
+}
+
+/** The fields whose text is an expression even without braces. */
+const bareFields = new Set('when forEach until condition sleepMs arguments inputs approval outputs'.split(' '))
+
+/** The words and symbols of all expressions, counted from above, with ten more for each expression. */
+export function expressionSize(value: unknown, key = ''): number {
+  if (typeof value === 'object' && value !== null)
+    return Object.entries(value).reduce((sum, [name, member]) => sum + expressionSize(member, name), 0)
+  if (typeof value !== 'string') return 0
+  const sources = value.includes('${{') ? expressionSources(value) : bareFields.has(key) ? [value] : []
+  return sources.reduce((sum, source) => sum + 10 + (source.match(/\w+|\S/g)?.length ?? 0), 0)
+}
 
 export function* lint(definition: Definition, sourceLine: SourceLine): Generator<Problem> {
   const { inputs, ...rest } = definition

@@ -1,25 +1,30 @@
 /** Reads a definition from YAML or JSON, and reports its problems by line. */
-import { parseDocument } from '../../../config/document/parse.ts'
+import { parseDocument, type ParsedDocument } from '../../../config/document/parse.ts'
 import { keyText } from '../../../config/document/tree.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../limits.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from './compile.ts'
 import { requirementsAmong } from './graph.ts'
-import { lint } from './lint.ts'
+import { checkSize, lint } from './lint.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
 
 type ParseOptions = {
   /** The name under which it is stored. The definition may leave it out. */
   readonly name?: string
   readonly requires?: (tool: string) => readonly string[]
+  /** The text, if the caller has parsed it already. */
+  readonly document?: ParsedDocument
 }
 
 const problemsShownMax = 20
 
 /** Throws `bad-request`, with `details.problems`. */
-export function parseWorkflow(text: string, { name, requires = () => [] }: ParseOptions = {}): CompiledWorkflow {
-  const { value, lines, problems } = parseDocument(text)
+export function parseWorkflow(
+  text: string,
+  { name, requires = () => [], document }: ParseOptions = {},
+): CompiledWorkflow {
+  const { value, lines, problems } = document ?? parseDocument(text)
   const source = text.split('\n')
   if (problems.length > 0)
     throw invalid(
@@ -37,6 +42,7 @@ export function parseWorkflow(text: string, { name, requires = () => [] }: Parse
       throw problem(['name'], `differs from "${name}" in the URL`)
     if (Buffer.byteLength(JSON.stringify(value)) > limits.definitionBytes)
       throw problem([], `the definition exceeds the limit of ${limits.definitionBytes} bytes as JSON`)
+    checkSize(value)
     const workflow = compileWorkflow({ name, ...value })
     const mistakes = [...lint(workflow.definition, (path) => source[lineOf(path) - 1] ?? '')]
     if (mistakes.length > 0) throw new DefinitionError(mistakes)

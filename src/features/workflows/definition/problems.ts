@@ -20,7 +20,7 @@ export class DefinitionError extends Error {
 const candidatesMax = 200
 
 export function suggest(name: string, known: ReadonlySet<string>): string {
-  if (known.size === 0 || known.size > candidatesMax) return ''
+  if (known.size === 0 || known.size > candidatesMax || name.length > 100) return ''
   const candidate = closest(name, [...known])
   return candidate !== name && distance(name, candidate) <= 2 ? `; did you mean "${candidate}"?` : ''
 }

@@ -87,6 +87,18 @@ function split(text: string, stepNames: ReadonlySet<string>): (string | Expressi
   return [...parts, text.slice(position)]
 }
 
+/** The text of each expression, as far as the string is well formed. */
+export function expressionSources(text: string): string[] {
+  const sources: string[] = []
+  try {
+    for (let start = text.indexOf('${{'), end = 0; start !== -1; start = text.indexOf('${{', end + 2))
+      sources.push(text.slice(start + 3, (end = findEnd(text, start + 3))))
+  } catch {
+    // The compiler reports it.
+  }
+  return sources
+}
+
 /** Finds the closing `}}`, skipping string and map literals. */
 function findEnd(text: string, start: number): number {
   let depth = 0

@@ -4,6 +4,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
 import { requirementsAmong, type Requirements } from '../definition/graph.ts'
+import { expressionSize } from '../definition/lint.ts'
 import { DefinitionError } from '../definition/problems.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
@@ -11,6 +12,8 @@ import { ValueCache } from './value-cache.ts'
 
 /** Counted in characters of definition text. The compiled form is some dozen times larger. */
 const cacheSize = 4 * 1024 * 1024
+/** A token of an expression becomes a syntax node of some hundred bytes. */
+const charactersPerToken = 8
 
 export class Definitions {
   readonly #options: RuntimeOptions
@@ -34,7 +37,7 @@ export class Definitions {
       const value = isPlain
         ? compileWorkflow(JSON.parse(text))
         : applyRequirements(this.compiled({ digest }), requirements)
-      return { value, bytes: text.length }
+      return { value, bytes: text.length + (isPlain ? charactersPerToken * expressionSize(value.definition) : 0) }
     })
   }
 

@@ -1,5 +1,6 @@
 /** Translates the outcome of a call into the outcome of an attempt. */
 import type { Outcome } from '../../../mcp/calls/call.ts'
+import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
@@ -40,7 +41,7 @@ export async function toAttemptOutcome(
       }
       if (typeof result !== 'string') await blobs.write(blobKey(run, result), outcome.result)
       if (!isError) return { kind: 'result', result, ms }
-      const error = failure('tool-error', textOf(JSON.parse(outcome.result)) || 'the tool returned isError')
+      const error = failure('tool-error', textOf(parseObject(outcome.result)) || 'the tool returned isError')
       return { kind: 'error', error, result, ms }
     }
     case 'error': {

@@ -21,6 +21,7 @@ import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
+import type { TurnPacer } from './turn-pacer.ts'
 import type { ValueCache } from './value-cache.ts'
 
 export type RunServices = {
@@ -31,6 +32,7 @@ export type RunServices = {
   readonly definitions: Definitions
   readonly committer: Committer
   readonly probation: Probation
+  readonly pacer: TurnPacer
   readonly attempts: Attempts
   readonly liveness: Liveness
   readonly watchers: RunWatchers
@@ -61,12 +63,16 @@ export class OwnedRun {
 
   /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
   async drive(): Promise<void> {
-    const { options, committer, probation } = this.#services
+    const { options, committer, probation, pacer } = this.#services
     await this.#values.fetchAll()
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
       if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
         if (run.progress.status !== 'running') this.#values.release()
         await new Promise<void>((resolve) => (this.#wake = resolve))
+        continue
+      }
+      if (pacer.resting !== undefined) {
+        await pacer.resting
         continue
       }
       if (run.quarantine !== undefined) [this.#probationTurns, this.#wasQuarantined] = [probationTurns, true]
@@ -112,7 +118,8 @@ export class OwnedRun {
 
   #turn(): Turn | undefined {
     const run = this.#current()
-    return run && (this.#engine ??= this.#load(run)).turn(this.#services.options.clock.now(), run)
+    const { pacer, options } = this.#services
+    return run && pacer.measure(() => (this.#engine ??= this.#load(run)).turn(options.clock.now(), run))
   }
 
   #load(run: Run): RunEngine {
@@ -122,6 +129,8 @@ export class OwnedRun {
     const ports: EnginePorts = {
       store: (value) => this.#values.store(value),
       read: (payload) => this.#values.read(payload),
+      output: (result) => this.#values.output(result),
+      takeWork: () => this.#values.takeWork(),
       cached: (key, build) => this.#values.cached(key, build),
       route: (action, preferred) => options.tools.route(action, preferred, affinity),
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
@@ -192,6 +201,6 @@ export class OwnedRun {
     const tasks = tasksOf(tables, id)
     const isInDoubt = isRunInDoubt(child.progress, tasks)
     const hasUnrepeatableTask = [...tasks.values()].some((task) => task.isUnrepeatable)
-    return { status, error, hasUnrepeatableTask, isInDoubt, outputs: JSON.parse(await blobs.text(id, outputs)) }
+    return { status, error, hasUnrepeatableTask, isInDoubt, outputs: await blobs.text(id, outputs) }
   }
 }

@@ -5,6 +5,7 @@ import type { Signal } from '../../../std/signal.ts'
 import { hasAbandonedProbe, type ProbeCommand, type ProbeTarget } from '../state/probation.ts'
 import type { Run } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
+import type { TurnPacer } from './turn-pacer.ts'
 
 type Waiting = ProbeTarget & { readonly isSuspect: boolean; readonly settle: (round: number | null) => void }
 
@@ -17,13 +18,15 @@ const retryMs = 100
 
 export class Probation {
   readonly #options: RuntimeOptions
+  readonly #pacer: TurnPacer
   readonly #stopped: Signal
   #waiting: Waiting[] = []
   #ended: ProbeCommand['close'][number][] = []
   #round = 0
   #isBusy = false
 
-  constructor(options: RuntimeOptions, stopped: Signal) {
+  constructor(options: RuntimeOptions, pacer: TurnPacer, stopped: Signal) {
+    this.#pacer = pacer
     this.#options = options
     this.#stopped = stopped
     const { turnMarks, state } = options
@@ -77,6 +80,7 @@ export class Probation {
       for (const run of quarantined)
         log.warn('run-quarantined', { run, node: state.tables.runs.get(run)?.quarantine?.node })
       for (const { run: id, epoch, settle } of batch) {
+        while (this.#pacer.resting !== undefined) await this.#pacer.resting
         const run = state.tables.runs.get(id)
         settle(run?.epoch === epoch && run.probe?.epoch === epoch && run.probe.round === round ? round : null)
       }

@@ -1,19 +1,28 @@
 /** Gives the synchronous engine access to the values of one run, and makes new large values durable before a commit. */
 import { ValueError } from '../../../expressions/budget.ts'
+import { withinBudget } from '../../../expressions/value.ts'
+import { stringifyJson } from '../../../std/json-budget.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { BlobKey } from '../../../blobs/keys.ts'
 import { toPayload, type RunBlobs } from '../blobs/run-blobs.ts'
+import type { StoredValues } from '../core/ports.ts'
+import { ValueReader } from '../core/value-reader.ts'
+import { outputOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, blobsOf, sizeOf, type Payload, type RunUpdate, type WorkflowTables } from '../state/records.ts'
 import type { ValueCache } from './value-cache.ts'
 
 type Shared = { readonly blobs: RunBlobs; readonly values: ValueCache<unknown>; readonly tables: WorkflowTables }
 
+/** The heap that an empty object in a list takes. */
+const bytesPerValue = 64
+
 export class RunValues {
   /** A blob that is missing or damaged here, but may be sound elsewhere. The turn that read it must be discarded. */
   unreadable: BlobKey | null = null
   readonly #run: string
   readonly #shared: Shared
+  readonly #reader = new ValueReader(limits.readValues)
   readonly #unwritten = new Map<BlobKey, string>()
   readonly #lost = new Set<BlobKey>()
   readonly #cacheKeys = new Set<string>()
@@ -34,29 +43,45 @@ export class RunValues {
   }
 
   store(value: unknown, run = this.#run): Payload {
-    const text = JSON.stringify(value)
+    const text = withinBudget(() => stringifyJson(value))
     const payload = toPayload(text)
-    checkSize(sizeOf(payload))
-    if (typeof payload !== 'string') this.#unwritten.set(blobKey(run, payload), text)
+    if (typeof payload === 'string') return payload
+    this.#reader.work += text.length / 8
+    this.#unwritten.set(blobKey(run, payload), text)
     return payload
   }
 
   read(payload: Payload): unknown {
-    if (typeof payload === 'string') return JSON.parse(payload)
-    return this.cached(payload.hash, (read) => read(payload))
+    if (typeof payload === 'string') return this.#reader.parse(payload)
+    return this.cached(payload.hash, (values) => values.read(payload))
   }
 
-  cached(name: string, build: (read: (payload: Payload) => unknown) => unknown): unknown {
+  /** Every item of a fan-out may read the same large result, so its text is parsed once. */
+  output(result: Payload): unknown {
+    if (typeof result === 'string') return outputOf(this.read(result), this.#reader)
+    return this.cached(`${result.hash}.output`, (values) => values.output(result))
+  }
+
+  cached(name: string, build: (values: StoredValues) => unknown): unknown {
     const key = `${this.#run}/${name}`
     this.#cacheKeys.add(key)
     return this.#shared.values.get(key, () => {
+      const reader = this.#reader
+      const before = reader.work
       let bytes = 0
-      const value = build((payload) => {
+      const read = (payload: Payload): unknown => {
         checkSize((bytes += sizeOf(payload)))
-        return JSON.parse(this.#text(payload))
-      })
-      return { value, bytes }
+        return reader.parse(this.#text(payload))
+      }
+      const value = build({ read, output: (result) => outputOf(read(result), reader) })
+      return { value, bytes: (reader.work - before) * bytesPerValue }
     })
+  }
+
+  takeWork(): number {
+    const { work } = this.#reader
+    this.#reader.work = 0
+    return work
   }
 
   /** Resolves when a majority has every blob that the update refers to. */

@@ -1,10 +1,10 @@
 /** The workflow runtime of one node. It follows the replicated state and drives the runs that this process owns. */
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
+import { heapShare } from '../../../std/heap-share.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { RunBlobs } from '../blobs/run-blobs.ts'
-import { limits } from '../limits.ts'
 import { isFinished, isSameIncarnation, type RunSpec, type WorkflowTables } from '../state/records.ts'
 import { Assignments } from './assignments.ts'
 import { Attempts } from './attempts.ts'
@@ -19,6 +19,7 @@ import { Probation } from './probation.ts'
 import { deleteExpiredRuns } from './retention.ts'
 import { RunWatchers } from './run-watchers.ts'
 import { Schedules } from './schedules.ts'
+import { TurnPacer } from './turn-pacer.ts'
 import { ValueCache } from './value-cache.ts'
 
 const tickMs = 250
@@ -28,9 +29,10 @@ export class WorkflowRuntime implements RunServices {
   readonly options: RuntimeOptions
   readonly tables: WorkflowTables
   readonly blobs: RunBlobs
-  readonly values = new ValueCache<unknown>(limits.valueBytes)
+  readonly values = new ValueCache<unknown>(heapShare(1 / 6, 256 * 1024 * 1024))
   readonly definitions: Definitions
   readonly committer: Committer
+  readonly pacer: TurnPacer
   readonly probation: Probation
   readonly attempts: Attempts
   readonly liveness: Liveness
@@ -50,7 +52,8 @@ export class WorkflowRuntime implements RunServices {
     this.blobs = new RunBlobs(options.blobs)
     this.definitions = new Definitions(options)
     this.committer = new Committer(options, this.#stopped)
-    this.probation = new Probation(options, this.#stopped)
+    this.pacer = new TurnPacer(options)
+    this.probation = new Probation(options, this.pacer, this.#stopped)
     this.liveness = new Liveness(options)
     this.attempts = new Attempts(options, this.blobs, this.liveness)
     this.watchers = new RunWatchers(state.tables)

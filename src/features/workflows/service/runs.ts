@@ -2,7 +2,8 @@
 import { canonicalize } from 'json-canonicalize'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
-import { isDeeperThan } from '../../../state/machine/frozen-json.ts'
+import { refusingOverBudget } from '../../../model/over-budget.ts'
+import { checkValue as checkBudget, stringifyJson } from '../../../std/json-budget.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import { checkNesting } from '../core/nesting.ts'
@@ -69,7 +70,7 @@ export class RunService {
   ): Promise<string> {
     const { definitions, blobs, liveness, options } = this.#runtime
     const prepared = definitions.prepareRun(name, given)
-    const inputs = await blobs.put(prepared.spec.id, JSON.stringify(prepared.inputs))
+    const inputs = await blobs.put(prepared.spec.id, textWithinBudget('inputs', prepared.inputs))
     const spec = { ...prepared.spec, inputs, context: request, ...(idempotency && { idempotency }) }
     const result = await options.state.propose('start', { spec, owner: liveness.nextOwner() }, { timeoutMs })
     if ('id' in result) return result.id
@@ -189,6 +190,8 @@ export class RunService {
 }
 
 export function checkValue(name: string, value: unknown): void {
-  if (isDeeperThan(value, limits.valueDepth))
-    throw new OperatingError('bad-request', `${name}: nested deeper than the limit of ${limits.valueDepth} levels`)
+  refusingOverBudget(name, () => checkBudget(value))
 }
+
+/** Defaults can make a value larger than the request that it came in. */
+const textWithinBudget = (name: string, value: unknown): string => refusingOverBudget(name, () => stringifyJson(value))

@@ -1,4 +1,5 @@
 /** The operations on definitions and schedules. Reads use this node's state; the caller passes the read barrier first. */
+import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
@@ -27,7 +28,8 @@ export class WorkflowService {
     { request, timeoutMs }: OperationContext,
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state, tools } = this.#runtime.options
-    const compiled = parseWorkflow(source, { name, requires: (tool) => tools.requires(tool) })
+    const document = await parseDocumentOffThread(source)
+    const compiled = parseWorkflow(source, { name, document, requires: (tool) => tools.requires(tool) })
     const [newest] = compiled.level3Uses
     if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition

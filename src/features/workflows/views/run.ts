@@ -1,6 +1,9 @@
 /** A run as the API shows it. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { toText } from '../../../expressions/value.ts'
 import type { RunBlobs } from '../blobs/run-blobs.ts'
+import { heapShare } from '../../../std/heap-share.ts'
+import { ValueReader } from '../core/value-reader.ts'
 import { outputOf, publicStatus } from '../core/values.ts'
 import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
@@ -20,8 +23,8 @@ export type RunSnapshot = {
   readonly workflow: CompiledWorkflow
 }
 
-/** Undefined: there is no such value, or it was not loaded. */
-export type ReadValue = (payload: Payload | undefined) => unknown
+/** Undefined: there is no such value, or it was not loaded. With `output`, the payload is a tool result. */
+export type ReadValue = (payload: Payload | undefined, field?: 'output') => unknown
 
 export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): RunSummary {
   const { id, workflow, version, scheduledAt, createdAt } = spec
@@ -46,23 +49,46 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
   }
 }
 
-/** Loads blobs in order until the size limit of a response is reached. A blob that no node has is left out. */
+/** The values and the response are in memory together, and a `forEach` step shows each output twice. */
+const viewBytes = Math.max(limits.valueBytes + 1024 * 1024, heapShare(1 / 12, limits.viewBytes))
+
+/** Loads values in order until the limits of a response are reached. One that is over the budget, or that no node has, is left out. */
 export async function loadValues(
   blobs: RunBlobs,
   run: string,
   payloads: readonly (Payload | undefined)[],
 ): Promise<ReadValue> {
+  const reader = new ValueReader(Infinity, limits.viewValues)
   const loaded = new Map<Payload, unknown>()
   let bytes = 0
   for (const payload of payloads) {
-    if (typeof payload !== 'object' || bytes + payload.bytes > limits.viewBytes) continue
+    if (typeof payload !== 'object' || bytes + payload.bytes > viewBytes) continue
     bytes += payload.bytes
     const text = await blobs.text(run, payload).catch((error: { code?: string }) => {
       if (error.code !== 'not-found') throw error as Error
     })
-    if (text !== undefined) loaded.set(payload, JSON.parse(text))
+    if (text !== undefined)
+      loaded.set(
+        payload,
+        unlessTooLarge(() => reader.parse(text)),
+      )
   }
-  return (payload) => (typeof payload === 'string' ? JSON.parse(payload) : payload && loaded.get(payload))
+  return (payload, field) =>
+    unlessTooLarge(() => {
+      // Constants such as `null` stay readable after the limit is reached.
+      const parse = (text: string): unknown => (text.length <= 5 ? JSON.parse(text) : reader.parse(text))
+      const value = typeof payload === 'string' ? parse(payload) : payload && loaded.get(payload)
+      return field === 'output' && value !== undefined ? outputOf(value, reader) : value
+    })
+}
+
+function unlessTooLarge(read: () => unknown): unknown {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof ValueError) return undefined
+    throw error
+  }
 }
 
 /** The most useful values come first. */
@@ -103,7 +129,10 @@ export function taskView(
   const compensation = isCompensation ? undefined : snapshot.tasks.get(taskKey(step.name, item, true))
   const { attempts = 0, polls, node, server, startedAt, finishedAt, wakeAt, error } = task
   const kind = isCompensation ? 'tool' : step.action.kind
-  const [input, result] = [read?.(task.input ?? 'null'), read?.(task.result ?? 'null')]
+  const [input, result] = [
+    read?.(task.input ?? 'null'),
+    read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined),
+  ]
   const request: unknown = kind !== 'approval' ? null : typeof task.input === 'string' ? JSON.parse(task.input) : input
   const { message } = (request ?? {}) as { message?: unknown }
   return {
@@ -119,7 +148,7 @@ export function taskView(
     wakeAt,
     message: message === undefined ? undefined : toText(message),
     input,
-    output: kind === 'tool' && result !== undefined ? outputOf(result) : result,
+    output: result,
     valuesOmitted: (read !== undefined && (input === undefined || result === undefined)) || undefined,
     error,
     compensation: compensation && taskView(snapshot, { step, item, isCompensation: true }, read),

@@ -119,7 +119,7 @@ function withCacheHints({ context }: Exchange, result: JsonText): JsonText {
 
 function urlElicitationsIn(error: JsonText): [string, JsonText][] {
   const list = textAt(error, 'data', 'elicitations') ?? emptyObject
-  return jsonElements(list).map((range, index) => {
+  return jsonElements(list, 0, 1000).map((range, index) => {
     const params = patched(sliceJson(list, range), { elicitationId: undefined })
     return [`url-${index}`, asJsonText(`{"method":"elicitation/create","params":${params}}`)]
   })

@@ -1,3 +1,5 @@
+import { heapShare } from '../../../std/heap-share.ts'
+
 /**
  * The gateway's limits. They keep any one client from starving the others. The header timeout belongs to the HTTP
  * server (`headersTimeout`) and applies before a request arrives here.
@@ -56,7 +58,7 @@ export const defaultLimits: GatewayLimits = {
   sseStreamsMax: 4096,
   bodyBytesMax: 4 * 1024 * 1024,
   bodyTimeoutMs: 30_000,
-  bodiesBytesMax: 256 * 1024 * 1024,
+  bodiesBytesMax: heapShare(1 / 8, 256 * 1024 * 1024),
   sessionCallsMax: 256,
   nodeCallsMax: 4096,
   streamHoldBytes: 256 * 1024,

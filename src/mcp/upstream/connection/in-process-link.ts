@@ -1,3 +1,7 @@
+import { exceededLimit, jsonBudget } from '../../../std/json-budget.ts'
+import { toJsonText } from '../../../std/json-text.ts'
+import { errorText, rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { textAt } from '../../protocol/modern.ts'
 import type { Link, LinkEvents, LinkSource } from './link.ts'
 import type { Call } from '../../calls/call.ts'
 
@@ -19,6 +23,9 @@ export type InProcessClient = {
   /** Ends the connection from the server's side. The node reconnects with backoff. */
   close(reason: string): void
 }
+
+/** The server parses each message on the node's own heap. The arguments are two levels down. */
+const messageBudget = { ...jsonBudget, depth: jsonBudget.depth + 2 }
 
 function openLink(accept: InProcessServer, events: LinkEvents): Link {
   let hasEnded = false
@@ -47,9 +54,20 @@ function openLink(accept: InProcessServer, events: LinkEvents): Link {
   return {
     hasSession: false,
     hasStreams: true,
-    request: (_id, text, call) => deliver(text, call),
-    notify: (text) => Promise.resolve(deliver(text)),
-    answer: deliver,
+    request(id, text, call) {
+      const exceeded = exceededLimit(text, messageBudget)
+      if (exceeded === null) return deliver(text, call)
+      const error = rpcError(rpcCodes.invalidParams, `the request ${exceeded.message}`)
+      queueMicrotask(() => hasEnded || events.message(errorText(toJsonText(id), error), null))
+    },
+    notify: (text) => Promise.resolve(exceededLimit(text, messageBudget) === null ? deliver(text) : undefined),
+    answer(text) {
+      const exceeded = exceededLimit(text, messageBudget)
+      if (exceeded === null) return deliver(text)
+      deliver(
+        errorText(textAt(text, 'id') ?? null, rpcError(rpcCodes.invalidRequest, `the response ${exceeded.message}`)),
+      )
+    },
     abandon(_id, cancelText) {
       deliver(cancelText)
       return 'sent'

@@ -281,7 +281,7 @@ export class McpConnection {
         this.#requests.answer(message.id, { kind: 'error', error: message.error })
         return
       case 'bad-answer':
-        this.#requests.badAnswer(message.id)
+        this.#requests.badAnswer(message.id, message.excess)
         return
       case 'request':
         this.#onRequest(message, on)

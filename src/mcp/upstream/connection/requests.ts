@@ -140,8 +140,9 @@ export class Requests {
     this.#link.release(id)
   }
 
-  badAnswer(id: number): void {
-    this.answer(id, this.#unknown('sent neither a result nor a valid error for', id))
+  badAnswer(id: number, excess?: string): void {
+    const what = excess === undefined ? 'neither a result nor a valid error' : `a response that ${excess}`
+    this.answer(id, this.#unknown(`sent ${what} for`, id))
   }
 
   /** Delivers progress to its caller. Returns false if it matches no request in flight. */

@@ -1,11 +1,11 @@
 import type { Call, Outcome } from '../../calls/call.ts'
-import { isObject } from '../../../std/is-object.ts'
 import {
   asJsonText,
   editJson,
   isUnambiguous,
   jsonElements,
   jsonMember,
+  jsonScalar,
   jsonScalarAt,
   sliceJson,
   toJsonText,
@@ -104,14 +104,12 @@ export class ListingFilter {
   }
 
   #filtered(list: JsonText, kind: Kind, naming: string): JsonText {
-    const items: unknown = JSON.parse(list)
-    if (!Array.isArray(items)) return list
-    const isSeen = (item: unknown): boolean => {
-      const name = isObject(item) ? item[naming] : undefined
+    const items = jsonElements(list)
+    const seen = items.filter(({ start }) => {
+      const name = jsonScalar(list, jsonMember(list, naming, start))
       return typeof name === 'string' && this.allows(kind, name)
-    }
-    if (items.every(isSeen)) return list
-    const seen = jsonElements(list).filter((_, at) => isSeen(items[at]))
+    })
+    if (seen.length === items.length) return list
     return asJsonText(`[${seen.map((range) => sliceJson(list, range)).join(',')}]`)
   }
 }

@@ -12,6 +12,7 @@ import {
   jsonScalarAt,
   toJsonText,
 } from '../../../std/json-text.ts'
+import { exceededLimit, jsonBudget, measureJson, type JsonLimitError } from '../../../std/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
@@ -161,14 +162,16 @@ export function composeListings(
   let bytesLeft = limits.offerBytesMax - Buffer.byteLength(initialize)
   const fit = (kind: ListKind): JsonText => {
     const entries = fetched.get(kind)?.entries ?? []
-    const kept = entries.filter((entry) => {
+    let isFull = false
+    const kept = withinBudget(entries, (error) => problems.push(overBudget(server, kind, error))).filter((entry) => {
       const size = Buffer.byteLength(entry) + 1
+      isFull ||= size > bytesLeft
       if (size > bytesLeft) return false
       bytesLeft -= size
       return true
     })
     const message = `server ${server}: ${lists[kind].method} ${overLimit(limits)}`
-    if (kept.length < entries.length && !problems.some((known) => known.message === message))
+    if (isFull && !problems.some((known) => known.message === message))
       problems.push(new OperatingError('too-large', message))
     return asJsonText(`[${kept.join(',')}]`)
   }
@@ -180,6 +183,27 @@ export function composeListings(
     resources: fit('resources'),
   }
   return { offer, problems }
+}
+
+/** Every node parses the lists of every server, so they get a smaller share than a single value does. */
+const listBudget = { ...jsonBudget, values: 500_000, depth: 100_000 }
+
+/** Leaves out the entries that take a list over the budget, starting with the largest. */
+function withinBudget(entries: readonly JsonText[], report: (error: JsonLimitError) => void): readonly JsonText[] {
+  const exceeded = exceededLimit(`[${entries.join()}]`, { ...listBudget, bytes: Infinity })
+  if (exceeded === null) return entries
+  report(exceeded)
+  const weightOf = (entry: JsonText): number =>
+    exceededLimit(entry, listBudget) === null ? measureJson(entry, listBudget) : Infinity
+  let left = listBudget.values
+  const lightest = entries.map((entry) => ({ entry, weight: weightOf(entry) })).sort((a, b) => a.weight - b.weight)
+  const kept = new Set(lightest.filter(({ weight }) => (left -= weight) >= 0).map(({ entry }) => entry))
+  return entries.filter((entry) => kept.has(entry))
+}
+
+function overBudget(server: string, kind: ListKind, { message }: JsonLimitError): OperatingError {
+  const text = `server ${server}: ${lists[kind].method} ${message}, so entries are omitted; narrow it with allow or deny`
+  return new OperatingError('too-large', text)
 }
 
 function overLimit({ offerItemsMax, offerBytesMax }: UpstreamLimits): string {

@@ -1,5 +1,6 @@
 import { canonicalize } from 'json-canonicalize'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { jsonBudget, parseJson } from '../../../std/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { asJsonText, detachJson, jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
 import { exceedsDepth } from '../../protocol/json-depth.ts'
@@ -115,7 +116,7 @@ function quotesIn(json: string): number {
 /** Ignores key order and white space. A definition without a canonical form is compared as written. */
 function canonicalText(text: string): string {
   try {
-    const value: unknown = JSON.parse(text)
+    const value = parseJson(text, { ...jsonBudget, depth: 100_000 })
     const canonical = exceedsDepth(value) ? text : canonicalize(value)
     // Parsing drops a repeated key, whose value would still reach clients.
     return quotesIn(canonical) === quotesIn(text) ? canonical : text

@@ -1,6 +1,14 @@
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { isJson } from '../../../../std/json-syntax.ts'
-import { asJsonText, jsonKind, jsonMembers, sliceJson, toJsonText, type JsonText } from '../../../../std/json-text.ts'
+import {
+  asJsonText,
+  jsonKind,
+  jsonMembers,
+  jsonWidth,
+  sliceJson,
+  toJsonText,
+  type JsonText,
+} from '../../../../std/json-text.ts'
 import { RawJson } from '../../../../operations/raw-json.ts'
 import type { View } from '../../../../operations/operation.ts'
 import type { GatheredResource, GatheredServer, resolution } from '../operations.ts'
@@ -20,8 +28,7 @@ export class Entities {
     for (const [rank, { name: server, priority, resources }] of servers.entries())
       for (const resource of resources)
         for (const entity of entitiesOf(resource)) {
-          if ((count += 1) > entitiesMax)
-            throw new OperatingError('too-large', `the resources define over ${entitiesMax} entities; choose a domain`)
+          if ((count += 1) > entitiesMax) throw tooManyEntities()
           const key = normalize(entity.name)
           const same = entities.#byName.get(key) ?? []
           same.push({ server, priority, rank, entity })
@@ -121,7 +128,12 @@ function* entitiesOf({ uri, name, contents }: GatheredResource): Generator<Resol
   )
   const whole = values.length > 1 ? `[${values.join(',')}]` : (values[0] ?? 'null')
   yield { name: name ?? uri, kind: 'resource', uri, value: new RawJson(asJsonText(whole)) }
-  for (const json of values.filter((value) => jsonKind(value) === 'object'))
+  for (const json of values.filter((value) => jsonKind(value) === 'object')) {
+    if (jsonWidth(json, 0, entitiesMax + 1) > entitiesMax) throw tooManyEntities()
     for (const [key, range] of jsonMembers(json))
       yield { name: key, kind: 'key', uri, value: new RawJson(sliceJson(json, range)) }
+  }
 }
+
+const tooManyEntities = (): OperatingError =>
+  new OperatingError('too-large', `the resources define over ${entitiesMax} entities; choose a domain`)

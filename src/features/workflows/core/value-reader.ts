@@ -1,0 +1,37 @@
+/** Parses stored values within the shared budget, and counts the work. */
+import { ValueError } from '../../../expressions/budget.ts'
+import { jsonBudget, JsonLimitError, measureJson, type JsonBudget } from '../../../std/json-budget.ts'
+import { isJson } from '../../../std/json-syntax.ts'
+
+/** A tool result wraps its value in a few more levels. */
+const storedBudget: JsonBudget = { ...jsonBudget, depth: jsonBudget.depth + 4 }
+
+export class ValueReader {
+  /** The values that it has built, and one for every 64 characters that it has read. */
+  work = 0
+  readonly #workMax: number
+  #valuesLeft: number
+
+  /** It starts no further value once `work` has passed `workMax`, and never builds more than `valuesMax` values in all. */
+  constructor(workMax = Infinity, valuesMax = Infinity) {
+    this.#valuesLeft = valuesMax
+    this.#workMax = workMax
+  }
+
+  /** Throws ValueError if the text is over the budget, and SyntaxError if it is not JSON. */
+  parse(text: string): unknown {
+    try {
+      if (this.work > this.#workMax)
+        throw new ValueError(`the values that are read together exceed the limit of ${this.#workMax} values`)
+      this.work += text.length / 64
+      const values = measureJson(text, { ...storedBudget, values: Math.min(storedBudget.values, this.#valuesLeft) })
+      this.work += values
+      this.#valuesLeft -= values
+    } catch (error) {
+      if (!isJson(text)) throw new SyntaxError('not JSON', { cause: error })
+      if (!(error instanceof JsonLimitError)) throw error
+      throw new ValueError(`the value ${error.message}; return a resource link instead`)
+    }
+    return JSON.parse(text)
+  }
+}

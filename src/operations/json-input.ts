@@ -1,0 +1,37 @@
+/** Builds the input of an operation from JSON text, within the shared budget. Raw fields stay text and cost nothing. */
+import { OperatingError } from '../model/operating-error.ts'
+import { refusingOverBudget } from '../model/over-budget.ts'
+import { jsonBudget, JsonLimitError, measureJson } from '../std/json-budget.ts'
+import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json-text.ts'
+import type { Operation } from './operation.ts'
+import { RawJson } from './raw-json.ts'
+
+export type JsonField = readonly [name: string, text: JsonText]
+
+/** No operation has nearly as many. */
+const fieldsMax = 200
+
+/** The members of a JSON object. */
+export function jsonFields(object: string): JsonField[] {
+  if (jsonWidth(object, 0, fieldsMax + 1) > fieldsMax)
+    throw new OperatingError('bad-request', `the input exceeds the limit of ${fieldsMax} fields`)
+  return Array.from(jsonMembers(object), ([name, range]) => [name, sliceJson(object, range)])
+}
+
+/** Returns how many values parsing the fields would build. Throws if they are over the budget. */
+export function measureFields({ rawFields = [] }: Operation, fields: readonly JsonField[]): number {
+  let values = 0
+  for (const [name, text] of fields) {
+    if (rawFields.includes(name)) continue
+    refusingOverBudget(name.slice(0, 100), () => {
+      values += measureJson(text)
+      if (values > jsonBudget.values + fieldsMax) throw new JsonLimitError('values', jsonBudget.values)
+    })
+  }
+  return values
+}
+
+/** Call `measureFields` first. */
+export function parseFields({ rawFields = [] }: Operation, fields: readonly JsonField[]): [string, unknown][] {
+  return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : JSON.parse(text)])
+}
