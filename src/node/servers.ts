@@ -41,7 +41,10 @@ export function startServers(
   consensus.onNews(() => runner.reconcile())
   parts.sessions.onEnded(() => draining.look())
   placement.watch(() => draining.look())
-  reloader.handle(reloadableKeys, (config) => () => registry.configure(config))
+  reloader.handle(reloadableKeys, (config) => {
+    registry.checkReload(config)
+    return () => registry.configure(config)
+  })
 
   const declarations = new ReconcileLoop(async () => {
     const isListed = cluster.state.members().some((member) => member.node === node && member.generation === generation)

@@ -46,7 +46,7 @@ export class CommandReconciler<Command extends Tagged = Tagged> {
       const batch = commands.slice(at, at + batchMax)
       isComplete = !(await Promise.all(batch.map((command) => this.#publish(command)))).includes(false)
     }
-    const ms = commands.length === 0 ? 0 : Math.floor(restMs?.() ?? 0)
+    const ms = Math.floor(restMs?.() ?? 0)
     if (ms > 0) await pause(ms, { clock, signal: this.#stopped })
     return isComplete
   }
@@ -76,7 +76,7 @@ export type CommandReconcilerOptions<Command> = {
   readonly differences: () => readonly Command[]
   /** How many commands may be in flight at once. With more than 1, the default, their order is not kept. */
   readonly batchMax?: number
-  /** How long to collect further changes after proposing some. */
+  /** How long to collect further changes after a pass. */
   readonly restMs?: () => number
   propose(this: void, command: Command, timeoutMs: number): Promise<CommandResult>
   readonly clock: Clock

@@ -2,6 +2,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import { coalescingMs } from '../registry/coalescing.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { RolloutReport } from '../registry/state/versions.ts'
 import { withReport } from '../rollout/core/model.ts'
@@ -24,7 +25,7 @@ export class Reporter {
   }
 
   trigger(): void {
-    this.#loop.trigger()
+    this.#loop.trigger(coalescingMs(this.#options.placement.tables.placements.size))
   }
 
   stop(): void {

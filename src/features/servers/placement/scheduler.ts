@@ -5,6 +5,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import { firstBatch, ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import { sameValue } from '../../../std/same-value.ts'
+import { coalescingMs } from '../registry/coalescing.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { ReplicaIndex } from '../registry/replica-index.ts'
 import { RolloutController } from '../rollout/controller.ts'
@@ -35,7 +36,8 @@ export class Scheduler {
 
   /** The replicated state has changed. */
   trigger(): void {
-    if (this.#options.raft()?.role === 'leader') this.#loop.trigger(debounceMs)
+    const { raft, registry } = this.#options
+    if (raft()?.role === 'leader') this.#loop.trigger(debounceMs + coalescingMs(registry.entries.size))
   }
 
   /** Raft's status, a link or a drain may have changed. Plans only if it did. */

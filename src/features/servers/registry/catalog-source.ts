@@ -5,6 +5,7 @@ import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { coalescingMs } from './coalescing.ts'
 
 /**
  * The current catalog, rebuilt on demand after the replicas change. Listeners do work for every server, so in a large
@@ -53,9 +54,9 @@ export class CatalogSource {
   changed(): void {
     this.#isNotificationDue = this.#rest !== null
     if (this.#isNotificationDue) return
-    const restMs = Math.floor(this.#state.replicas().length / 100) * restPerHundredReplicasMs
+    const restMs = coalescingMs(this.#catalog.servers.size)
     if (restMs > 0)
-      this.#rest = this.#clock.after(Math.min(restMs, restMaxMs), () => {
+      this.#rest = this.#clock.after(restMs, () => {
         this.#rest = null
         if (this.#isNotificationDue) this.changed()
       })
@@ -81,7 +82,5 @@ export class CatalogSource {
   }
 }
 
-const restPerHundredReplicasMs = 20
-const restMaxMs = 1000
 /** Limit on the logged collisions, and on the logged faults, of one catalog. */
 const reportsMax = 50

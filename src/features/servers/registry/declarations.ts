@@ -13,7 +13,7 @@ export async function publishDeclarations(
   const { state, config } = registry
   if (!state.isEnabled) return
   const { declared, profiles } = state.tables
-  const changed = [...new Set([...registry.entries.keys(), ...declared.keys()])].flatMap((name) => {
+  const changed = [...new Set([...registry.ownNames, ...declared.keys()])].flatMap((name) => {
     const declaration = registry.own(name)?.declaration
     const own = declaration && registry.awaitedUpgrade(declaration.policy) === null ? declaration : undefined
     return sameValue(own, declarationOf(declared.get(name), node)) ? [] : [[name, own ?? null] as const]

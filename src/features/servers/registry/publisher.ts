@@ -10,6 +10,7 @@ import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { CommandReconciler } from '../../../state/command-reconciler.ts'
+import { coalescingMs } from './coalescing.ts'
 
 /** Brings what the cluster knows of this node (its directory entry, its replicas) to what is true here. */
 export class Publisher {
@@ -23,7 +24,7 @@ export class Publisher {
       ...options,
       differences: () => this.#differences(),
       batchMax,
-      restMs: () => Math.min(restMaxMs, this.#replicas.size * restPerServerMs),
+      restMs: () => coalescingMs(this.#replicas.size),
     })
   }
 
@@ -103,11 +104,5 @@ export type PublisherOptions = {
 
 /** Of what servers say when they fail, so much is replicated. */
 const reasonLengthMax = 500
-
-/**
- * Every commit makes each node rebuild its catalog, which takes time in proportion to the number of servers. Changes are
- * therefore proposed together, at intervals that grow likewise, so that starting N servers takes time in proportion to N.
- */
+/** Each batch that is applied makes every node rebuild its catalog, so changes are proposed together. */
 const batchMax = 512
-const restPerServerMs = 0.5
-const restMaxMs = 1000

@@ -58,6 +58,10 @@ export class Registry implements RegistrationContext {
     this.#listeners.push(listener)
   }
 
+  get ownNames(): string[] {
+    return [...this.#fromFile.keys(), ...this.#mounted.keys()]
+  }
+
   /** The definition from this node's file or program. */
   own(name: string): OwnServer | undefined {
     return this.#mounted.get(name) ?? this.#fromFile.get(name)
@@ -73,6 +77,16 @@ export class Registry implements RegistrationContext {
   sandboxProblemOf(node: string): string | null {
     const problem = node === this.#node ? this.sandboxProblem() : this.state.tables.profiles.get(node)?.sandboxProblem
     return problem === undefined ? 'has not reported sandbox support yet' : problem
+  }
+
+  /** Throws if reloading this configuration would stop a server until the cluster is upgraded. */
+  checkReload({ mcpServers, orchestration }: Config): void {
+    for (const [name, entry] of Object.entries(mcpServers)) {
+      const before = this.#fromFile.get(name)?.server
+      if (before === undefined || this.awaitedUpgrade(before) !== null) continue
+      const obstacle = this.awaitedUpgrade(resolveServer(name, entry, orchestration))
+      if (obstacle !== null) throw new OperatingError('bad-config', `mcpServers.${name}: ${obstacle}`)
+    }
   }
 
   configure(config: Config): void {
