@@ -12,6 +12,7 @@ import type { Step, Turn } from '../rollout/core/model.ts'
 import { isRolloutHost, turnOn } from '../rollout/entry.ts'
 import type { Assignment } from './core/model.ts'
 import { Leases } from './leases.ts'
+import type { Timer } from '../../../std/clock.ts'
 import { Reporter, startFailuresMax } from './reporter.ts'
 import { Retirements } from './retirements.ts'
 import type { placementState } from './state.ts'
@@ -31,6 +32,8 @@ export class Runner {
   readonly #placeholders = new Map<ServerName, string>()
   /** Servers whose last assignment here was `leaving`. */
   readonly #moved = new Set<ServerName>()
+  #plannerWait: Timer | null = null
+  #isWithoutPlanner = false
   #isActive = false
 
   constructor(options: RunnerOptions) {
@@ -64,6 +67,7 @@ export class Runner {
 
   stop(): void {
     this.#isActive = false
+    this.#plannerWait?.cancel()
     this.#leases.stop()
     this.#reporter.stop()
     this.#retirements.stop()
@@ -150,6 +154,18 @@ export class Runner {
     return null
   }
 
+  /**
+   * Feature level 1 has no planner, so every eligible node runs the server. A new cluster only passes through that level, and
+   * its extra copies would take writes that are lost when the first plan stops them.
+   */
+  #staysWithoutPlanner(): boolean {
+    this.#plannerWait ??= this.#options.clock.after(plannerWaitMs, () => {
+      this.#isWithoutPlanner = true
+      this.reconcile()
+    })
+    return this.#isWithoutPlanner
+  }
+
   #shouldRun(entry: RegistryEntry, version: RegistryEntry): boolean {
     const { node, labels, placement, isMember } = this.#options
     const { name, disabled, placement: policy } = entry
@@ -160,8 +176,7 @@ export class Runner {
     const assignment = this.#assignment(name)
     if (assignment?.state === 'stopping') return false
     if (policy.exclusive) return assignment !== undefined && this.#leases.remainingMs(name, assignment.epoch) > 0
-    // Feature level 1 has no planner, so every eligible node runs the server.
-    if (!placement.isEnabled) return isMember()
+    if (!placement.isEnabled) return isMember() && this.#staysWithoutPlanner()
     if (placement.tables.placements.has(name)) return assignment !== undefined
     return this.supervisor.running(name) !== undefined
   }
@@ -258,6 +273,8 @@ export class Runner {
     return placement.tables.placements.get(name)?.assignments.find((each) => each.node === node)
   }
 }
+
+const plannerWaitMs = 5000
 
 export type RunnerOptions = LoopPorts & {
   readonly node: NodeId
