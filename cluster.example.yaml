@@ -360,6 +360,8 @@ mcpServers:
       where: { node: n1 } # default: {}
       # How many eligible nodes run the server. If omitted, all of them do.
       replicas: # default: none; unit: replicas
+      # Stop a replica after this long without a call; the next call starts it. If omitted, it never sleeps.
+      idleMs: # default: none; unit: ms
       # Node capacity that each replica reserves, for example {gpu: 1}.
       resources: {} # default: {}
       # Node label to spread replicas over, for example zone.

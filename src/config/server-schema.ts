@@ -164,6 +164,7 @@ export const serverSchema = z.strictObject({
         about: 'node capacity reserved by each replica',
         expected: 'a map of amounts, for example {gpu: 1}',
       }),
+      idleMs: optionalWholeNumber({ ...duration, about: 'time without a call after which a replica sleeps' }),
       spread: optionalText({ about: 'node label to spread replicas over', ...filled }),
       exclusive: flag({ default: false, about: 'stop a replica before starting its replacement' }),
       leaseMs: wholeNumber({

@@ -21,3 +21,13 @@ export type Replica = {
   /** The server's groups, sorted. */
   readonly groups: readonly string[]
 }
+
+/**
+ * A sleeping replica accepts calls, so it is published as ready, with this reason: the record's format has no room for
+ * another status. Sleep needs feature level 3, so no node mistakes the reason for a failed health check.
+ */
+export const sleepingReason = 'sleeping'
+
+export function isSleeping({ status, reason }: Pick<Replica, 'status' | 'reason'>): boolean {
+  return status === 'ready' && reason === sleepingReason
+}

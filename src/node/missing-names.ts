@@ -1,3 +1,4 @@
+/** Wires the lookup of names that the catalog lacks. */
 import { refreshOwners } from '../features/clients/tools/list-refresh.ts'
 import { awaitStartingOwners, type WaitLimits } from '../features/clients/tools/starting-owners.ts'
 import { serverView } from '../features/servers/registry/views.ts'

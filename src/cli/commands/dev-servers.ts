@@ -2,7 +2,7 @@
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Config } from '../../config/schema.ts'
 import { allServersOf, upstreamServersOf } from '../../config/servers.ts'
-import { serverList, serverLogs, type ServerView } from '../../features/servers/registry/operations.ts'
+import { acceptsCalls, serverList, serverLogs, type ServerView } from '../../features/servers/registry/operations.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { pause } from '../../std/pause.ts'
 import type { DevProcess } from './dev-process.ts'
@@ -29,7 +29,7 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
     await pause(Math.min(20 * round, 2000), { signal })
     try {
       for (const server of (await client.call(serverList, {})).servers) {
-        const settled = server.replicas.filter(({ status }) => status === 'ready' || status === 'failed')
+        const settled = server.replicas.filter(({ status }) => status !== 'starting')
         const blocked = server.pending?.blocked === true ? server.pending : null
         const since = blockedSince.get(server.name) ?? performance.now()
         if (blocked === null) blockedSince.delete(server.name)
@@ -45,7 +45,7 @@ export async function reportServers(cluster: DevCluster): Promise<void> {
           )
         }
         pending.delete(server.name)
-        if (server.status === 'ready') ready += 1
+        if (acceptsCalls(server.status)) ready += 1
         await reportFailure(cluster, server)
       }
     } catch (error) {

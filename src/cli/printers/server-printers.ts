@@ -1,7 +1,7 @@
 /** Prints servers. The list and `show` read loosely, because an older node's answer lacks the newer fields. */
 import type { View } from '../../operations/operation.ts'
 import type { serverHeadroom } from '../../features/servers/placement/operations.ts'
-import type { LogLine, serverMatrix } from '../../features/servers/registry/operations.ts'
+import { acceptsCalls, type LogLine, type serverMatrix } from '../../features/servers/registry/operations.ts'
 import { isObject } from '../../std/is-object.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { printPairs, printRows, timeText, type Column } from './printers.ts'
@@ -127,7 +127,7 @@ export const serverColumns: readonly Column<Row>[] = [
     text: (row) =>
       [
         ...listOf(row, 'replicas')
-          .filter((replica) => replica['status'] !== 'ready' || Boolean(replica['reason']))
+          .filter((replica) => !acceptsCalls(replica['status']) || Boolean(replica['reason']))
           .map((replica) => `${fieldText(replica, 'node')}: ${fieldText(replica, 'reason')}`),
         ...pendingText(row),
         ...(objectOf(row['rollout'])['status'] === 'paused' ? ['its rollout is paused'] : []),

@@ -25,7 +25,7 @@ export function replicaState({ status, health }: Pick<Server, 'status' | 'health
 }
 
 export function isServing(replica: Pick<Server, 'status' | 'health'>): boolean {
-  return ['healthy', 'ready'].includes(replicaState(replica))
+  return ['healthy', 'ready', 'sleeping'].includes(replicaState(replica))
 }
 
 export function wantedReplicas({ desiredReplicas, replicas, disabled }: Server): number {

@@ -1,5 +1,5 @@
 import type { Member } from '../../model/member.ts'
-import type { Replica } from '../../model/replica.ts'
+import { isSleeping, type Replica } from '../../model/replica.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 
 /**
@@ -98,10 +98,20 @@ function presentReplicas(
   for (const replica of replicas) {
     const generation = generations.get(replica.node)
     if (generation === undefined) continue
-    const now = generation === replica.generation ? replica : { ...replica, ...unreported }
+    const now = generation === replica.generation ? routable(replica) : { ...replica, ...unreported }
     const group = present.get(replica.server)
     if (group === undefined) present.set(replica.server, [now])
     else group.push(now)
   }
   return present
+}
+
+const awakeForms = new WeakMap<Replica, Replica>()
+
+/** Routing treats a sleeping replica like a healthy one. Its own node wakes it. */
+function routable(replica: Replica): Replica {
+  if (!isSleeping(replica)) return replica
+  const awake = awakeForms.get(replica) ?? { ...replica, reason: '' }
+  awakeForms.set(replica, awake)
+  return awake
 }

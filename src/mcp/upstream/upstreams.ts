@@ -77,6 +77,8 @@ export type RunningUpstreams = Upstreams &
     status(server: ServerName): UpstreamStatus | undefined
     /** Stops the server, ending its calls in flight, and starts it again. */
     restart(server: ServerName): void
+    /** Lets the server's running instances sleep after that long without a call. Null wakes them for good. */
+    sleepAfter(server: ServerName, idleMs: number | null): void
     /** Refuses new calls at once and gives those in flight `graceMs`. Resolves when the server has stopped. */
     remove(server: ServerName, graceMs?: number): Promise<void>
     /** Sends SIGKILL to the server's processes, for a removal that must not wait any longer. */
@@ -340,6 +342,11 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       return slot?.current === undefined || slot.current.sessions.size === 0 ? null : slot.hasSessions(slot.current)
     },
     status: (name) => currentOf(name)?.upstream.status,
+    sleepAfter: (name, idleMs) =>
+      slots
+        .get(name)
+        ?.all()
+        .forEach((instance) => instance.sleepAfter(idleMs)),
     restart(name) {
       const instance = currentOf(name)
       if (instance !== undefined) set(instance.server, { ...setOptions.get(name), graceMs: 0 })

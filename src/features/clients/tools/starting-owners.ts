@@ -1,3 +1,4 @@
+/** Lets a call wait for a server whose tools are not listed yet. */
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
 import type { ServerName } from '../../../model/ids.ts'

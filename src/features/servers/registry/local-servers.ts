@@ -26,7 +26,7 @@ import { replicaIndex, type ReplicaIndex } from './replica-index.ts'
 import { registryState } from './state/registry.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { ServeCalls } from '../../../mcp/forwarding/inbound-calls.ts'
-import type { Replica } from '../../../model/replica.ts'
+import { sleepingReason, type Replica } from '../../../model/replica.ts'
 import { makeUpstreams, type RunningUpstreams } from '../../../mcp/upstream/upstreams.ts'
 import type { ClientSessions } from '../../clients/sessions/client-sessions.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
@@ -105,10 +105,26 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
   })
   const placement = cluster.module(placementState)
   const replicas = replicaIndex(cluster.state)
-  const publish = (policy: ServerPolicy, status: UpstreamStatus): void => {
+  const publish = (policy: ServerPolicy, { isSleeping, ...status }: UpstreamStatus): void => {
     const { name: server, priority, whenUnavailable, groups } = policy
     const transport = policy.transport === 'http' ? 'http' : 'stdio'
-    publisher().setReplica({ node, generation, server, transport, priority, whenUnavailable, groups, ...status })
+    const reason = isSleeping && status.status === 'ready' ? sleepingReason : status.reason
+    publisher().setReplica({
+      node,
+      generation,
+      server,
+      transport,
+      priority,
+      whenUnavailable,
+      groups,
+      ...status,
+      reason,
+    })
+  }
+  // A change of `idleMs` does not restart the server, so its running definition may be out of date.
+  const updateIdleMs = (name: string): void => {
+    const { policy } = registry.entries.get(name) ?? {}
+    if (policy !== undefined) upstreams.sleepAfter(policy.name, policy.placement.idleMs ?? null)
   }
   const notificationQueues = new NotificationQueues({ epoch: generation, clock })
   const upstreams: RunningUpstreams = makeUpstreams({
@@ -128,6 +144,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
       const running = upstreams.definition(name)
       if (running !== undefined) publish({ ...running, transport: running.link.kind }, status)
       if (status.status === 'ready') runner.recordStart(name, 'ready')
+      if (status.status === 'ready') updateIdleMs(name)
       if (status.status === 'failed') runner.recordFailure(name, status.reason)
     },
     onStartFailed(name) {
@@ -155,6 +172,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     random,
     log,
   })
+  registry.onChange((changes) => changes.forEach(({ name }) => updateIdleMs(name)))
   const admission = new Admission({
     node,
     policyOf: routingPolicies((name) => upstreams.definition(name), config.orchestration),

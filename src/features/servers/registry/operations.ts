@@ -8,13 +8,14 @@ import { rolloutView, updatePlan } from '../rollout/operations.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
 
+const replicaStates = [...upstreamStates, 'sleeping'] as const
 const health = z.enum(['healthy', 'unhealthy', 'unknown', 'disconnected'])
 const jsonMap = z.record(z.string(), z.unknown())
 
 const replica = z.object({
   node: z.string(),
   transport: z.enum(['stdio', 'http']),
-  status: z.enum(upstreamStates).describe('A replica on an unreachable node counts as failed.'),
+  status: z.enum(replicaStates).describe('A replica on an unreachable node counts as failed.'),
   reason: z.string().describe('Why the replica is not ready.'),
   priority: z.number(),
   health,
@@ -33,7 +34,7 @@ const hiddenEntry = z.object({
 
 const server = z.object({
   name: z.string(),
-  status: z.enum([...upstreamStates, 'pending', 'disabled']).describe('The best status of any replica, if it has one.'),
+  status: z.enum([...replicaStates, 'pending', 'disabled']).describe('The best status of any replica, if it has one.'),
   replicas: z.array(replica),
   tools: z.int(),
   resources: z.int(),
@@ -237,4 +238,9 @@ export const serverMatrix = defineOperation({
 /** Whether the server has finished starting, for better or worse. */
 export function isSettled({ replicas, pending }: ServerView): boolean {
   return pending?.blocked !== false && replicas.every(({ status }) => status !== 'starting')
+}
+
+/** Whether a server or replica in this status accepts calls. */
+export function acceptsCalls(status: unknown): boolean {
+  return status === 'ready' || status === 'sleeping'
 }

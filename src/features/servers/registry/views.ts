@@ -1,7 +1,7 @@
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Collision } from '../../../mcp/routing/public-lists.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import type { Replica } from '../../../model/replica.ts'
+import { isSleeping, type Replica } from '../../../model/replica.ts'
 import { isCounted, type Placement, type PlanNode } from '../placement/core/model.ts'
 import { explainExclusions } from '../placement/core/node-pool.ts'
 import { isRolloutHost } from '../rollout/entry.ts'
@@ -74,7 +74,7 @@ type ReplicaView = ServerView['replicas'][number]
 
 /** Per server; the log lists the rest. */
 const hiddenShownMax = 100
-const statusOrder = ['ready', 'starting', 'failed'] as const
+const statusOrder = ['ready', 'sleeping', 'starting', 'failed'] as const
 const healthOrder = ['healthy', 'unknown', 'unhealthy', 'disconnected'] as const
 
 const hiddenByCatalog = new WeakMap<Catalog, Map<string, Collision[]>>()
@@ -95,8 +95,16 @@ function replicaStatus(
   { node, transport, status, reason, priority }: Replica,
   parts: ServerViewParts,
 ): Omit<ReplicaView, 'health' | 'breaker' | 'placement'> {
-  if (parts.reachable(node)) return { node, transport, status, reason, priority }
-  return { node, transport, status: 'failed', reason: `its node can not be reached from node ${parts.node}`, priority }
+  if (!parts.reachable(node))
+    return {
+      node,
+      transport,
+      status: 'failed',
+      reason: `its node can not be reached from node ${parts.node}`,
+      priority,
+    }
+  if (isSleeping({ status, reason })) return { node, transport, status: 'sleeping', reason: '', priority }
+  return { node, transport, status, reason, priority }
 }
 
 function placementReason(node: string, placement: Placement | undefined, entry: RegistryEntry | undefined): string {

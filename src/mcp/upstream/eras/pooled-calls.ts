@@ -53,6 +53,15 @@ export class PooledCalls {
     return true
   }
 
+  /** Whether a stateless client's listen stream has a subscription. */
+  get hasSubscribers(): boolean {
+    return [...this.#profiles.values()].some(({ subscriptions }) => subscriptions.uris.length > 0)
+  }
+
+  has(id: SessionId): boolean {
+    return this.#sessions.has(id)
+  }
+
   stop(): void {
     this.#isStopped = true
     this.#sweeper?.cancel()

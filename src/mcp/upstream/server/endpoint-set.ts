@@ -76,6 +76,15 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     for (const { upstream } of this.#endpoints) upstream.start()
   }
 
+  /** An endpoint that is down keeps reconnecting, and does not keep the others awake. */
+  sleep(): boolean {
+    return this.#ready().filter(({ upstream }) => !upstream.sleep()).length === 0 && this.status.isSleeping === true
+  }
+
+  wake(): void {
+    for (const { upstream } of this.#endpoints) upstream.wake()
+  }
+
   async stop(): Promise<void> {
     await Promise.all(this.#endpoints.map(({ upstream }) => upstream.stop()))
   }
@@ -174,7 +183,8 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
 
   /** The endpoint whose status and listings represent the server. */
   #best(): Endpoint {
-    const rankOf = ({ status }: Endpoint): number => healthStates.indexOf(healthOf(status, 'closed'))
+    const rankOf = ({ status }: Endpoint): number =>
+      2 * healthStates.indexOf(healthOf(status, 'closed')) + (status.isSleeping ? 1 : 0)
     return this.#endpoints.reduce((best, each) => (rankOf(each) < rankOf(best) ? each : best))
   }
 

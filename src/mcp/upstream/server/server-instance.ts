@@ -6,6 +6,7 @@ import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
 import { EndpointSet } from './endpoint-set.ts'
+import { IdleTimer } from './idle-timer.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './supervised-upstream.ts'
 import type { UpstreamStatus } from './upstream.ts'
@@ -27,6 +28,8 @@ export class ServerInstance {
   #successor: ServerInstance | null = null
   /** Wakes `verify` when the status changes. */
   #statusChanged: Deferred<void> | null = null
+  #idle: { readonly ms: number; readonly timer: IdleTimer } | null = null
+  #isAwake = false
   #inFlight = 0
   #stopped: Promise<void> | null = null
 
@@ -71,6 +74,18 @@ export class ServerInstance {
     if (role === 'serving') this.#report(this.upstream.status)
   }
 
+  /** Null keeps the server awake. */
+  sleepAfter(idleMs: number | null): void {
+    if (idleMs === (this.#idle?.ms ?? null) || this.#stopped !== null) return
+    const { clock, server } = this.#options
+    this.#idle?.timer.stop()
+    this.#idle = null
+    if (idleMs === null) return this.upstream.wake()
+    const sleep = (): boolean => this.#role === 'serving' && !this.isBusy && this.upstream.sleep()
+    this.#idle = { ms: idleMs, timer: new IdleTimer({ idleMs, unfinishedMs: server.timeoutMaxMs, sleep, clock }) }
+    if (this.#isAwake) this.#idle.timer.touch()
+  }
+
   start(): void {
     if (this.#stopped === null) this.upstream.start()
   }
@@ -101,6 +116,11 @@ export class ServerInstance {
     this.#inFlight += 1
     const outcome = this.upstream.call(call, listener, cancelled)
     outcome.then(this.#callEnded, this.#callEnded)
+    if (this.#idle !== null)
+      outcome.then(
+        (ended) => this.#idle?.timer.callEnded(call, ended),
+        () => undefined,
+      )
     return outcome
   }
 
@@ -123,6 +143,7 @@ export class ServerInstance {
 
   /** Gives calls in flight `graceMs` to finish, then stops the server. A later call with 0 ends the wait. */
   stop(graceMs: number): Promise<void> {
+    this.#idle?.timer.stop()
     this.#endHandover()
     if (graceMs === 0 || this.#inFlight === 0) this.#stopNow.abort()
     this.#stopped ??= this.#stopAfter(graceMs)
@@ -150,6 +171,9 @@ export class ServerInstance {
   }
 
   #report(status: UpstreamStatus): void {
+    const wasAwake = this.#isAwake
+    this.#isAwake = status.status === 'ready' && status.isSleeping !== true
+    if (this.#isAwake && !wasAwake) this.#idle?.timer.touch()
     this.#statusChanged?.resolve()
     this.#statusChanged = null
     if (this.#role === 'standby' || (this.#role === 'provisional' && status.status === 'failed')) return

@@ -15,6 +15,10 @@ import { SharedUpstream, type SharedOptions } from './shared-upstream.ts'
 import type { ClientSession, UpstreamStatus } from './upstream.ts'
 import { PinFilter, type ToolPins } from '../listings/pin-filter.ts'
 import type { StreamAddress } from '../../calls/stateless.ts'
+import { within } from '../../../std/within.ts'
+import { isSubscribed } from '../connection/clients.ts'
+import { isPassive, passiveAnswer } from './passive-calls.ts'
+import { timeOf } from './supervised-upstream.ts'
 import { EraBridge } from '../eras/era-bridge.ts'
 import { EraLinks } from '../eras/era-links.ts'
 
@@ -117,6 +121,27 @@ export class ServerUpstreams {
     this.#shared.start()
   }
 
+  /**
+   * Ends all connections until the next call. Returns false if a client would lose a subscription or the state of its own
+   * connection. The caller makes sure that no call is in flight.
+   */
+  sleep(): boolean {
+    if (this.status.isSleeping) return true
+    const { clients, server, node } = this.#options
+    const { pooled } = this.#bridge
+    const { sessions } = this.#perSession
+    if (this.#shared.isolation === 'session' && sessions.some((session) => !pooled.has(session))) return false
+    if (this.#shared.hasSubscribers || pooled.hasSubscribers) return false
+    if (sessions.length > 0 && clients.subscribers(server.name, node).length > 0) return false
+    if (this.status.status !== 'ready' || !this.#shared.sleep()) return false
+    for (const session of sessions) this.#perSession.release(session)
+    return true
+  }
+
+  wake(): void {
+    void this.#shared.wake()
+  }
+
   async stop(): Promise<void> {
     if (this.#pinFilter) this.#options.pins?.detach(this.#pinFilter)
     this.#bridge.pooled.stop()
@@ -131,7 +156,30 @@ export class ServerUpstreams {
     }
     const refusal = this.#listingFilter.refusal(call)
     if (refusal !== null) return Promise.resolve(refusal)
-    return this.#listingFilter.answered(call.method, this.#bridge.call(call, listener, cancelled))
+    const outcome = this.#shared.status.isSleeping
+      ? this.#callSleeping(call, listener, cancelled)
+      : this.#bridge.call(call, listener, cancelled)
+    return this.#listingFilter.answered(call.method, outcome)
+  }
+
+  async #callSleeping(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    if (isPassive(call)) return passiveAnswer(call, this.#listed)
+    const { clock, server } = this.#options
+    const timeoutMs = timeOf(call, server)
+    const endsAt = clock.monotonic() + timeoutMs
+    await within(this.#shared.wake(), { clock, ms: timeoutMs, cancelled })
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    const { status, reason, isSleeping } = this.status
+    const leftMs = Math.floor(endsAt - clock.monotonic())
+    if (status !== 'ready' || isSleeping || leftMs <= 0) {
+      const message = reason || `server ${server.name} did not wake within ${timeoutMs} ms`
+      return { kind: 'not-sent', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
+    }
+    // The new process may list other tools, which the filters must judge again.
+    const refusal = this.#listingFilter.refusal(call)
+    return (
+      refusal ?? this.#bridge.call(call.timeoutMs === null ? call : { ...call, timeoutMs: leftMs }, listener, cancelled)
+    )
   }
 
   async #perform(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
@@ -159,6 +207,7 @@ export class ServerUpstreams {
   adopt(session: SessionId): void {
     const client = this.#options.clients.find(session)
     if (client === undefined || !this.#wasReady) return
+    if (isSubscribed(client, this.#options.server.name)) this.wake()
     if (this.#isIsolated(client)) this.#perSession.adopt(session)
     else this.#shared.adopt(session)
   }

@@ -86,6 +86,11 @@ export class SessionUpstreams {
     return this.#open.size
   }
 
+  /** The sessions that have a connection. */
+  get sessions(): SessionId[] {
+    return [...this.#open.keys()]
+  }
+
   call(call: Call, caller: SessionCaller): Promise<Outcome> {
     const list = listAskedBy(call.method)
     if (list === undefined) return this.#perform(call, caller)

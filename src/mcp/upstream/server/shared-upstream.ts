@@ -93,6 +93,18 @@ export class SharedUpstream implements Audience {
     this.#supervised.start()
   }
 
+  get hasSubscribers(): boolean {
+    return this.#subscriptions.uris().length > 0
+  }
+
+  sleep(): boolean {
+    return this.#supervised.sleep()
+  }
+
+  wake(): Promise<void> {
+    return this.#supervised.wake()
+  }
+
   stop(): Promise<void> {
     return this.#supervised.stop()
   }

@@ -69,6 +69,8 @@ export class SupervisedUpstream {
   #isReady = false
   /** Set while a lost session is being renewed. Calls wait for it. */
   #renewal: Deferred<void> | null = null
+  /** Set from the decision to sleep until the next connection is ready or has failed. */
+  #sleep: { readonly wanted: Deferred<void>; readonly ended: Deferred<void> } | null = null
   #status: UpstreamStatus
   #running: Promise<void> | null = null
 
@@ -127,8 +129,27 @@ export class SupervisedUpstream {
     this.#running = this.#run()
   }
 
+  /** Closes a healthy connection and opens no other until `wake` is called. Returns false if there is none. */
+  sleep(): boolean {
+    const { connection } = this
+    if (connection === null || this.#status.reason !== '') return false
+    this.#sleep = { wanted: deferred(), ended: deferred() }
+    this.#detach()
+    this.#options.log.info('upstream-sleeping')
+    this.#publish({ ...this.#status, isSleeping: true })
+    void connection.close()
+    return true
+  }
+
+  /** Resolves when the server is ready, has failed or is stopped. Concurrent callers share one start. */
+  wake(): Promise<void> {
+    this.#sleep?.wanted.resolve()
+    return this.#sleep?.ended.promise ?? Promise.resolve()
+  }
+
   async stop(): Promise<void> {
     this.#stopping.abort()
+    this.#endSleep()
     this.#monitor?.stop()
     this.#endRenewal()
     await Promise.all([...this.#retired].map((connection) => connection.close()))
@@ -169,6 +190,11 @@ export class SupervisedUpstream {
     while (!this.#isStopping) {
       await this.#runConnection()
       if (this.#isStopping) return
+      if (this.#sleep !== null) {
+        await this.#sleep.wanted.promise
+        if (!this.#isStopping) this.#options.log.info('upstream-waking')
+        continue
+      }
       const isRenewal = this.#renewal !== null
       const isFirst = this.#backoff.attempt === 0
       const delayMs = this.#backoff.next() + (isRenewal ? 0 : this.#pauseMs())
@@ -201,7 +227,7 @@ export class SupervisedUpstream {
       this.#backoff.reset()
       this.#restarts = []
     }
-    if (end.kind === 'dead' || this.#isStopping) await connection.close()
+    if (end.kind === 'dead' || this.#isStopping || this.#sleep !== null) await connection.close()
     else this.#retire(connection)
   }
 
@@ -250,6 +276,7 @@ export class SupervisedUpstream {
     this.#monitor = new HealthMonitor({ ...this.#options, connection, changed })
     this.#options.ready(connection)
     this.#endRenewal()
+    this.#endSleep()
     this.#publish({ status: 'ready', reason: '', offer })
   }
 
@@ -258,14 +285,10 @@ export class SupervisedUpstream {
     const connection = this.#connection
     if (connection === null) return
     const wasReady = this.#isReady
-    this.#monitor?.stop()
-    this.#monitor = null
-    this.#connection = null
+    this.#detach()
     // Abort the handshake's pending requests instead of waiting for them.
     if (!wasReady) void connection.close()
-    this.#tracker?.end()
-    this.#tracker = null
-    this.#isReady = false
+    this.#endSleep()
     if (this.#isStopping) return
     this.#options.log.warn('upstream-ended', { reason: sentence })
     if (!wasReady) this.#options.onStartFailed?.()
@@ -275,6 +298,21 @@ export class SupervisedUpstream {
     }
     this.#endRenewal()
     this.#publish({ status: 'failed', reason: sentence, offer: null })
+  }
+
+  #detach(): void {
+    this.#monitor?.stop()
+    this.#monitor = null
+    this.#connection = null
+    this.#tracker?.end()
+    this.#tracker = null
+    this.#isReady = false
+  }
+
+  #endSleep(): void {
+    this.#sleep?.wanted.resolve()
+    this.#sleep?.ended.resolve()
+    this.#sleep = null
   }
 
   #retire(connection: McpConnection): void {
@@ -371,6 +409,7 @@ export function callTime(call: TimedCall, server: ServerTimes, leftMs: number): 
 
 function isSameStatus(a: UpstreamStatus, b: UpstreamStatus): boolean {
   if (a.status !== b.status || a.reason !== b.reason || a.isolation !== b.isolation) return false
+  if (a.isSleeping !== b.isSleeping) return false
   const [one, other] = [a.offer, b.offer]
   if (one === null || other === null) return one === other
   return (Object.keys(one) as (keyof Offer)[]).every((part) => one[part] === other[part])

@@ -12,6 +12,8 @@ export type UpstreamStatus = {
   readonly offer: Offer | null
   /** Which sessions share a connection. */
   readonly isolation: Isolation
+  /** A ready server has stopped for lack of calls. It still accepts them, and the next one wakes it. */
+  readonly isSleeping?: true
 }
 
 /** The part of the replicated session record that upstreams need. */

@@ -130,3 +130,12 @@ it('neither declares nor runs a definition with a level-3 key until the cluster 
   expect(state.tables.declared.has('new')).toBe(true)
   expect(exclusion()).toBeNull()
 })
+
+it('refuses a reload that would stop a server until the cluster is at level 3', async () => {
+  const { state, join } = cluster()
+  const a = await join('a', { s: { command: 'x' } })
+  const config = configSchema.parse({ mcpServers: { s: { command: 'x', placement: { idleMs: 1000 } } } })
+  expect(() => a.checkReload(config)).toThrow('mcpServers.s: placement.idleMs needs feature level 3')
+  state.raiseLevel(3)
+  expect(() => a.checkReload(config)).not.toThrow()
+})

@@ -1,11 +1,14 @@
 import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { findProcess } from '../../../scripts/lib/processes.ts'
+import { waitFor } from '../../wait.ts'
 import { chain, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { connectClient } from '../mcp-client.ts'
-import { api, call, fixture, hostsOf, serverWhen } from '../server-api.ts'
+import { api, call, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 })
 
@@ -122,6 +125,47 @@ describe('the published memory server', () => {
     const client = await connectClient(n3.mcpUrl)
     expect(namesIn((await client.callTool({ name: 'mine__read_graph' })).structuredContent)).toEqual(['kept'])
     await client.close()
+  })
+})
+
+describe('a server with idleMs', () => {
+  const asleep = async () => {
+    for (const node of cluster.nodes) await serverWhen(node, 'lazy', ({ status }) => status === 'sleeping')
+  }
+  const wakings = () =>
+    cluster.nodes.flatMap(({ logFile }) => readFileSync(logFile, 'utf8').match(/upstream-waking/g) ?? []).length
+
+  it('sleeps, stays listed without an alert, and is woken once by calls through all nodes', async () => {
+    const echo = fixture('echo')
+    const settings = ['--set', 'placement.idleMs=1500', '--set', 'healthCheck.intervalMs=50']
+    expect(await cli('server', 'add', 'lazy', ...settings, '--', echo.command, ...echo.args)).toMatchObject({ code: 0 })
+    const first = await pidOf(n1, 'lazy')
+    await asleep()
+    await waitFor('its process to end', () => findProcess(first) === null)
+    const before = wakings()
+    for (const url of [n1.mcpUrl, `${n2.mcpUrl}/lazy`]) {
+      const client = await connectClient(url)
+      expect((await client.listTools()).tools.some(({ name }) => name.endsWith('pid'))).toBe(true)
+      await client.ping()
+      await client.close()
+    }
+    expect((await call(n3, 'lazy__typo')).status).toBe(404)
+    expect((await cli('server', 'list')).stdout).toMatch(/^lazy\tsleeping\tn\d:sleeping\t.*\t-$/m)
+    expect((await api(n1, 'GET /servers/lazy')).body).toMatchObject({ updating: false, health: 'healthy' })
+    expect(JSON.stringify((await api(n1, 'GET /alerts')).body)).not.toContain('lazy')
+    expect(wakings()).toBe(before)
+
+    const pids = new Set(await Promise.all(sixNodes().map((node) => pidOf(node, 'lazy'))))
+    expect([pids.size, pids.has(first), wakings()]).toEqual([1, false, before + 1])
+  })
+
+  it('rolls back a bad update while it sleeps, and wakes when idleMs is removed', async () => {
+    await asleep()
+    expect((await cli('server', 'update', 'lazy', '--', 'no-such-command')).code).not.toBe(0)
+    expect((await call(n1, 'lazy__pid')).status).toBe(200)
+    await asleep()
+    await api(n1, 'PATCH /servers/lazy', { placement: { idleMs: null } })
+    await serverWhen(n2, 'lazy', ({ status }) => status === 'ready')
   })
 })
 

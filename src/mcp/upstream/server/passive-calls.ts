@@ -1,0 +1,26 @@
+/** Requests that neither wake a sleeping server nor keep one awake. */
+import type { Offer } from '../../../model/offer.ts'
+import { asJsonText, jsonMember } from '../../../std/json-text.ts'
+import type { Call, Outcome } from '../../calls/call.ts'
+import { listAskedBy, refreshListMethod } from '../listings/listings.ts'
+
+/** A sleeping server has no tasks or subscriptions. It gets a session's log level from the session's record when it wakes. */
+const fixedAnswers: ReadonlyMap<string, string> = new Map([
+  ['ping', '{}'],
+  ['logging/setLevel', '{}'],
+  ['resources/unsubscribe', '{}'],
+  ['tasks/list', '{"tasks":[]}'],
+  [refreshListMethod, '{}'],
+])
+
+/** A cursor is the server's own, so only the server can continue a list. */
+export function isPassive({ method, params }: Call): boolean {
+  return fixedAnswers.has(method) || (listAskedBy(method) !== undefined && jsonMember(params, 'cursor') === undefined)
+}
+
+/** Answers a passive request from the server's last listings. */
+export function passiveAnswer({ method }: Call, listed: Offer | null): Outcome {
+  const list = listAskedBy(method)
+  const result = list === undefined ? (fixedAnswers.get(method) ?? '{}') : `{"${list}":${listed?.[list] ?? '[]'}}`
+  return { kind: 'result', result: asJsonText(result) }
+}
