@@ -165,6 +165,13 @@ describe('source layout', () => {
     expect(violations).toEqual([])
   })
 
+  it('keeps the two eras of the gateway apart', () => {
+    const violations = importsWithin('mcp/gateway').filter(
+      ({ from, to }) => from.includes('/') && ![from.split('/')[0], 'shared'].includes(to.split('/')[0]),
+    )
+    expect(violations).toEqual([])
+  })
+
   it('has a folder graph without cycles', () => {
     const done = new Set<string>()
     const visit = (folder: string, trail: readonly string[]): void => {

@@ -8,7 +8,7 @@ import { LightSignal } from '../../../std/signal.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { downgradeResult } from '../../protocol/downgrade.ts'
-import { internalError, failureOf, outcomeError } from '../shared/errors.ts'
+import { abandonedError, internalError, failureOf, outcomeError } from '../shared/errors.ts'
 import type { CallEventId } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
@@ -430,8 +430,3 @@ type CallIdentity = {
 function hasNames({ server }: Scope): boolean {
   return server === null
 }
-
-export const abandonedError = new OperatingError(
-  'stopped',
-  'the node stopped during the call; it may have been executed',
-)

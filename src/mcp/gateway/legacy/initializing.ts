@@ -18,7 +18,7 @@ import { latestSessionRevision, sessionRevisions } from '../../protocol/revision
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import type { Refusal } from '../shared/refusal.ts'
-import { listsOf } from '../shared/scope.ts'
+import { clusterInstructions, listsOf } from '../shared/scope.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
@@ -144,6 +144,3 @@ function initializeResult(
   const able = withJsonMember(named, 'capabilities', toJsonText(capabilities))
   return withJsonMember(able, 'protocolVersion', toJsonText(protocolVersion))
 }
-
-export const clusterInstructions =
-  'This endpoint combines the MCP servers of a cluster. A prefixed tool or prompt name has the form server__name.'

@@ -4,7 +4,7 @@ import type { CatalogScope } from '../../routing/catalog.ts'
 import { isCatalogCursor } from '../../routing/listing.ts'
 import type { ListKind } from '../../routing/listing.ts'
 import type { UnknownName } from '../../routing/unknown-names.ts'
-import { asJsonText, jsonAt, jsonScalar, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
+import { asJsonText, jsonAt, jsonScalarAt } from '../../../std/json-text.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
@@ -27,6 +27,7 @@ import { withoutServers } from '../../routing/catalog-subset.ts'
 import { withTraceFromMeta } from '../../protocol/trace-meta.ts'
 import { withObjectSchemasOnly } from '../../protocol/structured-output.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
+import { cursorOf, listMethods } from '../shared/list-requests.ts'
 
 /**
  * Handles the requests of a legacy session, on any transport. Lists come from the catalog's cached text or from the
@@ -34,13 +35,6 @@ import { modernRevision } from '../../protocol/revisions.ts'
  * and every other byte unchanged. Each request has its own reply, even if two in a session share an id.
  */
 export type RequestInSession = Omit<ClientRequest, 'id'> & { readonly request: Request }
-
-export const listMethods: Readonly<Record<string, ListKind>> = {
-  'tools/list': 'tools',
-  'resources/list': 'resources',
-  'resources/templates/list': 'resourceTemplates',
-  'prompts/list': 'prompts',
-}
 
 export class LegacyRequests {
   readonly calls: ClientCalls
@@ -194,12 +188,6 @@ function listMessage(id: RequestId, { lists, list, params, isModernServer }: Lis
   return page === undefined
     ? errorMessage(id, rpcError(rpcCodes.invalidParams, 'invalid cursor'))
     : resultMessage(id, isModernServer ? withObjectSchemasOnly(page) : page)
-}
-
-/** Some clients send `null` for the first page. */
-export function cursorOf(params: JsonText): unknown {
-  const range = jsonAt(params, ['cursor'])
-  return range === undefined || sliceJson(params, range) === 'null' ? undefined : jsonScalar(params, range)
 }
 
 function emptyPage(list: ListKind): JsonText {

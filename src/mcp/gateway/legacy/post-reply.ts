@@ -9,7 +9,7 @@ import type { StreamLimits } from '../shared/event-stream.ts'
 import type { RequestId } from '../../protocol/client-messages.ts'
 import type { GatewayLimits } from '../shared/limits.ts'
 import type { CallPlace, DisconnectReason, Reply } from './reply.ts'
-import { sendJson } from '../shared/send-json.ts'
+import { httpStatusOf, sendJson } from '../shared/send-json.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
 /**
@@ -30,13 +30,6 @@ export type PostReplyOptions = {
 
 /** The reconnection delay for a client that this node hands over. */
 const reconnectDelayMs = 500
-
-/** A rate limit is the only failed call that also fails at the HTTP level. */
-export function httpStatusOf({ code, retryAfterMs = 1000 }: OperatingError): Parameters<typeof sendJson>[2] {
-  return code === 'rate-limited'
-    ? { status: 429, headers: { 'Retry-After': String(Math.ceil(retryAfterMs / 1000)) } }
-    : {}
-}
 
 export class PostReply implements Reply {
   readonly #options: PostReplyOptions

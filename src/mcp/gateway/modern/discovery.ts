@@ -2,10 +2,10 @@ import { isObject } from '../../../std/is-object.ts'
 import { toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { emptyObject, metaKeys, objectAt, tasksExtension, withMeta } from '../../protocol/modern.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
-import { clusterInstructions } from '../legacy/initializing.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { Results } from './results.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
+import { clusterInstructions } from '../shared/scope.ts'
 
 /** The result of `server/discover`, made from the catalog. */
 export function discoveryOf(catalog: Catalog, scope: Scope, lists: CatalogScope, results: Results): JsonText {

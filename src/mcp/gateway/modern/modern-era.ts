@@ -9,12 +9,9 @@ import { rpcCodes } from '../../protocol/json-rpc.ts'
 import { listenMethod, taskMethods } from '../../protocol/modern.ts'
 import { emptyScope, type CatalogScope } from '../../routing/catalog.ts'
 import type { ListKind } from '../../routing/listing.ts'
-import { abandonedError } from '../legacy/client-calls.ts'
-import { outcomeError } from '../shared/errors.ts'
+import { abandonedError, outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
-import type { LegacyEra } from '../legacy/legacy-era.ts'
-import { cursorOf, listMethods } from '../legacy/legacy-requests.ts'
-import { drainingRefusal } from '../shared/refusal.ts'
+import { type Refusal, drainingRefusal } from '../shared/refusal.ts'
 import { listsOf } from '../shared/scope.ts'
 import { methodNotFound, ModernCalls } from './calls.ts'
 import { discoveryOf } from './discovery.ts'
@@ -24,11 +21,12 @@ import { RequestReader } from './request.ts'
 import { Results } from './results.ts'
 import { Tickets } from './tickets.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
+import { cursorOf, listMethods } from '../shared/list-requests.ts'
 
 /** Serves MCP 2026-07-28. Requests are stateless: none writes to the Raft log, and any node can take any of them. */
 export class ModernEra {
   readonly #options: EraOptions
-  readonly #shared: Pick<LegacyEra, 'refuse' | 'accepts' | 'counters' | 'requests'>
+  readonly #shared: SharedWithSessions
   readonly #reader = new RequestReader()
   readonly #results: Results
   readonly #calls: ModernCalls
@@ -36,8 +34,7 @@ export class ModernEra {
   readonly #streams = new Map<string, ListenStream>()
   #requests = 0
 
-  /** Both eras share the legacy era's counters and the node's limit on calls. */
-  constructor(shared: LegacyEra, options: EraOptions) {
+  constructor(shared: SharedWithSessions, options: EraOptions) {
     const tickets = new Tickets(options.sealer, options.clock)
     this.#options = options
     this.#shared = shared
@@ -164,3 +161,11 @@ export class ModernEra {
 /** Removed from the protocol, or internal. Other unknown methods may be extensions, and pass through `/mcp/{server}`. */
 const unavailableMethods =
   /^(?:initialize|ping|logging\/setLevel|resources\/(?:un)?subscribe)$|^(?:tasks|notifications|quorate)\//
+
+/** Both eras share the drain state, the counters and the node's limit on calls. */
+type SharedWithSessions = {
+  refuse(res: ServerResponse, refusal: Refusal): void
+  accepts(needed: 'everything' | 'known-sessions'): boolean
+  readonly counters: { messages: number }
+  readonly requests: { readonly calls: { readonly active: number; readonly counters: { cancelled: number } } }
+}

@@ -4,6 +4,7 @@ import { normalizedJson } from '../../../std/json-normalize.ts'
 import { inputTimeoutMs, type Continuation } from '../../calls/stateless.ts'
 import { textAt } from '../../protocol/modern.ts'
 import type { Exchange } from './exchange.ts'
+import type { TransientSealer } from '../shared/gateway-options.ts'
 
 /**
  * Seals routing state into the `requestState` and `taskId` that clients hold, so that any node can continue without shared
@@ -45,11 +46,6 @@ export type Ticket = Continuation & {
   readonly own?: string | undefined
   /** The inputs are URL elicitations that a legacy server demanded with an error. */
   readonly awaitsUrls?: boolean
-}
-
-export type TransientSealer = {
-  sealTransient(text: string, context: string): string
-  openTransient(sealed: string, context: string): string | null
 }
 
 type Holder = Pick<Exchange, 'request' | 'scope' | 'context'>

@@ -47,3 +47,8 @@ export async function failureOf(
     return { kind: error.code === 'outcome-unknown' ? 'unknown' : 'rejected', error }
   }
 }
+
+export const abandonedError = new OperatingError(
+  'stopped',
+  'the node stopped during the call; it may have been executed',
+)

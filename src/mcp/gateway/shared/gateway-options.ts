@@ -8,7 +8,6 @@ import type { CallId, NodeId } from '../../../model/ids.ts'
 import type { GatewayLimits } from './limits.ts'
 import type { ClusterSessions } from './sessions-port.ts'
 import type { GatewayAccess } from './access-port.ts'
-import type { TransientSealer } from '../modern/tickets.ts'
 
 /**
  * What the gateway needs from its node: sessions, the catalog, call dispatch and resumption, queued notifications, and
@@ -58,3 +57,8 @@ export type Accepts = 'everything' | 'known-sessions' | 'endings' | 'nothing'
 
 /** The gateway's options with the defaults applied. */
 export type EraOptions = GatewayOptions & { readonly limits: GatewayLimits; readonly access: GatewayAccess }
+
+export type TransientSealer = {
+  sealTransient(text: string, context: string): string
+  openTransient(sealed: string, context: string): string | null
+}

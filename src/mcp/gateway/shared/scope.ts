@@ -52,3 +52,6 @@ export function listsOf(catalog: Catalog, { path, server, group }: Scope): Catal
   if (server !== null) return catalog.servers.get(server)
   return group === null ? catalog.all : catalog.groups.get(group)
 }
+
+export const clusterInstructions =
+  'This endpoint combines the MCP servers of a cluster. A prefixed tool or prompt name has the form server__name.'

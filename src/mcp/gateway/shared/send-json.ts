@@ -1,6 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import { endWhole } from '../../../std/end-whole.ts'
 import type { JsonText } from '../../../std/json-text.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
 
 /** Sends a JSON response in one write, with a Content-Length. */
 export function sendJson(
@@ -11,4 +12,11 @@ export function sendJson(
   const own = { 'Content-Type': 'application/json', 'Content-Length': Buffer.byteLength(body) }
   res.writeHead(options.status ?? 200, options.headers === undefined ? own : { ...own, ...options.headers })
   endWhole(res, body)
+}
+
+/** A rate limit is the only failed call that also fails at the HTTP level. */
+export function httpStatusOf({ code, retryAfterMs = 1000 }: OperatingError): Parameters<typeof sendJson>[2] {
+  return code === 'rate-limited'
+    ? { status: 429, headers: { 'Retry-After': String(Math.ceil(retryAfterMs / 1000)) } }
+    : {}
 }
