@@ -80,7 +80,7 @@ const withClient = {
 async function patched(entry, patch) {
   const changes = new RegistryChanges(await cluster().join('a'))
   await changes.add('s', entry, {})
-  return changes.update('s', patch, {})
+  return (await changes.update('s', patch, {})).warnings
 }
 
 it.each([
