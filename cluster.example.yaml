@@ -370,6 +370,9 @@ mcpServers:
       exclusive: false # default: false
       # How long an exclusive replica may keep running without a quorum.
       leaseMs: 10000 # default: 10000; unit: ms
+    # How a changed definition replaces the running one; see docs/rollouts.md. If omitted:
+    # {parallel: 1, healthyMs: 5000, drainMs: 30000, onFailure: rollback}
+    rollout: null # default: none
     # The server's MCP era: auto detects it, modern is 2026-07-28, legacy is any earlier revision.
     protocol: auto # default: auto
     # Time allowed for starting and initializing. If omitted, the larger of 60000 and timeoutMs.

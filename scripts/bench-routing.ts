@@ -1,5 +1,5 @@
 /**
- * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [choice]`.
+ * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [choice]`.
  * Options: --servers N, --calls N, --seconds N (load after the kill) and --stdio (a process for each replica in
  * `kill`, instead of a connection to one HTTP server). For the cost per call, run `bench:calls -- --released`.
  * Exits with 1 if an unmarked call ran twice.
@@ -12,6 +12,7 @@ import { startLocalCluster, type LocalCluster, type LocalClusterOptions } from '
 import { choiceTimer } from './lib/routing-cost.ts'
 import { median, printTable, quantile } from './lib/table.ts'
 import { callTool, replicasOf, UnreliableServers, untilHealthy } from './lib/unreliable-servers.ts'
+import { updatesUnderLoad } from './lib/update-under-load.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -24,7 +25,7 @@ const { values, positionals } = parseArgs({
 })
 type Row = [measure: string, result: string, target: string]
 const clients = 16
-const parts: Record<string, () => Row[] | Promise<Row[]>> = { balance, failover, kill, choice }
+const parts: Record<string, () => Row[] | Promise<Row[]>> = { balance, failover, kill, update, choice }
 const unknown = positionals.find((name) => !(name in parts))
 if (unknown !== undefined) throw new Error(`unknown part "${unknown}": expected ${Object.keys(parts).join(', ')}`)
 const fixtures = new UnreliableServers()
@@ -147,6 +148,11 @@ async function kill(): Promise<Row[]> {
       ]
     },
   )
+}
+
+function update(): Promise<Row[]> {
+  const options = { nodes: 3, config: { registry: { allowCommands: true } } }
+  return withCluster(options, (cluster) => updatesUnderLoad(cluster, fixtures, load))
 }
 
 function choice(): Row[] {

@@ -18,6 +18,11 @@ export function addConfigReload(config: Command, context: CommandContext): void 
         const changes = kinds.flatMap((kind) => result[kind].map((name) => [kind, name] as const))
         printPairs(terminal, changes)
         say(terminal, `reloaded ${result.file}${changes.length === 0 ? '; nothing has changed' : ''}`)
+        if (result.changed.length > 0)
+          say(
+            terminal,
+            'a changed server keeps its old process until the new one is healthy; "server show" tells if it fails',
+          )
       }),
     ),
   )

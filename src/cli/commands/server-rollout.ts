@@ -93,8 +93,12 @@ function print({ terminal, options }: Invocation, server: Server): void {
 function failureMessage({ terminal, options, name }: Invocation, rollout: RolloutView, current: number | null): string {
   const { status, version, reason } = rollout
   const command = (text: string): string => onward(terminal, options, `server ${text}`)
+  // Only the current definition can be logged in to.
+  const hint = reason.includes('server login')
+    ? '; to log in to the new definition, first repeat the update with --force'
+    : ''
   if (status === 'rolled-back')
-    return `version ${version} failed, so server ${name} is back at version ${current}: ${reason}`
+    return `version ${version} failed, so server ${name} is back at version ${current}: ${reason}${hint}`
   if (status !== 'paused') return `the rolling restart of server ${name} failed: ${reason}`
   const waysOut = `update it again, resume with "${command(`restart ${name} --rolling`)}", or run "${command(`rollback ${name}`)}"`
   return `version ${version} failed, so the rollout of server ${name} is paused: ${reason}; ${waysOut}`

@@ -13,6 +13,7 @@ import type { Result } from '../../operations/operation.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as routing from '../../features/servers/routing/operations.ts'
 import type * as servers from '../../features/servers/registry/operations.ts'
+import type * as rollouts from '../../features/servers/rollout/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
@@ -45,10 +46,12 @@ export const operations = {
   'run.retry': route<typeof workflows.runRetry>('POST', '/v1/runs/{id}/retry'),
   'server.add': route<typeof servers.serverAdd>('POST', '/v1/servers'),
   'server.headroom': route<typeof placement.serverHeadroom>('GET', '/v1/placement/headroom'),
+  'server.history': route<typeof rollouts.serverHistory>('GET', '/v1/servers/{name}/versions'),
   'server.list': route<typeof servers.serverList>('GET', '/v1/servers'),
   'server.logs': route<typeof servers.serverLogs>('GET', '/v1/servers/{name}/logs'),
   'server.remove': route<typeof servers.serverRemove>('DELETE', '/v1/servers/{name}'),
   'server.restart': route<typeof servers.serverRestart>('POST', '/v1/servers/{name}/restart'),
+  'server.rollback': route<typeof servers.serverRollback>('POST', '/v1/servers/{name}/rollback'),
   'server.show': route<typeof servers.serverShow>('GET', '/v1/servers/{name}'),
   'server.update': route<typeof servers.serverUpdate>('PATCH', '/v1/servers/{name}'),
   'tool.call': route<typeof tools.toolCall>('POST', '/v1/tools/{name}/call'),

@@ -9,7 +9,7 @@ import { formatNumber, formatTime } from '../core/format.ts'
 export type Tone = 'good' | 'warn' | 'bad' | 'busy' | 'idle'
 
 const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
-  ['good', ['alive', 'ready', 'healthy', 'closed', 'succeeded', 'ok', 'resolved']],
+  ['good', ['alive', 'ready', 'healthy', 'closed', 'succeeded', 'ok', 'resolved', 'complete']],
   [
     'warn',
     [
@@ -21,6 +21,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'unknown',
       'draining',
       'compensated',
+      'rolled-back',
       'rate-limited',
       'unreachable',
     ],
@@ -41,7 +42,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'missing',
     ],
   ],
-  ['busy', ['running', 'starting', 'compensating']],
+  ['busy', ['running', 'starting', 'compensating', 'rolling', 'updating']],
 ]
 
 export function toneOf(state: string): Tone {

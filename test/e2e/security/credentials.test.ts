@@ -98,7 +98,7 @@ it('logs in with discovery, registration and PKCE, and refreshes once for both n
 })
 
 it('sends no token to a changed URL, and deletes the tokens with the server', async () => {
-  await api(n1, 'PATCH /servers/user', { url: `${hosted.url}/moved` })
+  await api(n1, 'PATCH /servers/user?force=true', { url: `${hosted.url}/moved` })
   await failure('user')
   const sent = hosted.requests.filter(({ url }) => url === '/moved').map(({ headers }) => headers.authorization)
   expect(new Set(sent)).toEqual(new Set([undefined]))

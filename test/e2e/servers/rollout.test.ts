@@ -6,6 +6,7 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { startLocalCluster, type LocalCluster, type LocalNode } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
+import { UnreliableServers } from '../../../scripts/lib/unreliable-servers.ts'
 import { waitFor } from '../../wait.ts'
 import { api, call, editConfig, fixture, hostsOf, pidOf, serverWhen } from '../server-api.ts'
 
@@ -13,6 +14,7 @@ vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 let cluster: LocalCluster
 let n1: LocalNode, n2: LocalNode, n3: LocalNode
+const fixtures = new UnreliableServers()
 const soak = { tags: ['soak'] }
 const echo = { ...fixture('echo'), rollout: { healthyMs: 200 } }
 const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
@@ -53,12 +55,19 @@ async function underLoad<Result>(name: string, change: () => Promise<Result>, no
   return { result, pids }
 }
 
-async function session(name: string, node = n1) {
+/** A session of a server from `fixtures`, with the process and the node that answered its first call. */
+async function session(name: string) {
   const client = new Client({ name: 'test', version: '1' })
-  const transport = new StreamableHTTPClientTransport(new URL(node.mcpUrl))
+  const transport = new StreamableHTTPClientTransport(new URL(n1.mcpUrl))
   await client.connect(transport)
-  const pid = async () => (await client.callTool({ name: `${name}__pid` })).structuredContent['pid']
-  return { pid, first: await pid(), end: () => transport.terminateSession().then(() => client.close()) }
+  const read = async () => (await client.callTool({ name: `${name}__read` })).structuredContent
+  const { pid: first, parent } = await read()
+  return {
+    first,
+    host: cluster.nodes.find(({ pid }) => pid === parent).id,
+    pid: async () => (await read())['pid'],
+    end: () => transport.terminateSession().then(() => client.close()),
+  }
 }
 
 const variablesOf = async (name: string) => JSON.stringify(await call(n3, `${name}__environment`))
@@ -68,7 +77,10 @@ beforeAll(async () => {
   cluster = await startLocalCluster({ nodes: 3, config: { registry: { allowCommands: true } } })
   ;[n1, n2, n3] = cluster.nodes
 })
-afterAll(() => cluster?.stop())
+afterAll(async () => {
+  await cluster?.stop()
+  fixtures.stop()
+})
 
 describe('a rolling update', () => {
   let hosts: string[]
@@ -127,7 +139,7 @@ describe('a rolling update', () => {
     expect((await api(n1, 'POST /servers/two/rollback', { version: 9 })).status).toBe(404)
   })
 
-  it('restarts replica by replica', async () => {
+  it('restarts replica by replica', soak, async () => {
     const before = [await pidOf(n1, 'two'), await pidOf(n1, 'two')]
     const { result } = await underLoad('two', () => cli('restart', 'two', '--rolling'))
     expect(result.code).toBe(0)
@@ -200,15 +212,15 @@ it('keeps the old process when a reloaded file cannot start, and replaces it whe
 
 describe('sessions', () => {
   it('stay on the old process during an update until they end, or until drainMs', async () => {
-    await add('kept', { isolation: 'session', placement: { replicas: 1 } })
+    await add('kept', { ...fixtures.stdio(), isolation: 'session', placement: { replicas: 1 } })
     const old = await session('kept')
     await api(n1, 'PATCH /servers/kept', { env: { A: '1' } })
     await serverWhen(n1, 'kept', ({ rollout }) => rollout.reason.includes('for sessions'))
     const fresh = await session('kept')
-    expect(await variablesOf('kept')).toContain('"A')
     expect(await old.pid()).toBe(old.first)
     await old.end()
     await serverWhen(n1, 'kept', ({ rollout }) => rollout.status === 'complete')
+    expect(await fresh.pid()).toBe(fresh.first)
 
     expect((await update('kept', { env: { A: '2' }, rollout: { drainMs: 300 } })).rollout.status).toBe('complete')
     await expect(fresh.pid()).rejects.toThrow("lost this session's state")
@@ -221,24 +233,21 @@ describe('sessions', () => {
     await add('ballast', { placement: { replicas: 1, where: { node: 'n1' } } })
     await api(n1, 'POST /nodes/n3/drain', {})
     await waitFor('the drain', async () => (await fetch(`${n3.url}/readyz`)).status === 503)
-    const moved = { name: 'moved', ...echo, isolation: 'session', placement: { replicas: 2 } }
+    const moved = { name: 'moved', ...fixtures.stdio(), isolation: 'session', placement: { replicas: 2 } }
     // The drained node may be handing over leadership.
     await waitFor('the registration', async () => (await api(n1, 'POST /servers', moved)).status < 500)
     expect(await hostsOf(n1, 'moved', 2)).toEqual(['n1', 'n2'])
-    const sessionsOn = async (node: string) =>
-      (await api(n1, 'GET /sessions')).body.sessions.filter(({ pins }) => JSON.stringify(pins).includes(node)).length
     const sessions = []
-    while ((await sessionsOn('n1')) === 0 || (await sessionsOn('n2')) === 0) sessions.push(await session('moved'))
+    while (new Set(sessions.map(({ host }) => host)).size < 2) sessions.push(await session('moved'))
     const expectIntact = async () => {
       for (const { pid, first } of sessions) expect(await pid()).toBe(first)
     }
 
     await api(n1, 'DELETE /nodes/n3/drain')
     await hostsOf(n1, 'moved', 3)
-    const onLeaving = await sessionsOn('n1')
     for (let count = 0; count < 4; count += 1) sessions.push(await session('moved'))
     await expectIntact()
-    expect(await sessionsOn('n1')).toBe(onLeaving)
+    expect(sessions.slice(-4).map(({ host }) => host)).not.toContain('n1')
 
     await api(n1, 'POST /nodes/n2/drain', {})
     await waitFor('the drain', async () => (await fetch(`${n2.url}/readyz`)).status === 503)

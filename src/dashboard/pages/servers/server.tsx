@@ -12,6 +12,7 @@ import type { Server } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { ServerLogs } from './logs.tsx'
+import { RolloutNotice, Versions } from './versions.tsx'
 import { withoutEmpty } from '../../core/json.ts'
 
 export function ServerPage({ id: name }: { id: string }): VNode {
@@ -20,12 +21,13 @@ export function ServerPage({ id: name }: { id: string }): VNode {
   return (
     <Page
       title={name}
-      badge={data && <Badge state={data.updating ? 'starting' : serverState(data)} />}
+      badge={data && <Badge state={data.updating ? 'updating' : serverState(data)} />}
       actions={data && <ServerActions server={data} />}
     >
       <Loaded query={query}>
         {(server) => (
           <>
+            <RolloutNotice server={server} />
             {server.pending && (
               <Notice tone={server.pending.blocked ? 'warn' : 'busy'}>
                 {plural(server.pending.count, 'replica')} pending: {server.pending.reason}
@@ -40,6 +42,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
               <Notice tone="warn">Hidden by name collisions: {server.hidden.map(({ own }) => own).join(', ')}</Notice>
             )}
             <Replicas server={server} />
+            {server.source === 'api' && <Versions name={name} />}
             <MetricCharts charts={['throughput', 'latency', 'errors']} scope={{ server: name }} />
             <div class="split">
               <ServerLogs name={name} />
@@ -80,6 +83,8 @@ function Replicas({ server }: { server: Server }): VNode {
             Prompts: server.prompts,
             Balancing: routing?.strategy,
             Source: server.source,
+            Version: server.version ?? undefined,
+            Rollout: server.rollout.status === 'none' ? undefined : <Badge state={server.rollout.status} />,
             Domains: server.domains.join(', '),
           }}
         />

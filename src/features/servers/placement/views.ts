@@ -7,10 +7,12 @@ import { planServers, withFixedReplicas } from './plan-input.ts'
 
 /** Headroom for all servers. One without `replicas` is at risk only where a single node is eligible for it. */
 export function headroomView(
-  registry: Pick<Registry, 'entries'>,
+  { entries }: Pick<Registry, 'entries'>,
   nodes: readonly PlanNode[],
   planned: Iterable<readonly [string, Placement]>,
 ): View<typeof serverHeadroom.output> {
+  // During a rollout, the question is whether the new version fits.
+  const registry = { entries: new Map([...entries].map(([name, entry]) => [name, entry.update?.next ?? entry])) }
   const placements = new Map(planned)
   const servers = planServers(registry, [])
   for (const entry of registry.entries.values()) {

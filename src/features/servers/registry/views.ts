@@ -36,6 +36,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
   const lists = catalog?.servers.get(name)
   const hidden = (catalog && hiddenEntries(catalog).get(name)) ?? []
   const status = statusOrder.find((each) => replicas.some((replica) => replica.status === each)) ?? 'pending'
+  const desired = entry?.rollout?.status === 'running' ? (entry.update?.next ?? entry) : entry
   return {
     name,
     status: entry?.disabled === true && status !== 'ready' ? 'disabled' : status,
@@ -48,7 +49,7 @@ export function serverView(name: ServerName, parts: ServerViewParts): ServerView
     source: entry?.source ?? 'file',
     disabled: entry?.disabled ?? false,
     health: healthOrder.find((each) => replicas.some((replica) => replica.health === each)) ?? 'unknown',
-    desiredReplicas: entry?.placement.replicas ?? null,
+    desiredReplicas: desired?.placement.replicas ?? null,
     pending: entry === undefined || entry.disabled ? null : pendingOf(entry, parts),
     domains: entry?.policy.domains ?? [],
     capabilities: entry?.policy.capabilities ?? {},

@@ -26,7 +26,7 @@ export class SimulatedCluster {
   readonly random: Random
   readonly ids = ['n1', 'n2', 'n3', 'n4']
   readonly nodes = new Map<string, SimulatedNode>()
-  readonly log: any[] = [{ time: 0, command: moduleCommand('feature-level', 'raise', 3) }]
+  readonly log = [{ time: 0, command: moduleCommand('feature-level', 'raise', 3) }]
   /** Errors that a component logged. */
   readonly errors: unknown[] = []
   leader: string | null = 'n1'
@@ -126,7 +126,7 @@ class SimulatedNode {
       monotonic: () => cluster.clock.monotonic(),
       after: (ms, fire) => cluster.clock.after(ms, () => this.#isStopped || fire()),
     }
-    const host: any = {
+    const host = {
       state: this.#state,
       store: this.#state.modules,
       requireLevel: () => Promise.resolve(),
@@ -138,15 +138,15 @@ class SimulatedNode {
     const placement = moduleHandle(placementState, host)
     const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', this.#replicas]])
     const log = { ...silentLog, error: (...entry) => cluster.errors.push(entry) }
-    const registry = new Registry({ node, config, state, sealer, env: {}, sandboxProblem: () => null } as any)
-    const ports: any = { node, registry, placement, replicas, clock, random, log }
+    const registry = new Registry({ node, config, state, sealer, env: {}, sandboxProblem: () => null })
+    const ports = { node, registry, placement, replicas, clock, random, log }
     const publish = (status) => cluster.append({ replica: { server: 's', node, status, offer: {} } })
     this.registry = registry
     this.changes = new RegistryChanges(registry, replicas)
     this.processes = new Processes(node, ports, ({ status, reason }) => {
       publish(status)
-      if (status !== 'starting') this.#runner.recordStart('s' as any, status)
-      if (status === 'failed') this.#runner.recordFailure('s' as any, reason)
+      if (status !== 'starting') this.#runner.recordStart('s', status)
+      if (status === 'failed') this.#runner.recordFailure('s', reason)
     })
     this.#runner = new Runner({
       ...ports,
@@ -157,7 +157,7 @@ class SimulatedNode {
       publishFailure: () => publish('failed'),
       replacementFailed() {},
       changed: () => {
-        if (!this.#runner.isPublished('s' as any) && this.#replicas.has(node)) publish(null)
+        if (!this.#runner.isPublished('s') && this.#replicas.has(node)) publish(null)
       },
     })
     const isUp = (id) => cluster.nodes.has(id)
@@ -211,7 +211,7 @@ class SimulatedNode {
     this.#scheduler.stop()
   }
 
-  #propose(command: object | null): Promise<any> {
+  #propose(command: object | null) {
     const cluster = this.#cluster
     if (cluster.leader === null || this.#isStopped) return Promise.reject(new OperatingError('no-leader', 'no leader'))
     const isLost = cluster.lossEvery !== Infinity && cluster.random.below(cluster.lossEvery) === 0
@@ -227,7 +227,7 @@ function labelsOf(node: string) {
 
 /** The processes of the one server on a node. `bad` never starts, `bad-NODE` not there, and `late` exits after its start. */
 class Processes {
-  readonly alive = new Set<any>()
+  readonly alive = new Set()
   #current
   readonly #node: string
   readonly #ports
@@ -283,7 +283,7 @@ class Processes {
 
   #spawn({ link: { command } }) {
     const { clock, random } = this.#ports
-    const process: any = { node: this.#node, command, status: 'starting', reason: '', isServing: false }
+    const process = { node: this.#node, command, status: 'starting', reason: '', isServing: false }
     const become = (status) => {
       if (!this.alive.has(process)) return
       Object.assign(process, { status, reason: status === 'failed' ? `${command} exited` : '' })

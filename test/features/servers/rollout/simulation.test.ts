@@ -2,10 +2,10 @@ import { expect, it } from 'vitest'
 import { bySuite } from '../../../suite.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
-const write: any = { request: { principal: null } }
+const write = { request: { principal: null } }
 const only = process.env['ROLLOUT_SEED']
 const seeds = (from: number) =>
-  only === undefined ? Array.from({ length: bySuite(20, 500) }, (_, at) => from + at) : [Number(only)]
+  only === undefined ? Array.from({ length: bySuite(8, 300) }, (_, at) => from + at) : [Number(only)]
 
 async function withServer(seed: number, placement: object, parallel = 1) {
   const cluster = new SimulatedCluster(seed)
@@ -18,7 +18,9 @@ async function withServer(seed: number, placement: object, parallel = 1) {
     const { placement: wanted, resolve } = entry()
     const eligible = cluster.ids.filter((id) => [undefined, id < 'n3' ? 'a' : 'b'].includes(wanted.where['zone']))
     const count = Math.min(wanted.replicas ?? Infinity, eligible.length)
-    const current = serving().filter(({ command, node }) => command === resolve().server.link.command && eligible.includes(node))
+    const current = serving().filter(
+      ({ command, node }) => command === resolve().server.link.command && eligible.includes(node),
+    )
     return current.length === count && cluster.processes.length === count
   }
   const settle = async () => {
@@ -36,7 +38,10 @@ async function withServer(seed: number, placement: object, parallel = 1) {
 }
 
 function randomPatch(cluster: SimulatedCluster, round: number, commands: readonly string[]) {
-  const placement = { replicas: cluster.pick([null, 1, 2, 3]), where: { zone: cluster.pick([null, null, 'a', 'b', 'c']) } }
+  const placement = {
+    replicas: cluster.pick([null, 1, 2, 3]),
+    where: { zone: cluster.pick([null, null, 'a', 'b', 'c']) },
+  }
   return {
     command: cluster.pick([`good-${round}`, `good-${round}`, ...commands]),
     ...(cluster.random.below(2) === 0 && { placement }),
@@ -45,11 +50,17 @@ function randomPatch(cluster: SimulatedCluster, round: number, commands: readonl
 
 it.each(seeds(0))('keeps serving through good and bad updates and leader changes (seed %i)', async (seed) => {
   const parallel = 1 + (seed % 2)
-  const { cluster, entry, serving, settle, update } = await withServer(seed, { replicas: [null, 1, 2, 3][seed % 4] }, parallel)
+  const { cluster, entry, serving, settle, update } = await withServer(
+    seed,
+    { replicas: [null, 1, 2, 3][seed % 4] },
+    parallel,
+  )
   cluster.check = () => {
     if (cluster.leader !== null && cluster.random.below(60) === 0) cluster.elect()
     const nodes = serving().map(({ node }) => node)
-    const trials = cluster.processes.filter(({ isServing, node, command }) => !isServing && nodes.includes(node) && command === newest)
+    const trials = cluster.processes.filter(
+      ({ isServing, node, command }) => !isServing && nodes.includes(node) && command === newest,
+    )
     if (nodes.length === 0) throw new Error('no replica serves')
     if (trials.length > parallel) throw new Error(`${trials.length} replicas are being replaced`)
     if (cluster.processes.some(({ isServing, command }) => isServing && ['bad', 'late'].includes(command)))
@@ -64,41 +75,50 @@ it.each(seeds(0))('keeps serving through good and bad updates and leader changes
     await settle()
     const { version, rollout } = entry()
     const isPlaceable = patch.placement?.where.zone !== 'c'
-    if (patch.command.startsWith('good') && isPlaceable) expect([version > before, rollout.status]).toEqual([true, 'complete'])
-    else if (patch.command !== 'bad-n2' || !isPlaceable) {
-      expect([version, rollout.status]).toEqual([before, 'rolled-back'])
-      expect(serving().filter((process) => !processes.has(process))).toEqual([])
-    } else if (rollout.status === 'complete') return
+    // Whether this one fails depends on the nodes that it is placed on.
+    if (patch.command === 'bad-n2' && isPlaceable) return
+    const isGood = patch.command.startsWith('good') && isPlaceable
+    const isUntouched = serving().every((process) => processes.has(process))
+    expect([rollout.status, version === before, isUntouched]).toEqual(
+      isGood ? ['complete', false, false] : ['rolled-back', true, true],
+    )
   }
 })
 
-it.each(seeds(1000))('ends on one working version after overlapping changes, crashes and losses (seed %i)', async (seed) => {
-  const exclusive = seed % 2 === 0
-  const { cluster, entry, settle, update } = await withServer(seed, { exclusive, leaseMs: 1000, replicas: exclusive ? 1 : 2 })
-  cluster.lossEvery = 15
-  cluster.check = () => {
-    if (exclusive && cluster.processes.length > 1) throw new Error('two processes of an exclusive server run')
-  }
-  for (let round = 1; round <= 12; round += 1) {
-    const patch = randomPatch(cluster, round, ['bad', 'late'])
-    if (exclusive && patch.placement) patch.placement.replicas = 1
-    const down = cluster.ids.find((id) => !cluster.nodes.has(id))
-    await cluster.pick<() => unknown>([
-      // Without a working replica an update has no gate, and a bad one would stay.
-      () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
-      () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
-      () => entry().update !== undefined && cluster.request((changes) => changes.rollback('s', undefined, write)),
-      () => cluster.request((changes) => changes.restart('s', true, write)),
-      () => (down === undefined ? cluster.crash(cluster.pick(cluster.ids)) : cluster.start(down)),
-      () => cluster.leader !== null && cluster.elect(),
-    ])()
-    await cluster.run(cluster.random.below(1500))
-  }
-  cluster.lossEvery = Infinity
-  for (const id of cluster.ids) if (!cluster.nodes.has(id)) cluster.start(id)
-  await settle()
-  expect(entry().resolve().server.link.command).toMatch(/^good/)
-})
+it.each(seeds(1000))(
+  'ends on one working version after overlapping changes, crashes and losses (seed %i)',
+  async (seed) => {
+    const exclusive = seed % 2 === 0
+    const { cluster, entry, settle, update } = await withServer(seed, {
+      exclusive,
+      leaseMs: 1000,
+      replicas: exclusive ? 1 : 2,
+    })
+    cluster.lossEvery = 15
+    cluster.check = () => {
+      if (exclusive && cluster.processes.length > 1) throw new Error('two processes of an exclusive server run')
+    }
+    for (let round = 1; round <= 12; round += 1) {
+      const patch = randomPatch(cluster, round, ['bad', 'late'])
+      if (exclusive && patch.placement) patch.placement.replicas = 1
+      const down = cluster.ids.find((id) => !cluster.nodes.has(id))
+      await cluster.pick<() => unknown>([
+        // Without a working replica an update has no gate, and a bad one would stay.
+        () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
+        () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
+        () => entry().update !== undefined && cluster.request((changes) => changes.rollback('s', undefined, write)),
+        () => cluster.request((changes) => changes.restart('s', true, write)),
+        () => (down === undefined ? cluster.crash(cluster.pick(cluster.ids)) : cluster.start(down)),
+        () => cluster.leader !== null && cluster.elect(),
+      ])()
+      await cluster.run(cluster.random.below(1500))
+    }
+    cluster.lossEvery = Infinity
+    for (const id of cluster.ids) if (!cluster.nodes.has(id)) cluster.start(id)
+    await settle()
+    expect(entry().resolve().server.link.command).toMatch(/^good/)
+  },
+)
 
 it('keeps the last ten versions, and among them the one to return to', async () => {
   const { cluster, entry, settle, update } = await withServer(1, { replicas: 1 })

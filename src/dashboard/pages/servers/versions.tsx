@@ -1,0 +1,70 @@
+/** A server's rollout and its history. */
+import type { VNode } from 'preact'
+import { onClusterEvents } from '../../client/cluster.ts'
+import type { Server } from '../../client/operations.ts'
+import { useQuery } from '../../client/query.ts'
+import { ActionButton } from '../../components/forms.tsx'
+import { Card } from '../../components/layout.tsx'
+import { Badge, Notice, RefreshFailure } from '../../components/status.tsx'
+import { Table } from '../../components/table.tsx'
+import { formatTime, optional } from '../../core/format.ts'
+
+export function RolloutNotice({ server: { rollout } }: { server: Server }): VNode | null {
+  const { status, version, updated, total, reason, stderr = [] } = rollout
+  if (status === 'none' || status === 'complete') return null
+  const subject = version === null ? 'The replacement' : `Version ${version}`
+  const headlines = {
+    running: `${subject} is rolling out${total > 0 ? ` (${updated} of ${total})` : ''}`,
+    paused: `${subject} failed, and its rollout is paused`,
+    'rolled-back': `${subject} was rolled back`,
+    failed: `${subject} failed`,
+  }
+  return (
+    <Notice tone={status === 'running' ? 'busy' : 'warn'}>
+      {headlines[status]}: {reason}
+      {stderr.map((line) => (
+        <small class="block" key={line}>
+          <code>{line}</code>
+        </small>
+      ))}
+    </Notice>
+  )
+}
+
+export function Versions({ name }: { name: string }): VNode {
+  const query = useQuery('server.history', { name }, onClusterEvents)
+  return (
+    <Card title="Versions">
+      <RefreshFailure query={query} subject="versions" />
+      <Table
+        rows={query.data?.versions.toReversed() ?? []}
+        keyOf={({ version }) => String(version)}
+        columns={{
+          Version: ({ version, current }) => (current ? `${version} (current)` : version),
+          Status: ({ status, reason }) => (
+            <>
+              <Badge state={status} />
+              <small class="block">{reason}</small>
+            </>
+          ),
+          Changed: ({ changed }) => changed.join(', '),
+          By: ({ by }) => by ?? optional(null),
+          At: ({ at }) => optional(at, formatTime),
+          Actions: ({ version, current, status }) =>
+            !current &&
+            status === 'healthy' && (
+              <ActionButton
+                operation="server.rollback"
+                input={() => ({ name, version })}
+                label="Roll back"
+                subject={`${name} to version ${version}`}
+                done="Rollback started"
+              >
+                The replicas return to this definition. The server's data is not restored.
+              </ActionButton>
+            ),
+        }}
+      />
+    </Card>
+  )
+}
