@@ -11,6 +11,6 @@ export function isIsolated(isolation: Isolation, session: { readonly asks: boole
 }
 
 /** Whether a client with these capabilities accepts server-initiated requests. */
-export function canBeAsked(capabilities: Readonly<Record<string, unknown>>): boolean {
+export function acceptsServerRequests(capabilities: Readonly<Record<string, unknown>>): boolean {
   return ['sampling', 'elicitation', 'roots'].some((name) => capabilities[name] !== undefined)
 }

@@ -219,8 +219,8 @@ export class InboundCalls {
       ? `more than ${outboxBytesMax} bytes are already queued for node ${peer}`
       : `the frame limit between nodes is ${sender.payloadBytesMax}`
     log.warn('call-answer-too-large', { peer, call: id, what, bytes: length })
-    const told = unknown(`${what} completed, but its response has ${length} bytes and ${limit}`)
-    sender.send(peer, encodeCallMessage({ kind: 'call-end', id, outcome: told } satisfies CallMessage))
+    const replacement = unknown(`${what} completed, but its response has ${length} bytes and ${limit}`)
+    sender.send(peer, encodeCallMessage({ kind: 'call-end', id, outcome: replacement } satisfies CallMessage))
   }
 
   #inFlight(node: NodeId): InFlightCalls<Served> {

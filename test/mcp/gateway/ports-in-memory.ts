@@ -10,7 +10,7 @@ import type {
 import type { ClusterSessions } from '../../../src/mcp/gateway/shared/sessions-port.ts'
 import type { SessionOpening, SessionRecord, Subscription } from '../../../src/model/client-session.ts'
 import type { NodeId, SessionId } from '../../../src/model/ids.ts'
-import { canBeAsked } from '../../../src/model/isolation.ts'
+import { acceptsServerRequests } from '../../../src/model/isolation.ts'
 import type { LogLevel } from '../../../src/model/log-level.ts'
 import { OperatingError } from '../../../src/model/operating-error.ts'
 
@@ -66,7 +66,7 @@ export class SessionsInMemory implements ClusterSessions {
   }
 
   asks(id: SessionId): boolean {
-    return canBeAsked(JSON.parse(this.find(id)?.capabilities ?? '{}') as Record<string, unknown>)
+    return acceptsServerRequests(JSON.parse(this.find(id)?.capabilities ?? '{}') as Record<string, unknown>)
   }
 
   async close(id: SessionId): Promise<boolean> {

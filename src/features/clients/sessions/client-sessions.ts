@@ -4,7 +4,7 @@ import type { Deferred } from '../../../std/deferred.ts'
 import { jsonMembers } from '../../../std/json-text.ts'
 import { isSessionId } from '../../../model/ids.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
-import { canBeAsked } from '../../../model/isolation.ts'
+import { acceptsServerRequests } from '../../../model/isolation.ts'
 import type { LogLevel } from '../../../model/log-level.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ErrorCode } from '../../../model/operating-error.ts'
@@ -160,7 +160,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
   /** Whether its client can be asked by a server. */
   asks(id: SessionId): boolean {
     const capabilities = this.find(id)?.capabilities
-    return capabilities !== undefined && canBeAsked(Object.fromEntries(jsonMembers(capabilities)))
+    return capabilities !== undefined && acceptsServerRequests(Object.fromEntries(jsonMembers(capabilities)))
   }
 
   pinOf(session: SessionId, server: ServerName): NodeId | undefined {

@@ -15,7 +15,7 @@ import type { Since } from './shown-lists.ts'
  */
 
 /** The part of a session that exists before `initialize`. */
-export type SessionPlace = Pick<SessionRecord, 'id' | 'path'>
+export type SessionRef = Pick<SessionRecord, 'id' | 'path'>
 
 /** A request of the session that has no response yet. */
 export type InFlightRequest = {
@@ -51,7 +51,7 @@ export class LocalSession {
   readonly #requests: InFlightRequest[] = []
   #stream: ListeningStream | null = null
 
-  constructor(record: SessionPlace) {
+  constructor(record: SessionRef) {
     const scope = scopeOfPath(record.path)
     assert(scope !== undefined, 'a session begins at an address of ours')
     this.id = record.id

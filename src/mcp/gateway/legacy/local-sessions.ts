@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../../std/clock.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { GatewayLimits } from '../shared/limits.ts'
 import { LocalSession } from './local-session.ts'
-import type { SessionPlace } from './local-session.ts'
+import type { SessionRef } from './local-session.ts'
 import type { ClusterSessions } from '../shared/sessions-port.ts'
 
 /**
@@ -24,7 +24,7 @@ export class LocalSessions {
   }
 
   /** Created on first use, or when an HTTP+SSE stream opens before `initialize`. */
-  of(record: SessionPlace): LocalSession {
+  of(record: SessionRef): LocalSession {
     let session = this.#byId.get(record.id)
     if (session === undefined) {
       session = new LocalSession(record)

@@ -36,8 +36,8 @@ export class ClientTasks {
   /** Forwards a client's `notifications/tasks/status` to the connection that requested the task. */
   forwardStatus(session: SessionId, params: JsonText): void {
     const taskId = jsonScalarAt(params, 'taskId')
-    const asked = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
-    asked?.requester.notify(notificationText('notifications/tasks/status', params))
+    const match = this.#all().findLast((task) => task.session === session && task.taskId === taskId)
+    match?.requester.notify(notificationText('notifications/tasks/status', params))
   }
 
   /**

@@ -1,4 +1,4 @@
-import { canBeAsked } from '../../../model/isolation.ts'
+import { acceptsServerRequests } from '../../../model/isolation.ts'
 import type { NodeId, ServerName, SessionId } from '../../../model/ids.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import { parseObject } from '../../protocol/json-rpc.ts'
@@ -46,7 +46,7 @@ export class Clients {
     const known = this.#asks.get(capabilities)
     if (known !== undefined) return known
     if (this.#asks.size >= capabilitiesMax) this.#asks.clear()
-    const asks = canBeAsked(parseObject(capabilities) ?? {})
+    const asks = acceptsServerRequests(parseObject(capabilities) ?? {})
     this.#asks.set(capabilities, asks)
     return asks
   }

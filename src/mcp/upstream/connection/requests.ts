@@ -268,12 +268,12 @@ class Pending implements Flow {
 
   constructor({ method, params, time, party, cancelled }: Request, options: PendingOptions) {
     const { id, clock } = options
-    const asked = withProgressToken(params, id)
+    const prepared = withProgressToken(params, id)
     this.id = id
     this.method = method
-    this.params = asked.params
-    this.token = asked.token
-    this.wantsTask = asked.wantsTask
+    this.params = prepared.params
+    this.token = prepared.token
+    this.wantsTask = prepared.wantsTask
     this.party = party
     this.#time = time
     this.#cancelled = cancelled

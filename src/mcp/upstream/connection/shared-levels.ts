@@ -39,8 +39,8 @@ export class SharedLevels {
   /** The level that the server must be set to, or null if no session has set one. */
   get wanted(): LogLevel | null {
     if (this.#levels.size === 0) return null
-    const asked = this.#counts.findIndex((count) => count > 0)
-    return logLevels[Math.min(asked, logLevels.indexOf(defaultLevel))] ?? null
+    const lowestRequested = this.#counts.findIndex((count) => count > 0)
+    return logLevels[Math.min(lowestRequested, logLevels.indexOf(defaultLevel))] ?? null
   }
 
   /** Whether the session receives a message of this level. `isSet`: the server's level has been set. */

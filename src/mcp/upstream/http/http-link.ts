@@ -219,8 +219,8 @@ export class HttpLink implements Link {
       if (this.#lacksStream) return
     }
     const { resumeDelayMinMs, resumeDelayMaxMs } = this.#options.limits
-    const asked = retryMs === null ? 0 : Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, retryMs))
-    this.#after(asked || this.#listenBackoff.next(), () => void this.listen())
+    const requestedMs = retryMs === null ? 0 : Math.min(resumeDelayMaxMs, Math.max(resumeDelayMinMs, retryMs))
+    this.#after(requestedMs || this.#listenBackoff.next(), () => void this.listen())
   }
 
   /** Sends a message that has no JSON-RPC response. Resolves with null on timeout or close. */
