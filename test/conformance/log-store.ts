@@ -218,15 +218,15 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
 
     it.each<[string, LogBatch]>([
       ['that would lose what is committed', batch({ term: 1, commit: 4, install: snapshotOf(3, 1) })],
-      ['that is not said to be committed', batch({ term: 1, commit: 4, install: snapshotOf(6, 1) })],
+      ['that is beyond the commit index', batch({ term: 1, commit: 4, install: snapshotOf(6, 1) })],
     ])('refuses to install a snapshot %s', async (_what, bad) => {
       const store = await filled(await place(), 6, 4)
       await expect(store.write(bad)).rejects.toThrow(InvariantError)
     })
 
     it.each([
-      ['behind the snapshot', 6, 4],
-      ['before its present beginning', 2, 4],
+      ['after the snapshot', 6, 4],
+      ['before its current start', 2, 4],
       ['with an older snapshot', 3, 2],
       ['with a snapshot of what is not committed', 3, 5],
     ])('refuses to let the log start %s', async (_what, firstIndex, index) => {
@@ -261,7 +261,7 @@ export function logStoreConformance(name: string, makePlace: () => Promise<LogSt
       ['a term that goes back', batch({ term: 1, vote: n1, commit: 2 })],
       ['a second vote in a term', batch({ term: 2, vote: n2, commit: 2 })],
       ['a commit index that goes back', batch({ term: 2, vote: n1, commit: 1 })],
-      ['a commit index behind the end', batch({ term: 2, vote: n1, commit: 4 })],
+      ['a commit index beyond the end', batch({ term: 2, vote: n1, commit: 4 })],
       ['a truncation of what is committed', batch({ term: 2, vote: n1, commit: 2, truncateFrom: 2 })],
     ])('refuses %s, and every later write', async (_what, bad) => {
       const at = await place()

@@ -116,7 +116,7 @@ describe('a client session', () => {
     ['closed', close(s1)],
     ['given a log level', { kind: 'session-level', id: s1, level: 'debug' }],
     ['given a subscription', subscribe(s1, 'a:')],
-    ['rid of a subscription', unsubscribe(s1, 'a:')],
+    ['unsubscribed', unsubscribe(s1, 'a:')],
     ['pinned', pin(s1, files, n1)],
   ])('that does not exist is not %s', (_, command) => {
     const state = new Fed()

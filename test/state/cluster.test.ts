@@ -224,7 +224,7 @@ describe('the replicated state', () => {
   })
 
   it.each([
-    ['bytes that are no snapshot', () => new Uint8Array([1, 2, 3]), 'no block begins at byte 0'],
+    ['an invalid snapshot', () => new Uint8Array([1, 2, 3]), 'no block begins at byte 0'],
     ['a snapshot of another index', () => emptySnapshot(), 'it contains the state at index 0'],
   ])('halts after %s, and applies nothing further', async (_, makeBytes, why) => {
     const { cluster, applied, failures } = makeCluster()

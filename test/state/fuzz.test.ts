@@ -240,7 +240,7 @@ describe('false length fields', () => {
     ['arrays in arrays', Array.from({ length: 60 }, () => array30M).flat()],
     ['a text of 4 gigabytes', [0x91, 0xdb, 0xff, 0xff, 0xff, 0xff]],
     ['a map', [0x91, 0xdf, 0x01, 0xc9, 0xc3, 0x80]],
-    ['arrays as deep as they come', Array.from({ length: 100_000 }, () => 0x91)],
+    ['deeply nested arrays', Array.from({ length: 100_000 }, () => 0x91)],
     ['a hundred thousand empty arrays', [0xdd, 0x00, 0x01, 0x86, 0xa0, ...Array.from({ length: 100_000 }, () => 0x90)]],
   ])('allocate no memory: %s', (_, content) => {
     const bytes = Uint8Array.from(content)

@@ -78,35 +78,35 @@ const five = makeConfiguration(cluster, [n1, n2, n3, n4, n5])
 describe('a state check', () => {
   it.each<[string, Partial<World>, string, string | null, 'diverged' | 'sound' | 'disputed' | 'other']>([
     ['nobody has reported', {}, '', a, 'sound'],
-    ['only this node has', {}, 'n1:a', a, 'sound'],
-    ['two of three say what this one is', {}, 'n1:a n2:a', a, 'sound'],
-    ['two of three say something else', {}, 'n2:b n3:b', a, 'diverged'],
-    ['two of three say something else, and this node has reported', {}, 'n1:a n2:b n3:b', a, 'diverged'],
-    ['another is alone with something else', {}, 'n1:a n2:a n3:b', a, 'other'],
+    ['only this node has reported', {}, 'n1:a', a, 'sound'],
+    ['two of three agree with this node', {}, 'n1:a n2:a', a, 'sound'],
+    ['two of three disagree', {}, 'n2:b n3:b', a, 'diverged'],
+    ['two of three disagree, and this node has reported', {}, 'n1:a n2:b n3:b', a, 'diverged'],
+    ['one other node disagrees', {}, 'n1:a n2:a n3:b', a, 'other'],
     ['one against one, and the third has not reported yet', {}, 'n1:a n2:b', a, 'sound'],
-    ['three say three things', {}, 'n1:a n2:b n3:c', a, 'disputed'],
-    ['this node was not there, as after a snapshot', {}, 'n1:a n2:b n3:b', null, 'other'],
-    ['this node was wrong in an earlier life', {}, 'n1:b n2:a n3:a', a, 'other'],
+    ['all three differ', {}, 'n1:a n2:b n3:c', a, 'disputed'],
+    ['this node has no digest, as after a snapshot', {}, 'n1:a n2:b n3:b', null, 'other'],
+    ['an earlier process of this node was wrong', {}, 'n1:b n2:a n3:a', a, 'other'],
     [
-      'one of two says something else',
+      'one of two disagrees',
       { configuration: makeConfiguration(cluster, [n1, n2]) },
       'n1:a n2:b',
       a,
       'disputed',
     ],
-    ['who is no voter says something else', {}, 'n1:a n4:b n5:b', a, 'sound'],
-    ['this node is a learner, and another than the majority', { configuration: learning }, 'n2:b n3:b', a, 'diverged'],
-    ['this node is a learner, and one voter is another', { configuration: learning }, 'n2:b', a, 'sound'],
-    ['two of five say something else', { configuration: five }, 'n2:b n3:b', a, 'sound'],
-    ['three of five say something else', { configuration: five }, 'n2:b n3:b n4:b', a, 'diverged'],
+    ['a non-voter disagrees', {}, 'n1:a n4:b n5:b', a, 'sound'],
+    ['this node is a learner and differs from the majority', { configuration: learning }, 'n2:b n3:b', a, 'diverged'],
+    ['this node is a learner and one voter differs', { configuration: learning }, 'n2:b', a, 'sound'],
+    ['two of five disagree', { configuration: five }, 'n2:b n3:b', a, 'sound'],
+    ['three of five disagree', { configuration: five }, 'n2:b n3:b n4:b', a, 'diverged'],
     [
-      'a change of the voters is under way and one majority says something else',
+      'only one majority of a joint configuration disagrees',
       { configuration: joint },
       'n2:b n3:b',
       a,
       'sound',
     ],
-    ['both majorities say something else', { configuration: joint }, 'n2:b n3:b n4:b n5:b', a, 'diverged'],
+    ['both majorities disagree', { configuration: joint }, 'n2:b n3:b n4:b n5:b', a, 'diverged'],
   ])('when %s', (_, world, told, own, outcome) => {
     const { checks, diverged, logged } = makeChecks({
       ...world,
@@ -134,8 +134,8 @@ describe('a state check', () => {
   })
 
   it.each<[string, string, number]>([
-    ['at once when its report is there', 'n1:a n2:b n3:b', 0],
-    ['a little later when its report is still on its way', 'n2:b n3:b', 200],
+    ['immediately if its report is committed', 'n1:a n2:b n3:b', 0],
+    ['after a delay if its report is still in flight', 'n2:b n3:b', 200],
   ])('condemns the diverged node %s, once', (_, told, afterMs) => {
     const { checks, diverged, condemned, proposedBefore, clock } = makeChecks({ checks: [check(4096, a, told)] })
     checks.trigger()
@@ -181,15 +181,15 @@ describe('a state check', () => {
   })
 
   it.each<[string, World, Command | null]>([
-    ['what it is at the newest index', { checks: [check(8192, a), check(4096, b)] }, report(8192, a)],
-    ['nothing before there is anything', { checks: [] }, null],
-    ['nothing of an index where it was not', { checks: [check(8192, null, 'n2:a'), check(4096, a)] }, null],
+    ['its digest at the newest index', { checks: [check(8192, a), check(4096, b)] }, report(8192, a)],
+    ['nothing before the first check', { checks: [] }, null],
+    ['nothing for an index that it skipped', { checks: [check(8192, null, 'n2:a'), check(4096, a)] }, null],
     ['nothing twice', { checks: [check(8192, a, 'n1:a')] }, null],
-    ['again what it said otherwise in an earlier life', { checks: [check(8192, a, 'n1:b')] }, report(8192, a)],
+    ['again if an earlier process reported a different digest', { checks: [check(8192, a, 'n1:b')] }, report(8192, a)],
     ['nothing as a learner', { checks: [check(8192, a)], configuration: learning }, null],
     ['nothing before it is in the directory', { checks: [check(8192, a)], members: [n2, n3] }, null],
-    ['what is not long ago', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval - 1 }, report(8192, a)],
-    ['nothing of long ago', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval }, null],
+    ['a recent index', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval - 1 }, report(8192, a)],
+    ['nothing for an old index', { checks: [check(8192, a)], commitIndex: 8192 + checkInterval }, null],
   ])('makes a node report %s', (_, world, command) => {
     const { checks, proposed } = makeChecks(world)
     checks.trigger()
@@ -201,17 +201,17 @@ describe('a state check', () => {
   it.each<[string, World, unknown]>([
     ['nothing', { checks: [check(4096, a, 'n1:a')] }, { index: 0, digest: null, agreed: [], diverged: [] }],
     [
-      'who agrees',
+      'which voters agree',
       { checks: [check(4096, a, 'n2:a n1:a')] },
       { index: 4096, digest: a, agreed: [n1, n2], diverged: [] },
     ],
     [
-      'nothing of who is no voter',
+      'nothing about non-voters',
       { checks: [check(4096, a, 'n1:a n2:a n4:b')] },
       { index: 4096, digest: a, agreed: [n1, n2], diverged: [] },
     ],
     [
-      'who does not',
+      'which voters disagree',
       { checks: [check(4096, a, 'n1:a n2:b n3:a')] },
       { index: 4096, digest: a, agreed: [n1, n3], diverged: [n2] },
     ],
@@ -221,7 +221,7 @@ describe('a state check', () => {
       { index: 4096, digest: null, agreed: [], diverged: [n1, n2] },
     ],
     [
-      'the newest that is settled',
+      'the newest settled index',
       { checks: [check(8192, a, 'n1:a'), check(4096, a, 'n1:a n2:a')] },
       { index: 4096, digest: a, agreed: [n1, n2], diverged: [] },
     ],

@@ -48,8 +48,8 @@ describe('isJson', () => {
   })
 
   it.each([
-    ['nested as deep as it is long', '['.repeat(1_000_000) + ']'.repeat(1_000_000)],
-    ['of empty objects', `[${'{},'.repeat(1_000_000)}{}]`],
+    ['maximal nesting', '['.repeat(1_000_000) + ']'.repeat(1_000_000)],
+    ['many empty objects', `[${'{},'.repeat(1_000_000)}{}]`],
   ])('validates without building the value: %s', async (_, text) => {
     expect([isJson(text), isJson(text.slice(0, -1))]).toEqual([true, false])
     expect(2 * (await collectionsOf(() => isJson(text)))).toBeLessThan(await collectionsOf(() => JSON.parse(text)))

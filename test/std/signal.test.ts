@@ -4,14 +4,14 @@ import type { Signal } from '../../src/std/signal.ts'
 
 describe.each<[string, () => { signal: Signal; abort: (reason: unknown) => void }]>([
   [
-    'a light signal',
+    'LightSignal',
     () => {
       const signal = new LightSignal()
       return { signal, abort: (reason) => signal.abort(reason) }
     },
   ],
   [
-    'the signal of the platform',
+    'AbortSignal',
     () => {
       const controller = new AbortController()
       return { signal: controller.signal, abort: (reason) => controller.abort(reason) }

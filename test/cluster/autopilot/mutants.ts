@@ -14,7 +14,7 @@ const health = 'src/cluster/autopilot/health.ts'
 export const autopilotMutants: readonly Mutant[] = [
   {
     name: 'no-majority-is-asked-for',
-    what: 'a change goes ahead where a majority is not known to be well',
+    what: 'a change proceeds without a majority known to be healthy',
     file: core,
     search: "if (changed !== undefined && tallyVotes(changed, votes) === 'won') return decision",
     replace: "if (changed !== undefined && tallyVotes(changed, votes) !== 'lost') return decision",
@@ -22,7 +22,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'sound-is-steady',
-    what: 'who is well this moment is relied upon',
+    what: 'a member counts as stable as soon as it is healthy',
     file: core,
     search: 'return problem === null && healthyMs >= this.#options.stabilizationMs',
     replace: 'return problem === null && healthyMs >= 0',
@@ -38,7 +38,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'a-leaver-counts-as-staying',
-    what: 'who leaves is not replaced',
+    what: 'a leaving voter is not replaced',
     file: core,
     search: 'const staying = voters.filter((node) => !this.#isLongDead(node) && !this.#leaves(node))',
     replace: 'const staying = voters.filter((node) => !this.#isLongDead(node))',
@@ -46,7 +46,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'the-target-counts-the-dead',
-    what: 'dead nodes are wanted as voters',
+    what: 'dead nodes count toward the voter target',
     file: core,
     search: 'filter((node) => !this.#isGone(node) && !this.#leaves(node))\n',
     replace: 'filter((node) => !this.#leaves(node))\n',
@@ -54,7 +54,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'the-target-may-be-even',
-    what: 'as many voters are wanted as there are nodes',
+    what: 'the voter target equals the number of nodes',
     file: core,
     search: 'return Math.max(1, count % 2 === 1 ? count : count - 1)',
     replace: 'return Math.max(1, count)',
@@ -62,7 +62,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'wants-fewer-than-there-are',
-    what: 'the voter target says that voters are to go',
+    what: 'the voter target is below the current number of voters',
     file: core,
     search: 'Math.max(this.#target, oddUpTo(voters.length))',
     replace: 'this.#target',
@@ -78,7 +78,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'dead-at-once',
-    what: 'a dead voter is not given the time to come back',
+    what: 'a dead voter gets no time to return',
     file: core,
     search: 'return this.#isGone(node) && this.#healthOf(node).deadMs >= this.#options.deadVoterMs',
     replace: 'return this.#isGone(node) && this.#healthOf(node).deadMs >= 0 * this.#options.deadVoterMs',
@@ -102,7 +102,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'a-draining-leader-decides',
-    what: 'a leader that is about to go, or counts for nothing, changes who votes',
+    what: 'a draining or recovering leader changes the voters',
     file: core,
     search: '    if (problem === null) return true\n    this.#hold(',
     replace: '    if (problem !== undefined) return true\n    this.#hold(',
@@ -110,7 +110,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'removes-before-it-replaces',
-    what: 'a dead voter goes first though a learner is ready to take its place',
+    what: 'a dead voter is removed first although a learner is ready to replace it',
     file: core,
     search: 'const isEven = this.#configuration.voters.length % 2 === 0',
     replace: 'const isEven = this.#configuration.voters.length > 0',
@@ -118,7 +118,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'gossip-alone-says-dead',
-    what: 'whom gossip calls dead is dead, though Raft hears it',
+    what: 'a member that is dead in gossip counts as dead although Raft hears it',
     file: health,
     search: 'return raft.progress.find((member) => member.node === node)?.isActive !== true',
     replace: 'return raft.progress.some((member) => member.node === node)',
@@ -126,7 +126,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'raft-alone-says-dead',
-    what: 'whom the leader does not hear is dead, though others do: a cut link removes a voter',
+    what: 'a member that only the leader cannot hear counts as dead, so a broken link removes a voter',
     file: health,
     search: "if (status === 'alive' || status === 'suspect') return false",
     replace: "if (status === 'suspect') return false",
@@ -134,7 +134,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'times-outlive-a-term',
-    what: 'what was seen in an earlier term counts in this one',
+    what: 'observations from an earlier term count in this one',
     file: health,
     search: 'raft.term !== this.#term ||',
     replace: 'raft.term < this.#term ||',
@@ -142,7 +142,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'a-pause-counts-as-watching',
-    what: 'a voter that was dead before a pause of this node is dead for all of it',
+    what: 'a voter that was dead before a pause of this node counts as dead throughout it',
     file: health,
     search: '|| nowMs - this.#observedAtMs > observationGapMsMax) this.forget()',
     replace: '|| nowMs < this.#observedAtMs) this.forget()',
@@ -150,7 +150,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'recovering-is-sound',
-    what: 'who has lost what it promised counts for a majority',
+    what: 'a recovering member counts toward a majority',
     file: health,
     search: '  if (progress.isRecovering) return recovering\n',
     replace: '',
@@ -158,7 +158,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'a-laggard-is-sound',
-    what: 'a learner that is far behind is promoted, and holds up what is committed',
+    what: 'a learner that is far behind is promoted, and delays commits',
     file: health,
     search: "return progress.match + lagEntriesMax < raft.commitIndex ? 'is far behind the commit index' : null",
     replace: 'return null',
@@ -166,7 +166,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'proposes-by-an-old-status',
-    what: 'a decision is made by a configuration from before the last change',
+    what: 'a decision uses the configuration from before the last change',
     file: 'src/features/cluster/membership/autopilot.ts',
     search: 'if (raft.commitIndex >= this.#options.state.appliedIndex) void',
     replace: 'if (raft.commitIndex >= 0) void',
@@ -174,7 +174,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'proposes-twice',
-    what: 'a change is proposed again while the first one is under way',
+    what: 'a change is proposed again while it is in progress',
     file: 'src/features/cluster/membership/autopilot.ts',
     search: 'if (decision === null || this.#isChanging || this.#pause !== null) return',
     replace: 'if (decision === null || this.#pause !== null) return',
@@ -182,7 +182,7 @@ export const autopilotMutants: readonly Mutant[] = [
   },
   {
     name: 'does-not-rest',
-    what: 'a node that was deposed remembers what it saw while it led',
+    what: 'a deposed leader keeps its observations',
     file: 'src/features/cluster/membership/autopilot.ts',
     search: '    this.#core.reset()\n',
     replace: '',

@@ -82,13 +82,13 @@ async function expectNothingLost(cluster: FileCluster, written: readonly string[
 describe('a node whose files were corrupted while it was down', () => {
   it.each<[string, (dataDir: string) => unknown]>([
     [
-      'the log of LevelDB has another byte',
+      'the LevelDB log has a flipped byte',
       (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'flip', seed: 7 }),
     ],
-    ['the log of LevelDB is cut', (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'cut', seed: 3 })],
+    ['the LevelDB log is truncated', (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'cut', seed: 3 })],
     ['CURRENT is empty', (dataDir) => damageFile(filesOf(dataDir, 'current')[0] ?? '', { how: 'cut', seed: 1 })],
     [
-      'the manifest has another byte',
+      'the manifest has a flipped byte',
       (dataDir) => damageFile(filesOf(dataDir, 'manifest')[0] ?? '', { how: 'flip', seed: 5 }),
     ],
     ['the vote file is gone', (dataDir) => rm(path.join(dataDir, 'vote'))],

@@ -46,9 +46,9 @@ describe('a node considers itself removed', () => {
   })
 
   it.each<[string, Told]>([
-    ['a leader speaks to it', { leader: 'n1' }],
+    ['it hears a leader', { leader: 'n1' }],
     ['it has no log yet', { voters: [] }],
-    ['it has not got all of its log', { recovering: true }],
+    ['it is recovering', { recovering: true }],
   ])('but not while %s, regardless of denials', (_, told) => {
     const { deny, removed } = makeDenials(told)
     deny('n1', 'n2', 'n3')

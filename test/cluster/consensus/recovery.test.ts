@@ -69,13 +69,13 @@ describe('a node starts from', () => {
       'start: no snapshot, 1-12, commit 9',
     ],
     [
-      'a newer snapshot of its own, which the log had not heard of',
+      'a newer local snapshot that the log has not recorded',
       node(),
       found({ newest: snapshotOf(11, 2) }),
       'start: snapshot 11, 6-12, commit 11',
     ],
     [
-      'the first snapshot of its own, which the log had not heard of',
+      'the first local snapshot, which the log has not recorded',
       node({ snapshot: null, entries: entriesOf(1, 12) }),
       found({ newest: snapshotOf(5, 2), hasNamed: false }),
       'start: snapshot 5, 1-12, commit 9',
@@ -99,7 +99,7 @@ describe('a node starts from', () => {
       'start: snapshot 8, 6-12, commit 9',
     ],
     [
-      'the older one, when a newer is damaged',
+      'the older one, when a newer one is corrupt',
       node(),
       found({ damaged: ['11.snapshot'] }),
       'start: snapshot 8, 6-12, commit 9',
@@ -135,7 +135,7 @@ describe('a node starts from', () => {
       'start: no snapshot, no entries, commit 0, term 0!',
     ],
     [
-      'what it has of the log, still recovering, when it was so before',
+      'its partial log, still recovering if it was before',
       node({ hardState: hard(2, 9, { isRecovering: true }) }),
       found(),
       'start: snapshot 8, 6-12, commit 9!',
@@ -166,19 +166,19 @@ describe('a node enters quarantine with', () => {
       'quarantine: no snapshot, no entries, commit 0!',
     ],
     [
-      'a snapshot that was received, when the one of its log is lost',
+      "a received snapshot, when the log's base snapshot is lost",
       node(),
       found({ newest: snapshotOf(40, 2), hasNamed: false }),
       'quarantine: snapshot 40, no entries, commit 40!',
     ],
     [
-      'the term of that, when it is higher',
+      "that snapshot's term, when it is higher",
       node(),
       found({ newest: snapshotOf(40, 5), hasNamed: false }),
       'quarantine: snapshot 40, no entries, commit 40, term 5!',
     ],
     [
-      'an older snapshot and its log behind that',
+      'an older snapshot and the entries after it',
       node(),
       found({ newest: snapshotOf(7, 2), hasNamed: false }),
       'quarantine: snapshot 7, 8-12, commit 9!',
@@ -189,27 +189,27 @@ describe('a node enters quarantine with', () => {
       found({ newest: snapshotOf(4, 2), hasNamed: false }),
       'quarantine: snapshot 4, no entries, commit 4!',
     ],
-    ['its snapshot and the sound entries behind it', damaged(), found(), 'quarantine: snapshot 8, 9-12, commit 9!'],
+    ['its snapshot and the intact entries after it', damaged(), found(), 'quarantine: snapshot 8, 9-12, commit 9!'],
     [
-      'entries that follow the snapshot at once',
+      'entries that directly follow the snapshot',
       damaged({ entries: entriesOf(9, 12) }),
       found(),
       'quarantine: snapshot 8, 9-12, commit 9!',
     ],
     [
-      'no more committed than is there',
+      'a commit index capped at its last entry',
       damaged({ entries: entriesOf(6, 9), hardState: hard(2, 11) }),
       found(),
       'quarantine: snapshot 8, 9-9, commit 9!',
     ],
     [
-      'its snapshot alone, when the sound entries end before it',
+      'its snapshot alone, when the intact entries end before it',
       damaged({ entries: entriesOf(6, 7) }),
       found(),
       'quarantine: snapshot 8, no entries, commit 8!',
     ],
     [
-      'its snapshot alone, when no entry is sound',
+      'its snapshot alone, when no entry is intact',
       damaged({ entries: [] }),
       found(),
       'quarantine: snapshot 8, no entries, commit 8!',
@@ -221,7 +221,7 @@ describe('a node enters quarantine with', () => {
       'quarantine: snapshot 8, no entries, commit 8!',
     ],
     [
-      'its snapshot, when what the log named is lost with the rest',
+      "its snapshot, when the log's reference to it is lost too",
       damaged({ snapshot: null, entries: [] }),
       found({ hasNamed: false }),
       'quarantine: snapshot 8, no entries, commit 8!',
@@ -233,7 +233,7 @@ describe('a node enters quarantine with', () => {
       'quarantine: snapshot 11, 12-12, commit 11!',
     ],
     [
-      'the sound beginning of a log without snapshot',
+      'the intact prefix of a log without a snapshot',
       damaged({ snapshot: null, entries: entriesOf(1, 7) }),
       nothing,
       'quarantine: no snapshot, 1-7, commit 7!',
@@ -246,7 +246,7 @@ describe('a node enters quarantine with', () => {
     ],
     ['nothing, when the snapshot is lost with it', damaged(), lost, 'quarantine: no snapshot, no entries, commit 0!'],
     [
-      'the term of the entries, when the other is lost',
+      'the term of the entries, when the stored term is lost',
       damaged({ hardState: hard(0, 0) }),
       found(),
       'quarantine: snapshot 8, 9-12, commit 8!',
@@ -275,8 +275,8 @@ describe('a node enters quarantine with', () => {
 
   it.each<[string, HardState, NodeId | null]>([
     ['the vote of its term', hard(4, 9, { vote: n2 }), n2],
-    ['no vote, where its term is lost', hard(1, 9, { vote: n2 }), null],
-    ['no vote, where that is lost', hard(4, 9), null],
+    ['no vote, when its term is lost', hard(1, 9, { vote: n2 }), null],
+    ['no vote, when the vote is lost', hard(4, 9), null],
   ])('%s', (_, hardState, vote) => {
     expect(decideRecovery(damaged({ hardState }), found())).toMatchObject({ begin: { hardState: { vote } } })
   })

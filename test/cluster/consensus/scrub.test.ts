@@ -172,11 +172,11 @@ describe('a scrub', () => {
   })
 
   it.each<[string, Partial<ScrubReport>[]]>([
-    ['what only a start can mend', [damage('restart')]],
-    ['what is damaged again and again', times(11, damage({ first: 5, last: 6 }), damage({ first: 6, last: 6 }))],
-    ['what nobody has in memory', times(11, damage({ first: 2, last: 3 }))],
+    ['corruption that only a restart can repair', [damage('restart')]],
+    ['entries that keep getting corrupted', times(11, damage({ first: 5, last: 6 }), damage({ first: 6, last: 6 }))],
+    ['entries that are no longer in memory', times(11, damage({ first: 2, last: 3 }))],
     [
-      'records that are damaged again and again',
+      'records that keep getting corrupted',
       times(11, damage({ first: 1, last: 0 }), damage({ first: 4, last: 3 })),
     ],
   ])('stops the node for %s', async (_, reports) => {

@@ -12,12 +12,12 @@ describe('SyncTimes', () => {
     ['a few, of which the longest counts', [1, 100, 20, 3], 0, 100],
     ['one slow one in a hundred, which is left out', [...times(60, 1), 500, ...times(39, 1)], 0, 1],
     ['two slow ones in a hundred', [...times(60, 1), 500, 400, ...times(38, 1)], 0, 400],
-    ['three hundred of different length', upTo(300), 0, 2.97],
-    ['those of the last 5 s, to the edge', [4000, 10], 4990, 4000],
-    ['those of the last 5 s, past the edge', [4000, 10], 4991, 10],
-    ['all long ago', [10], 5001, 0],
+    ['three hundred different durations', upTo(300), 0, 2.97],
+    ['writes just within the 5 s window', [4000, 10], 4990, 4000],
+    ['writes just outside the 5 s window', [4000, 10], 4991, 10],
+    ['only old writes', [10], 5001, 0],
     ['the newest 1024, all of which are kept', [...times(11, 2), ...times(1013, 1)], 0, 2],
-    ['the newest 1024, which begin the ring anew', [...times(100, 2), ...times(1024, 1)], 0, 1],
+    ['the newest 1024, after the ring wraps around', [...times(100, 2), ...times(1024, 1)], 0, 1],
   ])('computes the p99: %s', (_, tookMs, idleMs, p99Ms) => {
     const clock = new ManualClock()
     const syncTimes = new SyncTimes(clock)

@@ -231,9 +231,9 @@ describe('nodes that gossip', () => {
 
 describe('a message', () => {
   it.each([
-    ['of the process that has proven itself counts', ping(2, 7), 0],
+    ['from the authenticated process is accepted', ping(2, 7), 0],
     ['in the name of another node is refused', ping(3, 7), 1],
-    ['of another start of the node is refused', ping(2, 8), 1],
+    ['from another generation of the node is refused', ping(2, 8), 1],
   ])('%s', (_, message, refused) => {
     const lab = new Lab()
     const one = lab.add(1)
@@ -332,8 +332,8 @@ describe('a lane', () => {
   })
 
   it.each([
-    ['nobody used it did not break', 26_000, false],
-    ['its peer went away did', 20_000, true],
+    ['it was idle does not count as broken', 26_000, false],
+    ['its peer went away counts as broken', 20_000, true],
   ])('that closed because %s', (_, quietMs, isBroken) => {
     const clock = new ManualClock()
     const nothing = (): void => undefined

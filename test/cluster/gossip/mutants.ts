@@ -13,7 +13,7 @@ const churn = 'test/cluster/gossip/churn.test.ts'
 export const gossipMutants: readonly Mutant[] = [
   {
     name: 'dead-incarnation-not-remembered',
-    what: 'who is found dead keeps the incarnation at which it was known alive',
+    what: 'a dead member keeps the incarnation at which it was last known alive',
     file: 'src/cluster/gossip/membership.ts',
     search: '  if (isNewer(incoming, known)) replace(core, incoming, known)\n',
     replace:
@@ -22,7 +22,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'alive-revives-at-the-same-incarnation',
-    what: 'a claim of the same incarnation that it is alive revives the dead',
+    what: 'an alive claim at the same incarnation revives a dead member',
     file: 'src/cluster/gossip/member.ts',
     search: '  return severity(claim.status) > severity(known.status)',
     replace:
@@ -31,7 +31,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'accused-is-not-told',
-    what: 'a message to an accused member does not say so',
+    what: 'a message to an accused member omits the accusation',
     file: 'src/cluster/gossip/core.ts',
     search: "if (member !== undefined) return member.status === 'alive' ? null : this.claimOf(member)",
     replace: 'if (member !== undefined) return null',
@@ -39,7 +39,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'the-dead-are-not-spoken-to',
-    what: 'no exchange with those who were found dead: two sides of a partition stay dead to each other',
+    what: 'dead members get no exchanges, so the two sides of a partition stay dead to each other',
     file: 'src/cluster/gossip/exchange.ts',
     search: "const dead = core.members.all().filter((member) => member.status === 'dead')",
     replace: "const dead = core.members.all().filter((member) => member.status === 'left')",
@@ -47,7 +47,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'generation-is-ignored',
-    what: 'a restarted process has to outbid the incarnation of the one before',
+    what: 'a restarted process must exceed the incarnation of its predecessor',
     file: 'src/cluster/gossip/member.ts',
     search: '  if (claim.generation !== known.generation) return claim.generation > known.generation\n',
     replace: '',
@@ -55,7 +55,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'refutes-at-the-same-incarnation',
-    what: 'who is accused repeats that it is alive, without a higher incarnation',
+    what: 'an accused node refutes without raising its incarnation',
     file: 'src/cluster/gossip/membership.ts',
     search: 'core.incarnation = claim.incarnation + 1',
     replace: 'core.incarnation = claim.incarnation',
@@ -63,7 +63,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'no-graves',
-    what: 'who is reaped is forgotten wholly, so a node that remembers it as alive brings it back',
+    what: 'a reaped member leaves no tombstone, so a node that remembers it as alive revives it',
     file: 'src/cluster/gossip/members.ts',
     search: 'this.#tombstones.set(node, { generation, incarnation, status })',
     replace: 'void [generation, incarnation, status]',
@@ -71,7 +71,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'death-has-no-age',
-    what: 'who hears of a death counts from then, so the dead go round for ever',
+    what: 'a relayed death restarts its age, so it circulates forever',
     file: 'src/cluster/gossip/membership.ts',
     search: 'const sinceTick = nowTick - (isLive(claim) ? 0 : claim.age)',
     replace: 'const sinceTick = nowTick',
@@ -79,7 +79,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'who-left-may-refute',
-    what: 'having left is one more status of an incarnation, not final for the process',
+    what: 'leaving applies only to one incarnation instead of being final for the process',
     file: 'src/cluster/gossip/member.ts',
     search: "  if (known.status === 'left' || claim.status === 'left') return known.status !== 'left'\n",
     replace: '',
@@ -87,7 +87,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'older-whole-moves-versions-back',
-    what: 'a whole in the place of a copy is taken even when it is older',
+    what: 'an older full state replaces a newer replica',
     file: 'src/cluster/gossip/owner-values.ts',
     search: 'if (upTo <= this.stateVersion || since > this.stateVersion) return []',
     replace: 'if ((upTo <= this.stateVersion && since > 0) || since > this.stateVersion) return []',
@@ -95,7 +95,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'forgotten-tombstone-is-not-minded',
-    what: 'a copy from before a forgotten tombstone gets the changes only: what was deleted lives on',
+    what: 'a replica that predates a dropped tombstone gets only a delta, so a deleted key survives',
     file: 'src/cluster/gossip/owner-values.ts',
     search: 'const since = version < this.forgottenUpTo ? 0 : version',
     replace: 'const since = version',
@@ -103,7 +103,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'whole-keeps-what-it-lacks',
-    what: 'a whole is added to the copy instead of taking its place',
+    what: 'a full state is merged into the replica instead of replacing it',
     file: 'src/cluster/gossip/owner-values.ts',
     search: 'new Map(since === 0 ? [] : this.state)',
     replace: 'new Map(this.state)',
@@ -111,7 +111,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'delta-over-a-gap',
-    what: 'changes are taken that begin after what is known',
+    what: 'a delta that leaves a gap is accepted',
     file: 'src/cluster/gossip/owner-values.ts',
     search: 'if (upTo <= this.stateVersion || since > this.stateVersion) return []',
     replace: 'if (upTo <= this.stateVersion) return []',
@@ -119,7 +119,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'values-survive-a-restart',
-    what: 'the values of an earlier process stay when a later one has come',
+    what: 'the values of an earlier process survive a new generation',
     file: 'src/cluster/gossip/membership.ts',
     search:
       '  if (claim.generation !== known.generation) {\n    core.changed.push(...core.keyValues.drop(claim.node))\n',
@@ -128,7 +128,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'no-local-health',
-    what: 'a node whose own probes fail goes on probing, and accusing, at full speed',
+    what: 'a node whose own probes fail keeps probing and accusing at full speed',
     file: 'src/cluster/gossip/local-health.ts',
     search: 'return ticks * (this.#score + 1)',
     replace: 'return ticks',
@@ -144,7 +144,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'missing-nacks-are-not-counted',
-    what: 'helpers that are silent say nothing about this node',
+    what: 'silent helpers do not affect local health',
     file: 'src/cluster/gossip/probing.ts',
     search: 'core.health.worsen(probe.asked.size === 0 ? 1 : missing)',
     replace: 'core.health.worsen(Math.min(missing, probe.asked.size === 0 ? 1 : 0))',
@@ -152,7 +152,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'one-accuser-is-enough',
-    what: 'a suspicion is as short as can be from the start',
+    what: 'a suspicion starts at its minimum duration',
     file: 'src/cluster/gossip/suspicion.ts',
     search: 'Math.max(minTicks, Math.ceil(maxTicks - share * (maxTicks - minTicks)))',
     replace: 'Math.min(minTicks, Math.ceil(maxTicks - share * (maxTicks - minTicks)))',
@@ -160,7 +160,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'an-accuser-counts-again',
-    what: 'the same accuser shortens a suspicion each time that it is heard',
+    what: 'a repeated accuser shortens a suspicion each time',
     file: 'src/cluster/gossip/suspicion.ts',
     search: 'if (accusers.has(accuser) || accusers.size > confirmationsMax) return null',
     replace:
@@ -169,7 +169,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'no-indirect-probes',
-    what: 'a cut between two nodes is taken for a death',
+    what: 'a broken link between two nodes is mistaken for a death',
     file: 'src/cluster/gossip/probing.ts',
     search: 'if (!probe.isIndirect && core.tick >= probe.indirectTick) probeIndirectly(core, probe)',
     replace: 'probe.isIndirect = true',
@@ -177,7 +177,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'dead-in-an-exchange-is-dead',
-    what: 'what the other side of a partition took for dead is dead here when it heals',
+    what: 'deaths from the other side of a partition are accepted when it heals',
     file: 'src/cluster/gossip/membership.ts',
     search: "const incoming = through === 'exchange' ? softened(claim, known) : claim",
     replace: "const incoming = through === 'exchange' ? claim : softened(claim, known)",
@@ -185,7 +185,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'round-is-not-complete',
-    what: 'targets are drawn anew for each probe, so some are not probed for long',
+    what: 'each probe picks a random target, so some members go unprobed for long',
     file: 'src/cluster/gossip/probing.ts',
     search: 'core.round = core.pick(due, due.length)',
     replace: 'core.round = core.pick(due, 1)',
@@ -193,7 +193,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'old-ack-counts',
-    what: 'any answer of the target ends the probe, however old',
+    what: 'any ack from the target ends the probe, however old',
     file: 'src/cluster/gossip/probing.ts',
     search: 'probe !== null && probe.seq === seq && (probe.target === from',
     replace: 'probe !== null && (probe.target === from',
@@ -217,7 +217,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'contacts-are-not-sought',
-    what: 'who is known by its address alone is never spoken to',
+    what: 'a contact that is not a member is never contacted',
     file: 'src/cluster/gossip/exchange.ts',
     search: 'return [...dead, ...unheard].map(({ node }) => node)',
     replace: 'return [...dead, ...unheard.slice(0, 0)].map(({ node }) => node)',
@@ -225,7 +225,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'newcomers-are-not-passed-on',
-    what: 'who is met for the first time is noted, and nobody else is told',
+    what: 'a new member is recorded but not broadcast',
     file: 'src/cluster/gossip/membership.ts',
     search:
       "  put(core, claim)\n  if (isLive(claim)) join(core, claim.node)\n  if (claim.status !== 'alive') emit(core, claim.status, claim)\n}\n\nfunction replace",
@@ -235,7 +235,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'newcomers-are-not-probed',
-    what: 'a process that was not known before is probed by nobody',
+    what: 'a new process is never probed',
     file: 'src/cluster/gossip/probing.ts',
     search: 'const due = core.members.live().flatMap',
     replace: 'const due = core.members.live().filter(({ sinceTick }) => sinceTick < 50).flatMap',
@@ -243,7 +243,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'removed-like-the-dead',
-    what: 'who is removed is called dead, which it can refute',
+    what: 'a removed node is declared dead, which it can refute',
     file: 'src/cluster/gossip/membership.ts',
     search: "applyClaim(core, { ...core.claimOf(member), status: 'left', by: core.id, age: 0 }, 'gossip')",
     replace: "applyClaim(core, { ...core.claimOf(member), status: 'dead', by: core.id, age: 0 }, 'gossip')",
@@ -251,7 +251,7 @@ export const gossipMutants: readonly Mutant[] = [
   },
   {
     name: 'removed-runs-on',
-    what: 'who hears that it was removed takes no notice',
+    what: 'a node ignores its own removal',
     file: 'src/cluster/gossip/membership.ts',
     search: "core.phase = 'removed'",
     replace: 'core.counters.refutations += 1',

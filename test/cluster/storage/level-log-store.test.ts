@@ -125,7 +125,7 @@ describe('LevelLogStore', () => {
       async (db) => db.put(entryKey(3), flip(await db.get(entryKey(3)), 60)),
     ],
     [
-      'a cut entry',
+      'a truncated entry',
       /entry 4 is damaged/,
       3,
       async (db) => db.put(entryKey(4), (await db.get(entryKey(4)))?.subarray(0, 20) ?? chainStart),
@@ -139,19 +139,19 @@ describe('LevelLogStore', () => {
     ['a missing first entry', /entry 1 is damaged: it is missing; the next one is 2/, 0, (db) => db.del(entryKey(1))],
     ['a missing last entry', /entry 5 is damaged: it is missing; the log must reach 5/, 4, (db) => db.del(entryKey(5))],
     [
-      'an entry behind the end',
+      'an entry beyond the end',
       /entry 6 is damaged: it is beyond the last index .* \(5\)/,
       5,
       (db) => db.put(entryKey(6), bytesOf(entry(6, 2))),
     ],
     [
-      'an entry in another place',
+      'an entry at the wrong index',
       /entry 4 is damaged: found entry 3 in its place/,
       3,
       async (db) => db.put(entryKey(4), (await db.get(entryKey(3))) ?? chainStart),
     ],
     [
-      'a whole entry that was not written after the one before it',
+      'an intact entry that breaks the hash chain',
       /entry 3 is damaged: the hash chain breaks there/,
       2,
       (db) => db.put(entryKey(3), bytesOf(entry(3, 2, 'another history'))),
@@ -177,13 +177,13 @@ describe('LevelLogStore', () => {
       async (db) => db.put(metaKey, flip(await db.get(metaKey), 12)),
     ],
     [
-      'an older head than the entries',
+      'a head that is older than the entries',
       /entry 4 is damaged: it is beyond the last index/,
       3,
       (db) => db.put(headKey, headBytes({ lastIndex: 3, commit: 3 })),
     ],
     [
-      'a head with another end of the chain',
+      'a head with a different last hash',
       /entry 5 is damaged: the hash chain does not end at the hash of the head/,
       5,
       (db) => db.put(headKey, headBytes({ lastIndex: 5, commit: 3 })),

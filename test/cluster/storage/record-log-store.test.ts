@@ -50,7 +50,7 @@ describe('the two copies of term and vote', () => {
   it.each([
     ['the term', batch({ term: 3 })],
     ['the vote', batch({ term: 3, vote: n2 })],
-    ['that it is recovering', recovering],
+    ['the recovery flag', recovering],
   ])('finishes a write that changes %s only once the vote file is durable', async (_what, written) => {
     const before = seqIn(voteFile.synced)
     const { promise, release } = gate()

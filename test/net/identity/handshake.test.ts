@@ -183,7 +183,7 @@ describe('the handshake', () => {
   it.each([
     ['the one without a cluster', { clusterId: null, generation: 1 }, { clusterId: 'c' as ClusterId, generation: 9 }],
     [
-      'the one on the younger data',
+      'the one with the higher generation',
       { clusterId: 'c' as ClusterId, generation: 8 },
       { clusterId: 'c' as ClusterId, generation: 7 },
     ],

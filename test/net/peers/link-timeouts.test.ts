@@ -123,7 +123,7 @@ describe('a wait for a link', () => {
   })
 
   it.each([
-    { how: 'fell silent, and its links are ended', lostForMs: 750, returnsMs: null, overMs: returnMs - 750 },
+    { how: 'fell silent and its links were closed', lostForMs: 750, returnsMs: null, overMs: returnMs - 750 },
     { how: 'is lost while both links are reset', lostForMs: 0, returnsMs: null, overMs: returnMs },
     { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 2000 },
   ])('ends on time when the node $how', async ({ lostForMs, returnsMs, overMs }) => {

@@ -119,10 +119,10 @@ function* orders(left: readonly number[]): Generator<number[]> {
 
 describe('competing connections of a lane', () => {
   it.each<[string, Side[]]>([
-    ['one dialled by each', ['a', 'b']],
-    ['two dialled by the smaller and one by the greater id', ['a', 'a', 'b']],
-    ['two dialled by the greater and one by the smaller id', ['b', 'b', 'a']],
-    ['two dialled by the same', ['b', 'b']],
+    ['one dialed by each', ['a', 'b']],
+    ['two dialed by the smaller id and one by the greater', ['a', 'a', 'b']],
+    ['two dialed by the greater id and one by the smaller', ['b', 'b', 'a']],
+    ['two dialed by the same node', ['b', 'b']],
   ])('%s: in every event order, both nodes keep the same one and close no open one', (_, diallers) => {
     let count = 0
     for (const order of orders(diallers.map(() => 3))) {

@@ -337,13 +337,13 @@ describe('the listener', () => {
       '400',
     ],
     [
-      'what a page in a browser would',
+      "a browser's WebSocket upgrade",
       'GET /raft/ctl HTTP/1.1\r\nHost: x\r\nOrigin: http://localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
       '403',
     ],
-    ['a form of a page', 'POST /join HTTP/1.1\r\nHost: x\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n', '403'],
+    ["a browser's form", 'POST /join HTTP/1.1\r\nHost: x\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n', '403'],
     ['random bytes', randomBytes(500), ''],
-    ['a header without end', `GET / HTTP/1.1\r\nX: ${'x'.repeat(20_000)}`, ''],
+    ['an endless header', `GET / HTTP/1.1\r\nX: ${'x'.repeat(20_000)}`, ''],
   ])('answers a TCP client that sends %s', async (_, bytes, status) => {
     const a = await station('a')
     expect(await rawTcp(a.address, bytes)).toContain(status)
@@ -371,8 +371,8 @@ describe('the listener', () => {
     ['an empty frame', new Uint8Array(0), 1002],
     ['a frame out of order', encodeFrame({ type: 1, seq: 5, payload: new Uint8Array(0) }), 1002],
     ['a frame of an unknown type', encodeFrame({ type: 99, seq: 0, payload: Uint8Array.of(0x90) }), 1002],
-    ['a cut hello', encodeFrame({ type: 1, seq: 0, payload: Uint8Array.of(0x91, 0xc4, 40, 1, 2) }), 1002],
-    ['a welcome out of turn', encodeFrame({ type: 4, seq: 0, payload: Uint8Array.of(0x90) }), 1002],
+    ['a truncated hello', encodeFrame({ type: 1, seq: 0, payload: Uint8Array.of(0x91, 0xc4, 40, 1, 2) }), 1002],
+    ['an unexpected welcome', encodeFrame({ type: 4, seq: 0, payload: Uint8Array.of(0x90) }), 1002],
   ])('closes and counts an unauthenticated client that sends %s', async (_, bytes, code) => {
     const a = await station('a')
     const client = await new RawClient(a.address).open()
@@ -408,13 +408,13 @@ describe('the listener', () => {
     ['random bytes', (peer: RawPeer) => peer.socket.send(randomBytes(300)), 1002],
     ['a text frame', (peer: RawPeer) => peer.socket.send('hello'), 1003],
     [
-      'a cut frame',
+      'a truncated frame',
       (peer: RawPeer) =>
         peer.socket.send(encodeFrame({ type: 16, seq: peer.seq, payload: new Uint8Array(99) }).subarray(0, 50)),
       1002,
     ],
-    ['a frame twice', (peer: RawPeer) => ((peer.seq -= 1), peer.sendFrame(16, new Uint8Array(1))), 1002],
-    ['a frame too large', (peer: RawPeer) => peer.sendFrame(16, new Uint8Array(testLanes.ctl.frameBytesMax)), 1009],
+    ['a duplicate frame', (peer: RawPeer) => ((peer.seq -= 1), peer.sendFrame(16, new Uint8Array(1))), 1002],
+    ['an oversized frame', (peer: RawPeer) => peer.sendFrame(16, new Uint8Array(testLanes.ctl.frameBytesMax)), 1009],
   ])('closes an authenticated peer that sends %s, and accepts it again', async (_, misbehave, code) => {
     const a = await station('a')
     const hello = helloOf('b')

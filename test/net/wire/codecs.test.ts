@@ -205,7 +205,7 @@ describe('a payload', () => {
     ['no array', [0x01]],
     ['nothing', []],
     ['an array five levels deep', [0x91, 0x91, 0x91, 0x91, 0x91, 0xc0]],
-    ['more bytes behind the array', [0x90, 0x90]],
+    ['trailing bytes', [0x90, 0x90]],
   ])('of %s is malformed before anything is allocated', (_, bytes) => {
     const before = process.memoryUsage()
     expect(unpack(Uint8Array.from(bytes))).toHaveProperty('malformed')
@@ -244,13 +244,13 @@ describe('a raft message', () => {
   const data = new Uint8Array(1)
 
   it.each([
-    ['a term that is no integer', [1.5, 0, 0, 0, []]],
+    ['a non-integer term', [1.5, 0, 0, 0, []]],
     ['a negative index', [1, -1, 0, 0, []]],
     ['an index beyond the safe integers', [1, 2 ** 53, 0, 0, []]],
     ['entries beyond the safe integers', [1, 2 ** 53 - 1, 0, 0, [[1, 1, 'n1.1.1', 5, data]]]],
     ['a previous term above its own', [1, 1, 2, 0, []]],
     [
-      'entries whose terms fall',
+      'entries with decreasing terms',
       [
         3,
         0,
@@ -267,7 +267,7 @@ describe('a raft message', () => {
     ['an entry of an unknown kind', [1, 0, 0, 0, [[1, 9, 'a', 5, data]]]],
     ['an entry whose data is text', [1, 0, 0, 0, [[1, 1, 'a', 5, 'text']]]],
     ['an entry without a time', [1, 0, 0, 0, [[1, 1, 'a', null, data]]]],
-    ['an entry that is no array', [1, 0, 0, 0, [7]]],
+    ['an entry that is not an array', [1, 0, 0, 0, [7]]],
     ['an id with a space', [1, 0, 0, 0, [[1, 1, 'a b', 5, data]]]],
     ['too few fields', [1, 0]],
   ])('with %s is malformed', (_, fields) => {
@@ -319,8 +319,8 @@ describe('a raft message', () => {
     ['no content', ['n1.1.1']],
     ['text for data', ['n1.1.1', ['command', 'text']]],
     ['an unknown content', ['n1.1.1', ['demote', 'n2']]],
-    ['a change of what is no node', ['n1.1.1', ['remove', 'n 2']]],
-    ['a learner that may or may not be promoted', ['n1.1.1', ['add-learner', 'n2']]],
+    ['a change with an invalid node id', ['n1.1.1', ['remove', 'n 2']]],
+    ['a learner with an invalid promote flag', ['n1.1.1', ['add-learner', 'n2']]],
   ])('that proposes %s is malformed', (_, fields) => {
     expect(decodeMessage(frameTypes.propose, pack([1, ...fields]), envelope)).toHaveProperty('malformed')
   })
@@ -346,7 +346,7 @@ describe('a snapshot message', () => {
 
   const whole = [5, 2, 0, encodeConfiguration(makeConfiguration('c1' as ClusterId, [envelope.from]))]
   it.each<[string, keyof typeof frameTypes, unknown[]]>([
-    ['an offer of a configuration that is none', 'snapshot-offer', [1, 3, meta, 100]],
+    ['an offer with an invalid configuration', 'snapshot-offer', [1, 3, meta, 100]],
     ['an offer larger than any snapshot', 'snapshot-offer', [1, 3, meta, snapshotBytesMax + 1]],
     ['an offer of nothing', 'snapshot-offer', [1, 3, goodMeta, 0]],
     ['an offer of nothing', 'snapshot-offer', [1, 3, whole, 0]],
@@ -367,7 +367,7 @@ describe('a bootstrap proposal', () => {
     ['unsorted voters', ['n2', 'n1']],
     ['a voter twice', ['n1', 'n1']],
     ['no voters', []],
-    ['a voter that is no id', ['n 1']],
+    ['an invalid voter id', ['n 1']],
   ])('with %s is malformed', (_, voters) => {
     const payload = pack(['0-0', voters])
     expect(decodeBootstrapMessage(frameTypes['form-propose'], payload)).toHaveProperty('malformed')

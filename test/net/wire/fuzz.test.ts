@@ -245,8 +245,8 @@ describe('a payload', () => {
     ['numbers', (size) => filled([0xcb, 0x3f, 0xf1, 1, 1, 1, 1, 1, 1], size / 9), 12],
     ['short texts', (size) => filled([0xa2, 0xc3, 0xa9], size / 8), 60],
     ['one long text', (size) => oneText(0x61, size), 4],
-    ['one long text that is no UTF-8', (size) => oneText(0x80, size), 4],
-    ['lengths that are not there', (size) => filled([0xdd, 0xff, 0xff, 0xff, 0xff], size / 8), 4],
+    ['one long text that is not UTF-8', (size) => oneText(0x80, size), 4],
+    ['false lengths', (size) => filled([0xdd, 0xff, 0xff, 0xff, 0xff], size / 8), 4],
     ['a length that would be allowed', () => head(0xdd, 262_000), 4],
     ['ever deeper arrays', (size) => Buffer.alloc(size, 0x91), 4],
     ['many values after a length that fits', (size) => Buffer.concat([head(0xdd, size), Buffer.alloc(size, 0x90)]), 4],
@@ -264,7 +264,7 @@ describe('a payload', () => {
 
   it.each([
     ['members of a configuration', (count: number) => snapshotOffer(count)],
-    ['founding voters', (count: number) => ({ type: frameTypes['form-propose'], payload: pack(['0-0', ids(count)]) })],
+    ['initial voters', (count: number) => ({ type: frameTypes['form-propose'], payload: pack(['0-0', ids(count)]) })],
     ['entries', (count: number) => ({ type: frameTypes['append-request'], payload: appendOf(count) })],
     ['a reason', (count: number) => ({ type: frameTypes['form-refused'], payload: pack(['x'.repeat(8 * count)]) })],
     ['details', (count: number) => ({ type: frameTypes['call-end'], payload: endOf('['.repeat(8 * count)) })],

@@ -103,8 +103,8 @@ describe('the join codec', () => {
 
   it.each([
     ['of few characters', 'é'.repeat(16)],
-    ['of bytes that are no text', Buffer.alloc(4096, 0xff).toString()],
-    ['of characters that JSON writes longer', '\u0001'.repeat(4096)],
+    ['of non-text bytes', Buffer.alloc(4096, 0xff).toString()],
+    ['of characters that JSON escapes', '\u0001'.repeat(4096)],
   ])('carries every secret that a file may hold: one %s', (_, secret) => {
     const peers = Array.from({ length: 16 }, (_, n) => `${'h'.repeat(290)}${n}:6271`)
     const sealed = encodeJoinGrant({ ...grant, secret, peers })
