@@ -79,7 +79,7 @@ export abstract class ReplicatedState<Own extends Tagged, Lists extends RecordLi
     if (this.#state.featureLevel < level) await this.#options.reachLevel(level, action, timeoutMs)
   }
 
-  get figures(): ClusterStats {
+  get stats(): ClusterStats {
     return {
       ...this.#reads.stats,
       changes: this.#changes,

@@ -25,7 +25,7 @@ export class Snapshots<Image extends MachineImage = MachineImage> {
     this.#options = options
   }
 
-  get figures(): SnapshotStats {
+  get stats(): SnapshotStats {
     return this.#stats
   }
 

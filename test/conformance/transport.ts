@@ -26,10 +26,10 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       current ??= world()
       const hello = helloOf(node, options.hello)
       const transport = current.make({ hello, admit: options.admit ?? (() => null), address: options.address ?? null })
-      const said = new Recorder()
-      const bound = await transport.open(said)
+      const recorder = new Recorder()
+      const bound = await transport.open(recorder)
       open.push(transport)
-      return { node: hello.node, transport, said, address: `${bound.host}:${bound.port}` }
+      return { node: hello.node, transport, recorder, address: `${bound.host}:${bound.port}` }
     }
     type End = Awaited<ReturnType<typeof start>>
 
@@ -39,7 +39,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       )
     }
     const opensOf = (end: End, node: NodeId, lane: string): number =>
-      end.said.opens.filter((each) => each.node === node && each.lane === lane).length
+      end.recorder.opens.filter((each) => each.node === node && each.lane === lane).length
 
     it('opens every lane once when both sides dial', async () => {
       const a = await start('a')
@@ -51,7 +51,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
         [true, true],
         [true, true],
       ])
-      expect([a.said.closes, b.said.closes]).toEqual([[], []])
+      expect([a.recorder.closes, b.recorder.closes]).toEqual([[], []])
     })
 
     it('delivers the frames of a lane in order, only to the addressed peer', async () => {
@@ -64,23 +64,23 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
         expect(a.transport.send(b.node, 'ctl', 16 + (n % 5), Buffer.from(`b${n}`))).toBe(true)
       }
       expect(a.transport.send(c.node, 'log', 20, Buffer.from('c'))).toBe(true)
-      await waitFor('all frames', () => b.said.frames.length === 200 && c.said.frames.length === 1)
-      expect(b.said.frames.map((frame) => frame.text)).toEqual(Array.from({ length: 200 }, (_, n) => `b${n}`))
-      expect(b.said.frames[7]).toEqual({ node: 'a', lane: 'ctl', type: 18, text: 'b7' })
-      expect(c.said.frames).toEqual([{ node: 'a', lane: 'log', type: 20, text: 'c' }])
+      await waitFor('all frames', () => b.recorder.frames.length === 200 && c.recorder.frames.length === 1)
+      expect(b.recorder.frames.map((frame) => frame.text)).toEqual(Array.from({ length: 200 }, (_, n) => `b${n}`))
+      expect(b.recorder.frames[7]).toEqual({ node: 'a', lane: 'ctl', type: 18, text: 'b7' })
+      expect(c.recorder.frames).toEqual([{ node: 'a', lane: 'log', type: 20, text: 'c' }])
     })
 
     it('allows sending from within `opened`', async () => {
       const a = await start('a')
       const b = await start('b')
-      const opened = b.said.opened.bind(b.said)
-      b.said.opened = (peer, lane, version) => {
+      const opened = b.recorder.opened.bind(b.recorder)
+      b.recorder.opened = (peer, lane, version) => {
         opened(peer, lane, version)
         b.transport.send(peer.node, lane, 16, Buffer.from(`hello on ${lane}`))
       }
       a.transport.dial(b.address)
-      await waitFor('the greetings', () => a.said.frames.length === 2)
-      expect(a.said.frames.map((frame) => frame.text).sort()).toEqual(['hello on ctl', 'hello on log'])
+      await waitFor('the greetings', () => a.recorder.frames.length === 2)
+      expect(a.recorder.frames.map((frame) => frame.text).sort()).toEqual(['hello on ctl', 'hello on log'])
     })
 
     it('returns false for a peer or lane that is not open', async () => {
@@ -99,9 +99,9 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       a.transport.dial(b.address)
       await linked(a, b)
       await b.transport.close()
-      await waitFor('the lanes to close', () => a.said.closes.length === 2)
+      await waitFor('the lanes to close', () => a.recorder.closes.length === 2)
       expect(a.transport.isOpen(b.node, 'ctl')).toBe(false)
-      expect(b.said.closes.length).toBe(2)
+      expect(b.recorder.closes.length).toBe(2)
       const again = await start('b', { address: b.address })
       await linked(again, a)
       await waitFor('the lanes to be open again', () => lanes.every((lane) => opensOf(a, b.node, lane) === 2))
@@ -116,13 +116,13 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       await linked(a, b)
       await linked(b, c)
       await b.transport.close()
-      await waitFor('both to say so', () => a.said.gones.length > 0 && c.said.gones.length > 0)
-      expect(a.said.closes.length).toBe(2)
+      await waitFor('both to say so', () => a.recorder.gones.length > 0 && c.recorder.gones.length > 0)
+      expect(a.recorder.closes.length).toBe(2)
       const again = await start('b', { address: b.address })
       await linked(again, a)
       await again.transport.close()
-      await waitFor('it to be said again', () => a.said.gones.length > 1)
-      expect([a.said.gones, b.said.gones]).toEqual([['b', 'b'], []])
+      await waitFor('it to be said again', () => a.recorder.gones.length > 1)
+      expect([a.recorder.gones, b.recorder.gones]).toEqual([['b', 'b'], []])
     })
 
     it('does not report a peer that it does not dial as gone', async () => {
@@ -130,8 +130,8 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       a.transport.dial(b.address)
       await linked(a, b)
       await a.transport.close()
-      await waitFor('the lanes to close', () => b.said.closes.length === 2)
-      expect(b.said.gones).toEqual([])
+      await waitFor('the lanes to close', () => b.recorder.closes.length === 2)
+      expect(b.recorder.gones).toEqual([])
     })
 
     it('repeats admission after a disconnect', async () => {
@@ -145,9 +145,9 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       welcome = false
       b.transport.disconnect(a.node)
       b.transport.disconnect('nobody' as NodeId)
-      await waitFor('the refusal', () => a.said.refusals.length > 0)
-      expect(a.said.refusals[0]).toMatchObject({ code: 'denied', peer: 'b', fatal: false })
-      expect([a.said.gones, b.said.gones]).toEqual([[], []])
+      await waitFor('the refusal', () => a.recorder.refusals.length > 0)
+      expect(a.recorder.refusals[0]).toMatchObject({ code: 'denied', peer: 'b', fatal: false })
+      expect([a.recorder.gones, b.recorder.gones]).toEqual([[], []])
     })
 
     it('drops its own address silently', async () => {
@@ -157,7 +157,7 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       a.transport.dial(b.address)
       await linked(a, b)
       expect(a.transport.isOpen(a.node, 'ctl')).toBe(false)
-      expect(a.said.refusals).toEqual([])
+      expect(a.recorder.refusals).toEqual([])
     })
 
     it('stops dialing after undial', async () => {
@@ -167,12 +167,12 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       await linked(a, b)
       a.transport.undial(b.address)
       await b.transport.close()
-      await waitFor('the lanes to close', () => a.said.closes.length === 2)
+      await waitFor('the lanes to close', () => a.recorder.closes.length === 2)
       const again = await start('b', { address: b.address })
       const c = await start('c')
       a.transport.dial(c.address)
       await linked(a, c)
-      expect(again.said.opens).toEqual([])
+      expect(again.recorder.opens).toEqual([])
     })
 
     it('notifies both sides once when admission is refused', async () => {
@@ -180,18 +180,18 @@ export function describeTransport(name: string, world: () => TransportWorld): vo
       const error = new OperatingError('wiped-node', 'comes without its data')
       const b = await start('b', { admit: () => error })
       a.transport.dial(b.address)
-      await waitFor('both refusals', () => a.said.refusals.length > 0 && b.said.refusals.length > 0)
-      expect(a.said.refusals).toMatchObject([{ code: 'wiped-node', peer: 'b', fatal: true }])
-      expect(b.said.refusals).toMatchObject([{ code: 'wiped-node', peer: 'a', fatal: false }])
-      expect([...a.said.opens, ...b.said.opens]).toEqual([])
+      await waitFor('both refusals', () => a.recorder.refusals.length > 0 && b.recorder.refusals.length > 0)
+      expect(a.recorder.refusals).toMatchObject([{ code: 'wiped-node', peer: 'b', fatal: true }])
+      expect(b.recorder.refusals).toMatchObject([{ code: 'wiped-node', peer: 'a', fatal: false }])
+      expect([...a.recorder.opens, ...b.recorder.opens]).toEqual([])
     })
 
     it('refuses a node of another cluster', async () => {
       const a = await start('a', { hello: { clusterId: 'aaaa' as ClusterId } })
       const b = await start('b', { hello: { clusterId: 'bbbb' as ClusterId } })
       a.transport.dial(b.address)
-      await waitFor('both refusals', () => a.said.refusals.length > 0 && b.said.refusals.length > 0)
-      expect([a.said.refusals[0]?.code, b.said.refusals[0]?.code]).toEqual(['wrong-cluster', 'wrong-cluster'])
+      await waitFor('both refusals', () => a.recorder.refusals.length > 0 && b.recorder.refusals.length > 0)
+      expect([a.recorder.refusals[0]?.code, b.recorder.refusals[0]?.code]).toEqual(['wrong-cluster', 'wrong-cluster'])
     })
 
     it('fails to listen on an address that is in use', async () => {

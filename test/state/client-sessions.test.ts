@@ -222,8 +222,8 @@ describe('the pins of a session', () => {
       subscribe(s1, 'b:'),
     ]
     for (const command of commands) state.feed(command)
-    const told = { session: s1, server: files, node: n1 }
-    expect(state.takeChange().sessionsPinned).toEqual([told, told])
+    const reported = { session: s1, server: files, node: n1 }
+    expect(state.takeChange().sessionsPinned).toEqual([reported, reported])
     expect(state.takeChange().sessionsPinned).toEqual([])
   })
 

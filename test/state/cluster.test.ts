@@ -149,7 +149,7 @@ describe('the replicated state', () => {
     const removed = cluster.change({ kind: 'remove', node }, 5000)
     cluster.refused(submitted.pop()?.id ?? ('' as ProposalId), 'change-refused')
     await expect(removed).rejects.toThrow('remove n4: the node is not a member, or is the only voter')
-    expect(cluster.figures.changes).toBe(4)
+    expect(cluster.stats.changes).toBe(4)
   })
 
   it('applies only the first write with an idempotency key, and gives repeats the same result', async () => {
@@ -161,7 +161,7 @@ describe('the replicated state', () => {
       { kind: 'done', revision: 1 },
       { kind: 'done', revision: 1 },
     ])
-    expect(cluster.figures.answers).toBe(1)
+    expect(cluster.stats.answers).toBe(1)
   })
 
   it('refuses proposals when too many are pending', async () => {
@@ -203,7 +203,7 @@ describe('the replicated state', () => {
     const heard: unknown[] = []
     cluster.watch((change) => heard.push(change))
     const watch = cluster.watchKv({ pattern: '*', from: null })
-    const told = codeOf(watch.take())
+    const reported = codeOf(watch.take())
     const read = cluster.barrier(5000)
     cluster.readable(asked[0] ?? 0, 3)
     cluster.restore({ ...at3, bytes })
@@ -211,7 +211,7 @@ describe('the replicated state', () => {
     await read
     await cluster.settled()
     expect(cluster.isRestoring).toBe(false)
-    expect(await told).toBe('compacted')
+    expect(await reported).toBe('compacted')
     expect(heard).toMatchObject([
       { kv: [], sessionsEnded: [], catalog: true, members: true, tokens: true, checks: true },
     ])
@@ -247,8 +247,8 @@ describe('the replicated state', () => {
     const heard: unknown[] = []
     cluster.watch(({ kv, checks }) => heard.push([kv.length, checks]))
     const watch = cluster.watchKv({ pattern: '*', from: null })
-    let told = 0
-    const taken = watch.take().then((events) => (told = events.length))
+    let reported = 0
+    const taken = watch.take().then((events) => (reported = events.length))
     const node = 'n1' as NodeId
     const member = { node, generation: 1, addresses: { http: '', peer: '', raft: '' }, labels: {}, version: '' }
     void cluster.propose({ kind: 'member-set', member: { ...member, startedAt: 0 } }, 5000)
@@ -268,7 +268,7 @@ describe('the replicated state', () => {
       idempotencyKey: null,
     })
     cluster.committed([{ index: 4097, term: 1, kind: 'command', id: '' as ProposalId, time: 10, data: report }])
-    expect([watch.next, told, cluster.figures.answers]).toEqual([4098, 0, 0])
+    expect([watch.next, reported, cluster.stats.answers]).toEqual([4098, 0, 0])
     expect(heard.slice(1)).toEqual([
       [0, true],
       [0, true],

@@ -168,15 +168,15 @@ describe('the state digest', () => {
 
   it('reveals a record that was corrupted in memory, even after it is overwritten', () => {
     const damaged = new ClusterState()
-    const sound = new ClusterState()
-    for (const state of [damaged, sound]) {
+    const intact = new ClusterState()
+    for (const state of [damaged, intact]) {
       feed(state, set('a', '1'))
       state.digest()
     }
     Object.assign(damaged.kvGet('a') ?? {}, { value: '3' })
     expect(sumOf(damaged.capture())).not.toEqual(damaged.capture().sum)
-    for (const state of [damaged, sound]) feed(state, set('a', '2'))
-    expect(damaged.digest()).not.toBe(sound.digest())
+    for (const state of [damaged, intact]) feed(state, set('a', '2'))
+    expect(damaged.digest()).not.toBe(intact.digest())
   })
 
   it('is recorded at each applied or restored check index, and the latest few are kept', () => {

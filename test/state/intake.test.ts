@@ -27,22 +27,22 @@ function snapshotAt(index: number): SnapshotMeta & { bytes: Uint8Array } {
   return { index, term: 1, time: 1, configuration, bytes }
 }
 
-function makeIntake(): { intake: Intake; state: ClusterState; told: string[]; largestBatch: () => number } {
+function makeIntake(): { intake: Intake; state: ClusterState; reported: string[]; largestBatch: () => number } {
   const state = new ClusterState()
-  const told: string[] = []
+  const reported: string[] = []
   let largest = 0
   const intake = new Intake({
     state,
     apply(batch) {
       largest = Math.max(largest, batch.length)
       for (const { index, time } of batch) state.apply({ index, time, command: null })
-      told.push(`applied ${state.appliedIndex}`)
+      reported.push(`applied ${state.appliedIndex}`)
     },
-    restored: ({ index }, { keys }) => told.push(`restored ${index} with ${keys}, state at ${state.appliedIndex}`),
-    malformed: ({ index }, why) => told.push(`malformed ${index}: ${why}`),
+    restored: ({ index }, { keys }) => reported.push(`restored ${index} with ${keys}, state at ${state.appliedIndex}`),
+    malformed: ({ index }, why) => reported.push(`malformed ${index}: ${why}`),
     clock: realClock,
   })
-  return { intake, state, told, largestBatch: () => largest }
+  return { intake, state, reported, largestBatch: () => largest }
 }
 
 async function turnsUntilSettled(intake: Intake, eachTurn: () => void = () => undefined): Promise<number> {
@@ -57,13 +57,13 @@ async function turnsUntilSettled(intake: Intake, eachTurn: () => void = () => un
 
 describe('Intake', () => {
   it('applies entries immediately when no restore is in progress', () => {
-    const { intake, told } = makeIntake()
+    const { intake, reported } = makeIntake()
     intake.committed(entries(1, 3))
-    expect([told, intake.isBusy]).toEqual([['applied 3'], false])
+    expect([reported, intake.isBusy]).toEqual([['applied 3'], false])
   })
 
   it('restores in time slices, and applies later entries afterwards in order', async () => {
-    const { intake, state, told, largestBatch } = makeIntake()
+    const { intake, state, reported, largestBatch } = makeIntake()
     intake.committed(entries(1, 2))
     intake.restore(snapshotAt(60_000))
     intake.committed(entries(60_001, 61_000))
@@ -78,25 +78,25 @@ describe('Intake', () => {
     // No intermediate state is ever visible.
     expect([...seen]).toEqual([2, 60_000])
     expect(state.appliedIndex).toBe(last)
-    expect(told.slice(0, 3)).toEqual(['applied 2', 'restored 60000 with 60000, state at 60000', 'applied 60256'])
+    expect(reported.slice(0, 3)).toEqual(['applied 2', 'restored 60000 with 60000, state at 60000', 'applied 60256'])
     expect(largestBatch()).toBeLessThanOrEqual(256)
     await intake.settled()
   })
 
   it('restores only the newer of two snapshots, and drops the entries between them', async () => {
-    const { intake, state, told } = makeIntake()
+    const { intake, state, reported } = makeIntake()
     intake.restore(snapshotAt(50_000))
     intake.committed(entries(50_001, 50_005))
     await new Promise((resolve) => setImmediate(resolve))
     intake.restore(snapshotAt(60_000))
     intake.committed(entries(60_001, 60_001))
     await intake.settled()
-    expect(told).toEqual(['restored 60000 with 60000, state at 60000', 'applied 60001'])
+    expect(reported).toEqual(['restored 60000 with 60000, state at 60000', 'applied 60001'])
     expect(state.kvGet('key/60000')).toBeDefined()
   })
 
   it('halts on an invalid snapshot, and leaves the state unchanged', async () => {
-    const { intake, state, told } = makeIntake()
+    const { intake, state, reported } = makeIntake()
     const snapshot = snapshotAt(10)
     intake.committed(entries(1, 2))
     intake.restore({ ...snapshot, bytes: snapshot.bytes.subarray(0, -1) })
@@ -105,17 +105,17 @@ describe('Intake', () => {
     intake.committed(entries(13, 14))
     intake.restore(snapshot)
     await intake.settled()
-    expect(told).toEqual(['applied 2', expect.stringContaining('malformed 10: no block begins at byte')])
+    expect(reported).toEqual(['applied 2', expect.stringContaining('malformed 10: no block begins at byte')])
     expect([state.appliedIndex, intake.isBusy]).toEqual([2, false])
   })
 
   it('abandons its work when the node stops', async () => {
-    const { intake, state, told } = makeIntake()
+    const { intake, state, reported } = makeIntake()
     intake.restore(snapshotAt(50_000))
     intake.committed(entries(50_001, 50_001))
     intake.end()
     await intake.settled()
     intake.committed(entries(1, 1))
-    expect([told, state.appliedIndex]).toEqual([[], 0])
+    expect([reported, state.appliedIndex]).toEqual([[], 0])
   })
 })

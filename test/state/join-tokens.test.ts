@@ -136,11 +136,11 @@ describe('a join token', () => {
   it('is listed by creation time and id, and only real changes are reported', () => {
     const state = new Fed()
     state.takeChange()
-    const told: boolean[] = []
+    const reported: boolean[] = []
     const tell = (result: CommandResult): void => {
       const change = state.takeChange()
       expect([result.kind, change.catalog, change.members]).toEqual([expect.any(String), false, false])
-      told.push(change.tokens)
+      reported.push(change.tokens)
     }
     tell(state.make(3, { createdAt: 5 }))
     tell(state.make(1, { createdAt: 7 }))
@@ -151,7 +151,7 @@ describe('a join token', () => {
     tell(state.use(3, n2))
     tell(state.revoke(3))
     tell(state.revoke(3))
-    expect(told).toEqual([true, true, true, true, false, false, true, false])
+    expect(reported).toEqual([true, true, true, true, false, false, true, false])
     expect(state.ids()).toEqual([id(2), id(3), id(1)])
   })
 
@@ -212,7 +212,7 @@ describe("a node's drain request", () => {
   it('can be set, changed and cleared, and each change is reported to members and catalog', () => {
     const state = new Fed()
     for (const node of [n1, n2]) state.feed(memberSet(node))
-    const told = ([null, 'drain', 'drain', 'leave', null] as const).map((drain) => {
+    const reported = ([null, 'drain', 'drain', 'leave', null] as const).map((drain) => {
       const [version, held] = [state.catalogVersion, state.drains()]
       const before = new Map(held)
       state.takeChange()
@@ -221,7 +221,7 @@ describe("a node's drain request", () => {
       const { members, catalog, tokens } = state.takeChange()
       return [state.drains().get(n1), members, catalog, tokens, state.catalogVersion > version]
     })
-    expect(told).toEqual([
+    expect(reported).toEqual([
       [undefined, false, false, false, false],
       ['drain', true, true, false, true],
       ['drain', false, false, false, false],

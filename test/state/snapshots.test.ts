@@ -64,7 +64,7 @@ describe('a snapshot of a running state', () => {
     expect(index).toBe(100_000)
     expect('malformed' in image ? image.malformed : image.kv.length).toBe(100_000)
     expect(turns).toBeGreaterThan(2)
-    expect(snapshots.figures).toMatchObject({ taken: 1, lastBytes: bytes.length })
+    expect(snapshots.stats).toMatchObject({ taken: 1, lastBytes: bytes.length })
   })
 
   it('ignores a second request while one is in progress', async () => {

@@ -35,13 +35,13 @@ describe('ChurningMap', () => {
   it('iterates correctly while entries are added and deleted', () => {
     const map = new ChurningMap<string, number>()
     for (const [at, key] of ['a', 'b', 'c'].entries()) map.set(key, at)
-    const told: string[] = []
+    const seen: string[] = []
     for (const [key] of map.entries()) {
-      told.push(key)
+      seen.push(key)
       map.delete('b')
       if (key === 'a') map.set('d', 3)
     }
-    expect(told).toEqual(['a', 'c', 'd'])
+    expect(seen).toEqual(['a', 'c', 'd'])
   })
 
   it('releases deleted values even while an old table is still referenced', async () => {

@@ -5,12 +5,12 @@ import { PerformanceObserver } from 'node:perf_hooks'
  */
 export async function collectionsOf(work: () => unknown): Promise<number> {
   let count = 0
-  await told()
+  await flushGcEvents()
   const observer = new PerformanceObserver((list) => (count += list.getEntries().length))
   observer.observe({ entryTypes: ['gc'] })
   try {
     work()
-    await told()
+    await flushGcEvents()
   } finally {
     observer.disconnect()
   }
@@ -18,6 +18,6 @@ export async function collectionsOf(work: () => unknown): Promise<number> {
 }
 
 /** Node.js reports a collection a few event loop turns later. */
-async function told(): Promise<void> {
+async function flushGcEvents(): Promise<void> {
   for (let turns = 1; turns <= 4; turns += 1) await new Promise((resolve) => setImmediate(resolve))
 }

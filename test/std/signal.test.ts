@@ -20,31 +20,31 @@ describe.each<[string, () => { signal: Signal; abort: (reason: unknown) => void 
 ])('%s', (_, make) => {
   it('calls each listener once, in order, and keeps the first reason', () => {
     const { signal, abort } = make()
-    const told: string[] = []
-    signal.addEventListener('abort', () => told.push(`one ${String(signal.aborted)} ${String(signal.reason)}`))
-    signal.addEventListener('abort', () => told.push('two'), { once: true })
+    const seen: string[] = []
+    signal.addEventListener('abort', () => seen.push(`one ${String(signal.aborted)} ${String(signal.reason)}`))
+    signal.addEventListener('abort', () => seen.push('two'), { once: true })
     expect(signal.aborted).toBe(false)
     abort('first')
     abort('second')
-    expect(told).toEqual(['one true first', 'two'])
+    expect(seen).toEqual(['one true first', 'two'])
     expect(signal.reason).toBe('first')
   })
 
   it('skips listeners that were removed, even by another listener, or added later', () => {
     const { signal, abort } = make()
-    const told: string[] = []
-    const [first, third] = [(): unknown => told.push('first'), (): unknown => told.push('third')]
+    const seen: string[] = []
+    const [first, third] = [(): unknown => seen.push('first'), (): unknown => seen.push('third')]
     signal.removeEventListener('abort', first)
     signal.addEventListener('abort', first)
     signal.removeEventListener('abort', first)
     signal.addEventListener('abort', () => {
-      told.push('second')
+      seen.push('second')
       signal.removeEventListener('abort', third)
-      signal.addEventListener('abort', () => told.push('late'))
+      signal.addEventListener('abort', () => seen.push('late'))
     })
     signal.addEventListener('abort', third)
     abort(null)
-    signal.addEventListener('abort', () => told.push('later'))
-    expect(told).toEqual(['second'])
+    signal.addEventListener('abort', () => seen.push('later'))
+    expect(seen).toEqual(['second'])
   })
 })

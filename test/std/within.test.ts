@@ -28,11 +28,11 @@ it('does not leave a late rejection unhandled', async () => {
   const [cancelled, failing] = [new LightSignal(), deferred<string>()]
   cancelled.abort()
   expect(await within(failing.promise, { clock: countingClock(new Set()), ms: 60_000, cancelled })).toBe('late')
-  const accidents: unknown[] = []
-  const onAccident = (error: unknown): void => void accidents.push(error)
-  process.once('unhandledRejection', onAccident)
+  const unhandled: unknown[] = []
+  const onUnhandled = (error: unknown): void => void unhandled.push(error)
+  process.once('unhandledRejection', onUnhandled)
   failing.reject(new Error('too late'))
   await new Promise((resume) => setImmediate(resume))
-  process.off('unhandledRejection', onAccident)
-  expect(accidents).toEqual([])
+  process.off('unhandledRejection', onUnhandled)
+  expect(unhandled).toEqual([])
 })

@@ -32,8 +32,8 @@ export class Cluster extends ReplicatedState<FeatureCommand, FeatureLists> {
     return this.#state
   }
 
-  override get figures(): ClusterStats & { readonly kvWatches: number } {
-    return { ...super.figures, kvWatches: this.#kvWatches.count }
+  override get stats(): ClusterStats & { readonly kvWatches: number } {
+    return { ...super.stats, kvWatches: this.#kvWatches.count }
   }
 
   /** Told after each applied batch that changed something; returns how to stop watching. */

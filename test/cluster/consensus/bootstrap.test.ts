@@ -17,7 +17,7 @@ import type { BootstrapMessage } from '../../../src/cluster/consensus/bootstrap-
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId]
 const cluster = (name: string): ClusterId => name as ClusterId
 
-function forming(options: Partial<BootstrapOptions> & { self: NodeId }): Bootstrap {
+function makeCore(options: Partial<BootstrapOptions> & { self: NodeId }): Bootstrap {
   const newClusterId = cluster(`of-${options.self}`)
   const unbound = { promise: null, joined: null, formed: null, isLogLost: false }
   return new Bootstrap({ bootstrapExpect: 3, ...unbound, newClusterId, ...options })
@@ -27,7 +27,7 @@ function opened(peer: NodeId, known: { clusterId?: ClusterId; promised?: Cluster
   return { kind: 'peer-opened', peer, clusterId: known.clusterId ?? null, promised: known.promised ?? null }
 }
 
-function said(from: NodeId, message: BootstrapMessage): BootstrapEvent {
+function messageFrom(from: NodeId, message: BootstrapMessage): BootstrapEvent {
   return { kind: 'message', from, message }
 }
 
@@ -42,7 +42,7 @@ const proposal: BootstrapMessage = { kind: 'form-propose', ...ofN1 }
 
 describe('Bootstrap', () => {
   it('waits for all initial voters, and lists those that are connected', () => {
-    const core = forming({ self: n1 })
+    const core = makeCore({ self: n1 })
     expect(core.waitingFor()).toBe('1 of 3 nodes are connected: n1; waiting for 2 more')
     expect(after(core, opened(n3))).toMatchObject({ persistPromise: null, send: [] })
     expect(core.waitingFor()).toBe('2 of 3 nodes are connected: n1, n3; waiting for 1 more')
@@ -51,15 +51,15 @@ describe('Bootstrap', () => {
 
   it('bootstraps no cluster after an existing one refuses it, and joins that one once admitted', () => {
     const denied: BootstrapEvent = { kind: 'denied', peer: n4, clusterId: cluster('old') }
-    const core = forming({ self: n1 })
+    const core = makeCore({ self: n1 })
     expect(after(core, denied, opened(n2), opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toMatch(
       /^cluster old \(member: n4\) .* run "quorate raft add-learner n1 --promote" on a member/,
     )
     expect(after(core, opened(n4, { clusterId: cluster('old') })).persistJoined).toBe('old')
-    const again = forming({ self: n1 })
+    const again = makeCore({ self: n1 })
     expect(after(again, denied, opened(n2), opened(n3), opened(n4)).persistPromise?.voters).toEqual([n1, n2, n3])
-    const asked = after(forming({ self: n2 }), denied, opened(n1), said(n1, proposal))
+    const asked = after(makeCore({ self: n2 }), denied, opened(n1), messageFrom(n1, proposal))
     expect(asked.persistPromise).toBeNull()
     expect(asked.send).toEqual([
       { to: n1, message: { kind: 'form-refused', why: 'n2 was refused by n4, a member of an existing cluster' } },
@@ -67,10 +67,10 @@ describe('Bootstrap', () => {
   })
 
   it('neither proposes nor promises after losing its log', () => {
-    const lost = forming({ self: n1, isLogLost: true })
+    const lost = makeCore({ self: n1, isLogLost: true })
     const { persistPromise, send } = after(lost, opened(n2), opened(n3))
     expect([persistPromise, send]).toEqual([null, []])
-    const asked = after(forming({ self: n2, isLogLost: true }), opened(n1), said(n1, proposal))
+    const asked = after(makeCore({ self: n2, isLogLost: true }), opened(n1), messageFrom(n1, proposal))
     expect(asked.persistPromise).toBeNull()
     expect(asked.send).toEqual([
       {
@@ -78,31 +78,31 @@ describe('Bootstrap', () => {
         message: { kind: 'form-refused', why: 'the log of n2 is lost, and it may have formed another cluster' },
       },
     ])
-    const alone = forming({ self: n1, isLogLost: true, promise: { clusterId: cluster('c'), voters: [n1] } })
+    const alone = makeCore({ self: n1, isLogLost: true, promise: { clusterId: cluster('c'), voters: [n1] } })
     expect(after(alone, { kind: 'tick' }).form).toBeNull()
     expect(alone.waitingFor()).toMatch(/^the log of n1 is lost, and no other node is known to have it/)
   })
 
   it('does not re-propose after losing its log, because a wiped node would accept it as new', () => {
-    const lost = forming({ self: n1, isLogLost: true, promise: ofN1 })
+    const lost = makeCore({ self: n1, isLogLost: true, promise: ofN1 })
     expect(after(lost, opened(n2), { kind: 'tick' }).send).toEqual([])
-    const whole = forming({ self: n1, promise: ofN1 })
+    const whole = makeCore({ self: n1, promise: ofN1 })
     expect(after(whole, opened(n2)).send).toEqual([{ to: n2, message: proposal }])
   })
 
   it('completes a promised bootstrap after losing its log, if a peer has completed it', () => {
     for (const event of [
       opened(n2, { clusterId: ofN1.clusterId }),
-      said(n2, { kind: 'formed', clusterId: ofN1.clusterId }),
+      messageFrom(n2, { kind: 'formed', clusterId: ofN1.clusterId }),
     ]) {
-      const lost = forming({ self: n1, isLogLost: true, promise: ofN1 })
+      const lost = makeCore({ self: n1, isLogLost: true, promise: ofN1 })
       lost.step(opened(n2))
       expect(after(lost, event).form?.entry.index).toBe(1)
     }
   })
 
   it('proposes only on the lowest id, and only once its own promise is durable', () => {
-    const core = forming({ self: n1 })
+    const core = makeCore({ self: n1 })
     expect(after(core, opened(n3), opened(n2))).toMatchObject({ persistPromise: ofN1, send: [], form: null })
     expect(core.promised).toBeNull()
     expect(after(core, { kind: 'promise-durable' }).send).toEqual([
@@ -110,26 +110,26 @@ describe('Bootstrap', () => {
       { to: n2, message: proposal },
     ])
     expect(core.promised).toBe('of-n1')
-    const other = forming({ self: n2 })
+    const other = makeCore({ self: n2 })
     expect(after(other, opened(n1), opened(n3)).persistPromise).toBeNull()
     expect(other.waitingFor()).toBe('3 of 3 nodes are connected: n1, n2, n3; waiting for n1 to propose the cluster')
   })
 
   it('answers a proposal only once the promise is durable', () => {
-    const core = forming({ self: n2 })
-    expect(after(core, opened(n1), said(n1, proposal))).toMatchObject({ persistPromise: ofN1, send: [] })
-    expect(after(core, said(n1, proposal), { kind: 'tick' }).send).toEqual([])
+    const core = makeCore({ self: n2 })
+    expect(after(core, opened(n1), messageFrom(n1, proposal))).toMatchObject({ persistPromise: ofN1, send: [] })
+    expect(after(core, messageFrom(n1, proposal), { kind: 'tick' }).send).toEqual([])
     expect(after(core, { kind: 'promise-durable' }).send).toEqual([
       { to: n1, message: { kind: 'form-promised', clusterId: 'of-n1' } },
     ])
   })
 
   it('writes entry 1 when all have promised, and announces it once durable', () => {
-    const core = forming({ self: n1, promise: ofN1 })
+    const core = makeCore({ self: n1, promise: ofN1 })
     const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
-    expect(after(core, opened(n2), opened(n3), said(n2, promised), said(n2, promised)).form).toBeNull()
+    expect(after(core, opened(n2), opened(n3), messageFrom(n2, promised), messageFrom(n2, promised)).form).toBeNull()
     expect(core.waitingFor()).toBe('cluster of-n1 of n1, n2, n3 is agreed; waiting for the promise of n3')
-    const { form, send } = after(core, said(n3, promised))
+    const { form, send } = after(core, messageFrom(n3, promised))
     expect(send).toEqual([])
     expect(core.waitingFor()).toBe('cluster of-n1 of n1, n2, n3 is agreed; persisting it')
     expect(form).toMatchObject({
@@ -145,7 +145,7 @@ describe('Bootstrap', () => {
   })
 
   it('waits for no peer when it bootstraps alone', () => {
-    const core = forming({ self: n1, bootstrapExpect: 1 })
+    const core = makeCore({ self: n1, bootstrapExpect: 1 })
     expect(core.take().persistPromise?.voters).toEqual([n1])
     expect(core.waitingFor()).toBe('cluster of-n1 of n1 is agreed; persisting it')
     expect(after(core, { kind: 'promise-durable' }).form).not.toBeNull()
@@ -156,7 +156,7 @@ describe('Bootstrap', () => {
 
   it('joins only the first cluster that admits it, with or without bootstrapExpect', () => {
     for (const bootstrapExpect of [null, 3]) {
-      const core = forming({ self: n4, bootstrapExpect })
+      const core = makeCore({ self: n4, bootstrapExpect })
       const { persistJoined } = after(core, opened(n1, { clusterId: cluster('first') }))
       expect(persistJoined).toBe('first')
       expect(core.joined).toBe('first')
@@ -166,44 +166,44 @@ describe('Bootstrap', () => {
         send: [],
       })
       after(core, { kind: 'joined-durable' })
-      const { send, persistPromise } = after(core, opened(n3), said(n3, { kind: 'form-propose', ...ofN1 }))
+      const { send, persistPromise } = after(core, opened(n3), messageFrom(n3, { kind: 'form-propose', ...ofN1 }))
       expect([persistPromise, send.map(({ message }) => message.kind)]).toEqual([null, ['form-refused']])
       expect(core.promised).toBeNull()
     }
   })
 
   it('remembers the joined cluster after a restart, and refuses to bootstrap another', () => {
-    const core = forming({ self: n2, joined: cluster('first') })
+    const core = makeCore({ self: n2, joined: cluster('first') })
     expect(core.waitingFor()).toContain('cluster first has admitted this node')
-    const { send } = after(core, opened(n1), said(n1, { kind: 'form-propose', ...ofN1 }))
+    const { send } = after(core, opened(n1), messageFrom(n1, { kind: 'form-propose', ...ofN1 }))
     expect(send).toMatchObject([{ to: n1, message: { kind: 'form-refused' } }])
     expect(core.promised).toBeNull()
   })
 
   it('tells a node without bootstrapExpect how to join', () => {
-    const core = forming({ self: n4, bootstrapExpect: null })
+    const core = makeCore({ self: n4, bootstrapExpect: null })
     expect(core.waitingFor()).toContain('run "quorate raft add-learner n4"')
   })
 
   it('ignores a promise for another cluster', () => {
-    const core = forming({ self: n1, promise: ofN1 })
+    const core = makeCore({ self: n1, promise: ofN1 })
     const other: BootstrapMessage = { kind: 'form-promised', clusterId: cluster('other') }
-    expect(after(core, opened(n2), opened(n3), said(n2, other), said(n3, other)).form).toBeNull()
+    expect(after(core, opened(n2), opened(n3), messageFrom(n2, other), messageFrom(n3, other)).form).toBeNull()
   })
 
   it('bootstraps immediately with a bootstrapExpect of 1', () => {
-    const core = forming({ self: n1, bootstrapExpect: 1 })
+    const core = makeCore({ self: n1, bootstrapExpect: 1 })
     expect(core.take().persistPromise).toEqual({ clusterId: 'of-n1', voters: [n1] })
     const { form } = after(core, { kind: 'promise-durable' })
     expect(form && decodeConfiguration(form.entry.data)?.voters).toEqual([n1])
   })
 
   it('never bootstraps without bootstrapExpect, and refuses proposals', () => {
-    const core = forming({ self: n1, bootstrapExpect: null })
+    const core = makeCore({ self: n1, bootstrapExpect: null })
     expect(after(core, opened(n2), opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toMatch(/bootstrapExpect is not set/)
-    const joiner = forming({ self: n2, bootstrapExpect: null })
-    const { persistPromise, send } = after(joiner, opened(n1), said(n1, proposal))
+    const joiner = makeCore({ self: n2, bootstrapExpect: null })
+    const { persistPromise, send } = after(joiner, opened(n1), messageFrom(n1, proposal))
     expect(persistPromise).toBeNull()
     expect(send).toMatchObject([{ to: 'n1', message: { kind: 'form-refused' } }])
   })
@@ -215,34 +215,34 @@ describe('Bootstrap', () => {
     ['that is not sorted', n1, { clusterId: cluster('x'), voters: [n1, n3, n2] }, /not a valid voter list/],
     ['with a duplicate id', n1, { clusterId: cluster('x'), voters: [n1, n2, n2] }, /not a valid voter list/],
   ])('refuses a proposal %s', (_what, from, promise, why) => {
-    const core = forming({ self: n2 })
-    const { persistPromise, send } = after(core, opened(from), said(from, { kind: 'form-propose', ...promise }))
+    const core = makeCore({ self: n2 })
+    const { persistPromise, send } = after(core, opened(from), messageFrom(from, { kind: 'form-propose', ...promise }))
     expect(persistPromise).toBeNull()
     expect(send).toEqual([{ to: from, message: { kind: 'form-refused', why: expect.stringMatching(why) as string } }])
   })
 
   it('refuses a second, different promise and keeps the first', () => {
-    const core = forming({ self: n3, promise: ofN1 })
+    const core = makeCore({ self: n3, promise: ofN1 })
     const second: BootstrapMessage = { kind: 'form-propose', clusterId: cluster('of-n2'), voters: [n2, n3, n4] }
-    const effects = after(core, opened(n2), said(n2, second))
+    const effects = after(core, opened(n2), messageFrom(n2, second))
     expect(effects.persistPromise).toBeNull()
     expect(effects.send.at(-1)?.message).toEqual({
       kind: 'form-refused',
       why: 'n3 is bound to cluster of-n1 and cannot form of-n2; if that cluster never formed, stop its nodes, empty their data directories and start them together',
     })
     const same: BootstrapMessage = { kind: 'form-propose', clusterId: ofN1.clusterId, voters: [n1, n3, n4] }
-    expect(after(core, opened(n1), said(n1, same)).send.at(-1)?.message.kind).toBe('form-refused')
+    expect(after(core, opened(n1), messageFrom(n1, same)).send.at(-1)?.message.kind).toBe('form-refused')
   })
 
   it('shows why it was refused while it waits', () => {
-    const core = forming({ self: n1, promise: ofN1 })
-    const effects = after(core, opened(n2), said(n2, { kind: 'form-refused', why: 'n2 is bound elsewhere' }))
+    const core = makeCore({ self: n1, promise: ofN1 })
+    const effects = after(core, opened(n2), messageFrom(n2, { kind: 'form-refused', why: 'n2 is bound elsewhere' }))
     expect(effects.notices).toEqual([{ event: 'forming-refused', fields: { peer: n2, why: 'n2 is bound elsewhere' } }])
     expect(core.waitingFor()).toMatch(/promise of n2, n3 \(not connected: n3\); n2 is bound elsewhere$/)
   })
 
   it('tells a surplus node that it came too late', () => {
-    const core = forming({ self: n1 })
+    const core = makeCore({ self: n1 })
     after(core, opened(n2), opened(n3), opened(n4))
     const { send } = after(core, { kind: 'promise-durable' })
     expect(send.map(({ to, message }) => [to, message.kind])).toEqual([
@@ -253,7 +253,7 @@ describe('Bootstrap', () => {
   })
 
   it('re-proposes the stored promise after a restart, regardless of other peers', () => {
-    const core = forming({ self: n1, promise: ofN1, newClusterId: cluster('fresh') })
+    const core = makeCore({ self: n1, promise: ofN1, newClusterId: cluster('fresh') })
     expect(after(core, opened(n4), opened(n2)).send).toMatchObject([
       { to: 'n4', message: { kind: 'form-refused' } },
       { to: 'n2', message: proposal },
@@ -261,42 +261,42 @@ describe('Bootstrap', () => {
   })
 
   it('completes when a handshake shows that the promised cluster exists', () => {
-    const core = forming({ self: n3, promise: ofN1 })
+    const core = makeCore({ self: n3, promise: ofN1 })
     expect(after(core, opened(n2, { clusterId: ofN1.clusterId })).form?.entry.index).toBe(1)
-    const stranger = forming({ self: n3, promise: ofN1 })
-    expect(after(stranger, opened(n2, { clusterId: cluster('other') })).form).toBeNull()
+    const outsider = makeCore({ self: n3, promise: ofN1 })
+    expect(after(outsider, opened(n2, { clusterId: cluster('other') })).form).toBeNull()
   })
 
   it('ignores the announcement of a cluster that it never promised', () => {
-    const core = forming({ self: n3 })
-    expect(after(core, opened(n1), said(n1, { kind: 'formed', clusterId: ofN1.clusterId })).form).toBeNull()
+    const core = makeCore({ self: n3 })
+    expect(after(core, opened(n1), messageFrom(n1, { kind: 'formed', clusterId: ofN1.clusterId })).form).toBeNull()
   })
 
   it('ignores the announcement of a different cluster', () => {
-    const core = forming({ self: n3, promise: ofN1 })
-    const effects = after(core, opened(n1), said(n1, { kind: 'formed', clusterId: cluster('other') }))
+    const core = makeCore({ self: n3, promise: ofN1 })
+    const effects = after(core, opened(n1), messageFrom(n1, { kind: 'formed', clusterId: cluster('other') }))
     expect(effects.form).toBeNull()
   })
 
   it('asks a reconnected peer again, because it may have lost its disk', () => {
-    const core = forming({ self: n1, promise: ofN1 })
+    const core = makeCore({ self: n1, promise: ofN1 })
     const promised: BootstrapMessage = { kind: 'form-promised', clusterId: ofN1.clusterId }
-    after(core, opened(n2), said(n2, promised), { kind: 'peer-closed', peer: n2 })
-    expect(after(core, opened(n3), said(n3, promised)).form).toBeNull()
+    after(core, opened(n2), messageFrom(n2, promised), { kind: 'peer-closed', peer: n2 })
+    expect(after(core, opened(n3), messageFrom(n3, promised)).form).toBeNull()
     expect(after(core, opened(n2)).send).toEqual([{ to: n2, message: proposal }])
   })
 
   it('tells a late initial voter that the cluster exists', () => {
-    const core = forming({ self: n2, promise: ofN1, formed: ofN1.clusterId })
+    const core = makeCore({ self: n2, promise: ofN1, formed: ofN1.clusterId })
     const formed: BootstrapMessage = { kind: 'formed', clusterId: ofN1.clusterId }
     expect(after(core, opened(n3, { promised: ofN1.clusterId })).send).toEqual([{ to: n3, message: formed }])
-    const asked = after(core, said(n3, { kind: 'form-promised', clusterId: ofN1.clusterId }))
+    const asked = after(core, messageFrom(n3, { kind: 'form-promised', clusterId: ofN1.clusterId }))
     expect(asked.send).toEqual([{ to: n3, message: formed }])
     expect(after(core, { kind: 'tick' }).send).toEqual([])
   })
 
   it('does not count peers that are bound to another cluster', () => {
-    const core = forming({ self: n1 })
+    const core = makeCore({ self: n1 })
     const bound = opened(n2, { promised: cluster('other') })
     expect(after(core, bound, opened(n3)).persistPromise).toBeNull()
     expect(core.waitingFor()).toBe('2 of 3 nodes are connected: n1, n3; waiting for 1 more')
@@ -420,7 +420,7 @@ class World {
 
   #deliver(): void {
     const flying = this.#flying.shift()
-    if (flying !== undefined) this.#step(flying.to, said(flying.from, flying.message))
+    if (flying !== undefined) this.#step(flying.to, messageFrom(flying.from, flying.message))
   }
 
   /** Completes the node's oldest write. An earlier crash loses it. */

@@ -54,11 +54,11 @@ async function writeMany(node: LoopNode, count: number, on: readonly LoopNode[])
 }
 
 function quarantineOf(node: LoopNode): QuarantineStatus | null {
-  return node.told.last?.quarantine ?? null
+  return node.recorder.last?.quarantine ?? null
 }
 
-function linesOf(node: LoopNode, event: string): LoopNode['told']['lines'] {
-  return node.told.lines.filter((line) => line.event === event)
+function linesOf(node: LoopNode, event: string): LoopNode['recorder']['lines'] {
+  return node.recorder.lines.filter((line) => line.event === event)
 }
 
 async function repaired(node: LoopNode): Promise<QuarantineStatus> {
@@ -76,7 +76,7 @@ async function expectNothingLost(cluster: FileCluster, written: readonly string[
   const dying = await leaderOf(cluster.nodes)
   await cluster.stop(dying.id === id ? cluster.node(id === n1 ? n2 : n1) : dying)
   await write(await leaderOf(cluster.nodes), 'after a death', cluster.nodes)
-  for (const { told } of cluster.nodes) expect(told.commands().slice(0, written.length)).toEqual(written)
+  for (const { recorder } of cluster.nodes) expect(recorder.commands().slice(0, written.length)).toEqual(written)
 }
 
 describe('a node whose files were corrupted while it was down', () => {
@@ -97,7 +97,7 @@ describe('a node whose files were corrupted while it was down', () => {
     const cluster = await FileCluster.start()
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 30, cluster.nodes)
-    const written = [...leader.told.commands()]
+    const written = [...leader.recorder.commands()]
     await cluster.stop(cluster.node(n1))
     await write(await leaderOf(cluster.nodes), 'without it', cluster.nodes)
     await damage(cluster.dataDir(n1))
@@ -105,9 +105,9 @@ describe('a node whose files were corrupted while it was down', () => {
     expect(linesOf(back, 'quarantined')).toHaveLength(1)
     const { verified } = await repaired(back)
     expect(verified).not.toBe(false)
-    await waitFor('what it missed', () => back.told.commands().includes('without it'))
+    await waitFor('what it missed', () => back.recorder.commands().includes('without it'))
     await expectNothingLost(cluster, [...written, 'without it'], n1)
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
 
   it('is reported by the leader, and its quarantine ends once and is gone at the next start', async () => {
@@ -147,8 +147,8 @@ describe('a node whose files were corrupted while it was down', () => {
     const back = await cluster.start(n4, { bootstrapExpect: null })
     await repaired(back)
     await write(leader, 'after', cluster.nodes)
-    expect(back.told.commands()).toEqual(leader.told.commands())
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(back.recorder.commands()).toEqual(leader.recorder.commands())
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
 
   it('is refused as wiped if its vote file is gone too', async () => {
@@ -158,7 +158,7 @@ describe('a node whose files were corrupted while it was down', () => {
     await cluster.stop(node)
     await rm(cluster.dataDir(node.id), { recursive: true })
     const back = await cluster.start(node.id)
-    expect(await waitFor('the refusal', () => back.told.failures[0])).toMatchObject({ code: 'wiped-node' })
+    expect(await waitFor('the refusal', () => back.recorder.failures[0])).toMatchObject({ code: 'wiped-node' })
   })
 
   it('neither campaigns nor votes with its remaining data', async () => {
@@ -173,19 +173,19 @@ describe('a node whose files were corrupted while it was down', () => {
     const before = campaigns(former)
     damageFile(filesOf(cluster.dataDir(n1), 'log')[0] ?? '', { how: 'cut', seed: 3 })
     const [damaged, other] = [await cluster.start(n1), await cluster.start(n2)]
-    await waitFor('both to be linked', () => other.told.last?.connected.includes(n1))
+    await waitFor('both to be linked', () => other.recorder.last?.connected.includes(n1))
     // The other node campaigns repeatedly, and gets no vote.
     const asked = cluster.framesOf(other, 'pre-vote-request')
     await waitFor('campaigns', () => cluster.framesOf(other, 'pre-vote-request') > asked + 5)
-    for (const { told } of [damaged, other]) {
-      expect(told.statuses.every(({ raft }) => raft === null || raft.leader === null)).toBe(true)
+    for (const { recorder } of [damaged, other]) {
+      expect(recorder.statuses.every(({ raft }) => raft === null || raft.leader === null)).toBe(true)
     }
     expect(campaigns(damaged)).toEqual(before)
     expect(quarantineOf(damaged)).toMatchObject({ isOver: false })
     await cluster.start(n3)
     await write(await leaderOf(cluster.nodes), 'all three', cluster.nodes)
     await repaired(damaged)
-    expect(damaged.told.commands()).toHaveLength(12)
+    expect(damaged.recorder.commands()).toHaveLength(12)
   })
 
   it("replaces its corrupt snapshot with the leader's", async () => {
@@ -193,15 +193,15 @@ describe('a node whose files were corrupted while it was down', () => {
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 60, cluster.nodes)
     const node = cluster.node(leader.id === n1 ? n2 : n1)
-    await waitFor('a log that does not go back', () => (node.told.last?.raft?.firstIndex ?? 0) > 1)
-    const written = [...leader.told.commands()]
+    await waitFor('a log that does not go back', () => (node.recorder.last?.raft?.firstIndex ?? 0) > 1)
+    const written = [...leader.recorder.commands()]
     await cluster.stop(node)
     for (const file of filesOf(cluster.dataDir(node.id), 'snapshot')) damageFile(file, { how: 'flip', seed: 900 })
     const back = await cluster.start(node.id)
     expect(linesOf(back, 'snapshot-set-aside')).toHaveLength(1)
     await repaired(back)
-    await waitFor('all of it', () => back.told.commands().length >= written.length)
-    expect(back.told.last?.counters.snapshotsReceived).toBe(1)
+    await waitFor('all of it', () => back.recorder.commands().length >= written.length)
+    expect(back.recorder.last?.counters.snapshotsReceived).toBe(1)
     await expectNothingLost(cluster, written, node.id)
   })
 
@@ -211,16 +211,16 @@ describe('a node whose files were corrupted while it was down', () => {
     await writeMany(leader, 10, cluster.nodes)
     // Snapshot early, so that the whole log is retained.
     const node = cluster.node(leader.id === n1 ? n2 : n1)
-    node.told.saveSnapshot()
-    await waitFor('its snapshot', () => (node.told.last?.raft?.snapshotIndex ?? 0) > 0)
-    expect(node.told.last?.raft?.firstIndex).toBe(1)
+    node.recorder.saveSnapshot()
+    await waitFor('its snapshot', () => (node.recorder.last?.raft?.snapshotIndex ?? 0) > 0)
+    expect(node.recorder.last?.raft?.firstIndex).toBe(1)
     await cluster.stop(node)
     for (const file of filesOf(cluster.dataDir(node.id), 'snapshot')) damageFile(file, { how: 'flip', seed: 4 })
     const back = await cluster.start(node.id)
     expect(linesOf(back, 'snapshot-lost')).toHaveLength(1)
     await write(await leaderOf(cluster.nodes), 'after', cluster.nodes)
-    expect(back.told.commands()).toHaveLength(12)
-    expect([back.told.restores, quarantineOf(back), linesOf(back, 'quarantined')]).toEqual([[], null, []])
+    expect(back.recorder.commands()).toHaveLength(12)
+    expect([back.recorder.restores, quarantineOf(back), linesOf(back, 'quarantined')]).toEqual([[], null, []])
   })
 })
 
@@ -230,9 +230,9 @@ describe('a condemned node', () => {
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 60, cluster.nodes)
     const node = cluster.node(leader.id === n1 ? n2 : n1)
-    await waitFor('its snapshot', () => (node.told.last?.raft?.snapshotIndex ?? 0) > 0)
+    await waitFor('its snapshot', () => (node.recorder.last?.raft?.snapshotIndex ?? 0) > 0)
     node.started.consensus.condemn('the digest at 40 is another')
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'state-diverged',
       expect.stringContaining('the digest at 40 is another'),
@@ -241,11 +241,11 @@ describe('a condemned node', () => {
     const back = await cluster.start(node.id)
     expect(linesOf(back, 'quarantined')).toHaveLength(1)
     await repaired(back)
-    await waitFor('all of it', () => back.told.commands().length >= 61)
-    expect(back.told.restores).toHaveLength(1)
-    expect(back.told.last?.counters.snapshotsReceived).toBe(1)
+    await waitFor('all of it', () => back.recorder.commands().length >= 61)
+    expect(back.recorder.restores).toHaveLength(1)
+    expect(back.recorder.last?.counters.snapshotsReceived).toBe(1)
     await write(await leaderOf(cluster.nodes), 'after', cluster.nodes)
-    expect(back.told.commands()).toEqual(leader.told.commands())
+    expect(back.recorder.commands()).toEqual(leader.recorder.commands())
     await cluster.stop(back)
     const again = await cluster.start(node.id)
     await write(await leaderOf(cluster.nodes), 'and again', cluster.nodes)
@@ -267,12 +267,12 @@ describe('a failing disk', () => {
       propose(node, `w${at}`)
       await new Promise((resume) => setImmediate(resume))
     }
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect(failure.code).toBe('storage-failed')
     await node.started.consensus.stop()
     // There is no new batch if a commit hint was in flight when the disk failed.
     expect(store.batches.length - before).toBeLessThanOrEqual(1)
-    expect(node.told.commands()).toEqual(['before'])
+    expect(node.recorder.commands()).toEqual(['before'])
   })
 })
 
@@ -292,24 +292,24 @@ describe('a scrub of a running node', () => {
     damageFile(filesOf(cluster.dataDir(n1), kind)[0] ?? '', { how: 'flip', seed: 5 })
     await waitFor('the mending', () => linesOf(node, 'damage-mended').length > 0)
     const found = (): number => linesOf(node, 'damage-found').length
-    const rounds = (): number => node.told.last?.counters.scrubRounds ?? 0
+    const rounds = (): number => node.recorder.last?.counters.scrubRounds ?? 0
     await waitFor('clean rounds', async () => {
       const [before, after] = [found(), rounds() + 3]
-      await waitFor('three rounds', () => rounds() >= after || node.told.failures.length > 0)
+      await waitFor('three rounds', () => rounds() >= after || node.recorder.failures.length > 0)
       return found() === before
     })
-    expect(node.told.failures).toEqual([])
+    expect(node.recorder.failures).toEqual([])
     await cluster.stop(node)
     const back = await cluster.start(n1)
     await write(await leaderOf(cluster.nodes), 'after', cluster.nodes)
-    expect(back.told.commands()).toHaveLength(43)
+    expect(back.recorder.commands()).toHaveLength(43)
     expect([quarantineOf(back), linesOf(back, 'quarantined')]).toEqual([null, []])
   })
 
   it('stops the node when only a restart can repair it, and the restart does', async () => {
     const { cluster, node } = await scrubbed()
     damageFile(filesOf(cluster.dataDir(n1), 'current')[0] ?? '', { how: 'flip', seed: 5 })
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'storage-failed',
       expect.stringContaining('restart the node to repair it from its peers'),
@@ -318,29 +318,29 @@ describe('a scrub of a running node', () => {
     const back = await cluster.start(n1)
     await repaired(back)
     await write(await leaderOf(cluster.nodes), 'after', cluster.nodes)
-    expect(back.told.commands()).toHaveLength(43)
+    expect(back.recorder.commands()).toHaveLength(43)
   })
 
   it('replaces a corrupt snapshot, even if nothing was committed since', async () => {
     const cluster = await FileCluster.start({ snapshotEntries: 2000 }, (ms) => ms >= 1000)
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 5, cluster.nodes)
-    const figures = (): ConsensusCounters | undefined => leader.told.last?.counters
-    leader.told.saveSnapshot()
-    await waitFor('its snapshot', () => leader.told.last?.raft?.snapshotIndex === leader.told.applied)
+    const readCounters = (): ConsensusCounters | undefined => leader.recorder.last?.counters
+    leader.recorder.saveSnapshot()
+    await waitFor('its snapshot', () => leader.recorder.last?.raft?.snapshotIndex === leader.recorder.applied)
     const [file = ''] = filesOf(cluster.dataDir(leader.id), 'snapshot')
     damageFile(file, { how: 'flip', seed: 77 })
     await waitFor('the damage to be found', () => linesOf(leader, 'damage-found').length > 0)
-    await waitFor('another', () => figures()?.snapshotsSaved === 2)
-    const rounds = figures()?.scrubRounds ?? 0
-    await waitFor('two clean rounds', () => (figures()?.scrubRounds ?? 0) > rounds + 2)
+    await waitFor('another', () => readCounters()?.snapshotsSaved === 2)
+    const rounds = readCounters()?.scrubRounds ?? 0
+    await waitFor('two clean rounds', () => (readCounters()?.scrubRounds ?? 0) > rounds + 2)
     expect(linesOf(leader, 'damage-found')).toHaveLength(1)
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
     expect(await readdir(path.dirname(file))).toEqual([path.basename(file)])
-    const commands = [...leader.told.commands()]
+    const commands = [...leader.recorder.commands()]
     await cluster.stop(leader)
     const back = await cluster.start(leader.id)
-    await waitFor('its state', () => back.told.commands().length === commands.length)
-    expect([back.told.restores.length, quarantineOf(back)]).toEqual([1, null])
+    await waitFor('its state', () => back.recorder.commands().length === commands.length)
+    expect([back.recorder.restores.length, quarantineOf(back)]).toEqual([1, null])
   })
 })

@@ -3,7 +3,7 @@ import { Denials } from '../../../src/cluster/consensus/removals.ts'
 import type { RaftStatus } from '../../../src/cluster/raft/effects.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 
-type Told = {
+type StatusFields = {
   leader?: string
   voters?: readonly string[]
   learners?: readonly string[]
@@ -11,8 +11,8 @@ type Told = {
   committed?: boolean
 }
 
-function status(told: Told): RaftStatus {
-  const { leader, voters = ['n1', 'n2', 'n3', 'n4'], learners = [], recovering = false, committed = true } = told
+function status(fields: StatusFields): RaftStatus {
+  const { leader, voters = ['n1', 'n2', 'n3', 'n4'], learners = [], recovering = false, committed = true } = fields
   return {
     id: 'n4',
     leader: leader ?? null,
@@ -23,7 +23,7 @@ function status(told: Told): RaftStatus {
 }
 
 /** The view of n4. `removed` counts how often it concluded that it was removed. */
-function makeDenials(first: Told = {}): { denials: Denials; deny: (...by: string[]) => void; removed: () => number } {
+function makeDenials(first: StatusFields = {}): { denials: Denials; deny: (...by: string[]) => void; removed: () => number } {
   let count = 0
   const denials = new Denials(() => (count += 1))
   denials.raftChanged(status(first))
@@ -45,12 +45,12 @@ describe('a node considers itself removed', () => {
     expect(removed()).toBe(1)
   })
 
-  it.each<[string, Told]>([
+  it.each<[string, StatusFields]>([
     ['it hears a leader', { leader: 'n1' }],
     ['it has no log yet', { voters: [] }],
     ['it is recovering', { recovering: true }],
-  ])('but not while %s, regardless of denials', (_, told) => {
-    const { deny, removed } = makeDenials(told)
+  ])('but not while %s, regardless of denials', (_, fields) => {
+    const { deny, removed } = makeDenials(fields)
     deny('n1', 'n2', 'n3')
     expect(removed()).toBe(0)
   })

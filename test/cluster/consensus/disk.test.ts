@@ -65,8 +65,8 @@ describe('DiskSpace', () => {
       free.bytes = bytes
       await later()
     }
-    const told = seen.filter((each) => Array.isArray(each))
-    expect(told).toEqual([
+    const changes = seen.filter((each) => Array.isArray(each))
+    expect(changes).toEqual([
       [true, 25],
       [true, 24.5],
       [true, 10],

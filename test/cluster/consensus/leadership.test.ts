@@ -23,9 +23,9 @@ async function read(node: TestNode): Promise<number> {
   }
   let id = ask()
   return waitFor(`a read on ${node.id}`, () => {
-    const index = node.told.reads.get(id)
-    if (index !== undefined) return node.told.applied >= index && index
-    if (node.told.readsRefused.includes(id)) id = ask()
+    const index = node.recorder.reads.get(id)
+    if (index !== undefined) return node.recorder.applied >= index && index
+    if (node.recorder.readsRefused.includes(id)) id = ask()
     return undefined
   })
 }
@@ -41,26 +41,26 @@ describe('a read', () => {
       await write(leader, `w${at}`, [leader])
       for (const node of nodes) {
         await read(node)
-        expect(node.told.commands()).toContain(`w${at}`)
+        expect(node.recorder.commands()).toContain(`w${at}`)
       }
     }
     // The initial configuration, the leader's no-op and ten writes.
-    expect(leader.told.applied).toBe(12)
+    expect(leader.recorder.applied).toBe(12)
   })
 
   it('is refused without a leader, and by a leader without a quorum', async () => {
     const cluster = new LoopCluster()
     const first = await cluster.start(n1)
     first.started.consensus.read(1)
-    expect(first.told.readsRefused).toEqual([1])
+    expect(first.recorder.readsRefused).toEqual([1])
     await cluster.startAll([n2, n3])
     const leader = await leaderOf(cluster.nodes)
     await read(leader)
     for (const node of others(cluster.nodes, leader)) cluster.hub.cut(node.id)
-    const answered = leader.told.reads.size
+    const answered = leader.recorder.reads.size
     leader.started.consensus.read(2_000_000)
-    await waitFor('the refusal', () => leader.told.readsRefused.includes(2_000_000))
-    expect(leader.told.reads.size).toBe(answered)
+    await waitFor('the refusal', () => leader.recorder.readsRefused.includes(2_000_000))
+    expect(leader.recorder.reads.size).toBe(answered)
   })
 })
 
@@ -76,7 +76,7 @@ describe('a lease', () => {
     let before = asked()
     let id = ask()
     await waitFor('a read that asks nobody', () => {
-      if (leader.told.reads.has(id) && asked() === before) return true
+      if (leader.recorder.reads.has(id) && asked() === before) return true
       before = asked()
       id = ask()
       return false
@@ -84,8 +84,8 @@ describe('a lease', () => {
     for (const node of others(cluster.nodes, leader)) cluster.hub.cut(node.id)
     leader.clock.pausedMs += 5000
     const late = ask()
-    await waitFor('the refusal', () => leader.told.readsRefused.includes(late))
-    expect(leader.told.reads.has(late)).toBe(false)
+    await waitFor('the refusal', () => leader.recorder.readsRefused.includes(late))
+    expect(leader.recorder.reads.has(late)).toBe(false)
   })
 })
 
@@ -99,7 +99,7 @@ describe('leadership', () => {
     if (target === undefined) throw new Error('there are three')
     const startMs = performance.now()
     leader.started.consensus.transfer(target.id)
-    await waitFor('the change', () => nodes.every(({ told }) => told.last?.raft?.leader === target.id))
+    await waitFor('the change', () => nodes.every(({ recorder }) => recorder.last?.raft?.leader === target.id))
     recordDuration(performance.now() - startMs, 1000)
     await write(leader, 'after', nodes)
   })
@@ -115,7 +115,7 @@ describe('leadership', () => {
     await write(await leaderOf(rest), 'after', rest)
     await stopped
     recordDuration(performance.now() - startMs, 1500)
-    const roles = leader.told.lines.filter(({ event }) => event === 'raft-role').map(({ fields }) => fields['role'])
+    const roles = leader.recorder.lines.filter(({ event }) => event === 'raft-role').map(({ fields }) => fields['role'])
     expect(roles.at(-1)).toBe('follower')
     expect(leader.clock.pending).toBe(0)
   })
@@ -141,7 +141,7 @@ describe('leadership', () => {
     cluster.kill(leader)
     await write(await leaderOf(rest), 'after', rest)
     recordDuration(performance.now() - startMs, 1500)
-    for (const { told } of rest) expect(told.lines).toContainEqual(expect.objectContaining({ event: 'peer-gone' }))
+    for (const { recorder } of rest) expect(recorder.lines).toContainEqual(expect.objectContaining({ event: 'peer-gone' }))
   })
 
   it('is re-elected as quickly over real sockets', async () => {
@@ -155,7 +155,7 @@ describe('leadership', () => {
     const successor = await leaderOf(rest)
     await write(successor, 'after', rest)
     recordDuration(performance.now() - startMs, 1500)
-    expect(rest.map(({ told }) => told.last?.raft?.leader)).toEqual([successor.id, successor.id])
+    expect(rest.map(({ recorder }) => recorder.last?.raft?.leader)).toEqual([successor.id, successor.id])
   })
 
   it('is unchanged when a follower is killed or a link breaks', async () => {
@@ -164,18 +164,18 @@ describe('leadership', () => {
     const leader = await leaderOf(nodes)
     const [killed, cut] = others(nodes, leader)
     if (killed === undefined || cut === undefined) throw new Error('there are three')
-    const term = leader.told.last?.raft?.term
+    const term = leader.recorder.last?.raft?.term
     cluster.kill(killed)
-    await waitFor('the news', () => leader.told.lines.some(({ event }) => event === 'peer-gone'))
+    await waitFor('the news', () => leader.recorder.lines.some(({ event }) => event === 'peer-gone'))
     await write(leader, 'by two', [leader, cut])
     await cluster.start(killed.id)
     await write(leader, 'by three', cluster.nodes)
     cluster.hub.cut(cut.id)
-    await waitFor('the cut', () => leader.told.last?.connected.length === 1)
+    await waitFor('the cut', () => leader.recorder.last?.connected.length === 1)
     cluster.hub.heal(cut.id)
     await write(leader, 'healed', cluster.nodes)
-    expect(leader.told.last?.raft).toMatchObject({ role: 'leader', term })
-    expect(cut.told.lines.filter(({ event, fields }) => event === 'peer-gone' && fields['peer'] === leader.id)).toEqual(
+    expect(leader.recorder.last?.raft).toMatchObject({ role: 'leader', term })
+    expect(cut.recorder.lines.filter(({ event, fields }) => event === 'peer-gone' && fields['peer'] === leader.id)).toEqual(
       [],
     )
   })
@@ -192,8 +192,8 @@ describe('the loop', () => {
     await write(leader, 'what it lacks', [leader])
     leader.started.consensus.transfer(target.id)
     const id = propose(leader, 'in between')
-    await waitFor('an outcome', () => leader.told.refusals.has(id) || leader.told.knows(id))
-    expect(['transferring', undefined]).toContain(leader.told.refusals.get(id))
+    await waitFor('an outcome', () => leader.recorder.refusals.has(id) || leader.recorder.knows(id))
+    expect(['transferring', undefined]).toContain(leader.recorder.refusals.get(id))
   })
 
   it('has a separate lane for snapshots', async () => {
@@ -201,6 +201,6 @@ describe('the loop', () => {
     const nodes = await cluster.startAll(ids)
     await leaderOf(nodes)
     expect(Object.keys(raftLanes)).toEqual(['ctl', 'log', 'bulk'])
-    await waitFor('every lane of each', () => nodes.every(({ told }) => told.last?.connected.length === 2))
+    await waitFor('every lane of each', () => nodes.every(({ recorder }) => recorder.last?.connected.length === 2))
   })
 })

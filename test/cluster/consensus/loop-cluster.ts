@@ -33,7 +33,7 @@ export class LoopCluster {
   nodes: LoopNode[] = []
   readonly #options: Partial<ConsensusOptions>
   readonly #ports: LoopClusterPorts
-  readonly #lives = new Map<LoopNode, Life>()
+  readonly #lifetimes = new Map<LoopNode, Lifetime>()
 
   constructor(options: Partial<ConsensusOptions> = {}, ports: LoopClusterPorts = {}) {
     this.#options = options
@@ -45,25 +45,25 @@ export class LoopCluster {
     this.disks.set(id, disk)
     const files = this.files.get(id) ?? new MemorySnapshots()
     this.files.set(id, files)
-    const life = new Life()
-    const store = new GatedStore(life.mortal(this.#ports.store?.(id, life) ?? new MemoryLogStore(disk)))
+    const lifetime = new Lifetime()
+    const store = new GatedStore(lifetime.mortal(this.#ports.store?.(id, lifetime) ?? new MemoryLogStore(disk)))
     this.stores.set(id, store)
-    const snapshots = life.mortal(this.#ports.snapshots?.(id, life) ?? new MemorySnapshotStore(files))
+    const snapshots = lifetime.mortal(this.#ports.snapshots?.(id, lifetime) ?? new MemorySnapshotStore(files))
     const make = this.#ports.makeTransport ?? ((_, link) => this.#onHub(id, link))
     const node = await startNode(
       { ...consensusOptions(id, { ...this.#options, ...change }), nodeId: id },
       {
         store,
         snapshots,
-        makeTransport: (link) => (life.transport = make(id, link)),
-        life,
+        makeTransport: (link) => (lifetime.transport = make(id, link)),
+        lifetime,
         freeBytes: () => Promise.resolve(this.free.get(id) ?? Infinity),
         clock: new CountingClock(this.#ports.hurry ?? (() => false)),
       },
     )
     running.add(node)
-    this.#lives.set(node, life)
-    life.killed = () => {
+    this.#lifetimes.set(node, lifetime)
+    lifetime.killed = () => {
       disk.held = false
       this.#forget(node)
     }
@@ -84,7 +84,7 @@ export class LoopCluster {
 
   /** Like SIGKILL: the node stops running, and its host refuses connections. */
   kill(node: LoopNode): void {
-    this.#lives.get(node)?.kill()
+    this.#lifetimes.get(node)?.kill()
   }
 
   node(id: NodeId): LoopNode {
@@ -120,8 +120,8 @@ export class LoopCluster {
 }
 
 export type LoopClusterPorts = {
-  readonly store?: (id: NodeId, life: Life) => LogStore | undefined
-  readonly snapshots?: (id: NodeId, life: Life) => SnapshotStore | undefined
+  readonly store?: (id: NodeId, lifetime: Lifetime) => LogStore | undefined
+  readonly snapshots?: (id: NodeId, lifetime: Lifetime) => SnapshotStore | undefined
   /** Selects, by duration, the timers that fire immediately. */
   readonly hurry?: (ms: number) => boolean
   readonly makeTransport?: (id: NodeId, link: Link) => Transport
@@ -133,7 +133,7 @@ type Link = Parameters<ConsensusPorts['makeTransport']>[0]
 type Sent = { readonly from: NodeId; readonly to: NodeId; readonly type: number; readonly payload: Uint8Array }
 
 /** One process. Once it is killed, its timers never fire, its writes never finish, and it sends nothing. */
-export class Life {
+export class Lifetime {
   isOver = false
   transport: Transport | undefined
   killed: () => void = () => undefined
@@ -172,7 +172,7 @@ let changes = 0
 export async function change(
   node: LoopNode,
   wanted: ConfigurationChange,
-  isMade: (configuration: NonNullable<LoopNode['told']['last']>['raft'] & object) => boolean,
+  isMade: (configuration: NonNullable<LoopNode['recorder']['last']>['raft'] & object) => boolean,
 ): Promise<void> {
   const propose = (): ProposalId => {
     const id = `${node.id}.${node.started.generation}.c${(changes += 1)}` as ProposalId
@@ -181,10 +181,10 @@ export async function change(
   }
   let id = propose()
   await waitFor(`${wanted.kind} ${wanted.node}`, () => {
-    const raft = node.told.last?.raft
+    const raft = node.recorder.last?.raft
     if (raft?.isConfigurationCommitted === true && raft.configuration.votersOutgoing.length === 0 && isMade(raft))
       return true
-    if (node.told.refusals.has(id)) id = propose()
+    if (node.recorder.refusals.has(id)) id = propose()
     return false
   })
 }

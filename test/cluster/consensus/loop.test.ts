@@ -24,7 +24,7 @@ afterEach(async () => {
 })
 
 function configurationsOf(node: LoopNode): unknown {
-  return node.told.entries.slice(0, 1).map(({ index, kind }) => ({ index, kind }))
+  return node.recorder.entries.slice(0, 1).map(({ index, kind }) => ({ index, kind }))
 }
 
 describe('three nodes', () => {
@@ -33,14 +33,14 @@ describe('three nodes', () => {
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
     for (const node of nodes) await write(node, `from ${node.id}`, nodes)
-    const first = nodes[0]?.told
-    for (const { told } of nodes) {
-      expect(told.entries.map(({ index }) => index)).toEqual(told.entries.map((_, at) => at + 1))
-      expect(told.commands()).toEqual(first?.commands())
-      expect(told.failures).toEqual([])
+    const first = nodes[0]?.recorder
+    for (const { recorder } of nodes) {
+      expect(recorder.entries.map(({ index }) => index)).toEqual(recorder.entries.map((_, at) => at + 1))
+      expect(recorder.commands()).toEqual(first?.commands())
+      expect(recorder.failures).toEqual([])
     }
     expect(configurationsOf(leader)).toEqual([{ index: 1, kind: 'configuration' }])
-    const [status] = nodes.map(({ told }) => told.last)
+    const [status] = nodes.map(({ recorder }) => recorder.last)
     expect(status).toMatchObject({
       clusterId: status?.promised,
       waitingFor: null,
@@ -56,17 +56,17 @@ describe('three nodes', () => {
     const first = await cluster.start(n1)
     await waitFor(
       'a status',
-      () => first.told.last?.waitingFor === '1 of 3 nodes are connected: n1; waiting for 2 more',
+      () => first.recorder.last?.waitingFor === '1 of 3 nodes are connected: n1; waiting for 2 more',
     )
-    expect(first.told.last).toMatchObject({ clusterId: null, promised: null, raft: null })
+    expect(first.recorder.last).toMatchObject({ clusterId: null, promised: null, raft: null })
     const id = propose(first, 'too early')
-    expect(first.told.refusals.get(id)).toBe('no-leader')
+    expect(first.recorder.refusals.get(id)).toBe('no-leader')
     await cluster.start(n2)
-    await waitFor('two', () => first.told.last?.waitingFor === '2 of 3 nodes are connected: n1, n2; waiting for 1 more')
+    await waitFor('two', () => first.recorder.last?.waitingFor === '2 of 3 nodes are connected: n1, n2; waiting for 1 more')
     await cluster.start(n3)
     await leaderOf(cluster.nodes)
-    expect(first.told.last?.waitingFor).toBeNull()
-    expect(first.told.lines.filter(({ event }) => event === 'cluster-formed')).toHaveLength(1)
+    expect(first.recorder.last?.waitingFor).toBeNull()
+    expect(first.recorder.lines.filter(({ event }) => event === 'cluster-formed')).toHaveLength(1)
   })
 
   it('continue when the leader stops, and catch it up when it returns', async () => {
@@ -80,9 +80,9 @@ describe('three nodes', () => {
     await write(next, 'while it was away', cluster.nodes)
     const back = await cluster.start(old.id)
     expect(back.started.generation).toBe(2)
-    await waitFor('the rest', () => back.told.commands().includes('while it was away'))
-    expect(back.told.commands()).toEqual(next.told.commands())
-    expect(back.told.entries[0]).toMatchObject({ index: 1, kind: 'configuration' })
+    await waitFor('the rest', () => back.recorder.commands().includes('while it was away'))
+    expect(back.recorder.commands()).toEqual(next.recorder.commands())
+    expect(back.recorder.entries[0]).toMatchObject({ index: 1, kind: 'configuration' })
   })
 
   it('keep every acknowledged write through a full restart', async () => {
@@ -90,11 +90,11 @@ describe('three nodes', () => {
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
     for (let at = 0; at < 20; at += 1) await write(leader, `write ${at}`, [leader])
-    const written = leader.told.commands()
+    const written = leader.recorder.commands()
     for (const node of nodes) await cluster.stop(node)
     await cluster.startAll([n1, n2, n3])
     await write(await leaderOf(cluster.nodes), 'after', cluster.nodes)
-    for (const { told } of cluster.nodes) expect(told.commands()).toEqual([...written, 'after'])
+    for (const { recorder } of cluster.nodes) expect(recorder.commands()).toEqual([...written, 'after'])
   })
 
   it('refuse a voter that returns without its data, which then stops', async () => {
@@ -106,12 +106,12 @@ describe('three nodes', () => {
     await cluster.stop(wiped)
     cluster.disks.delete(wiped.id)
     const back = await cluster.start(wiped.id)
-    const failure = await waitFor('the refusal', () => back.told.failures[0])
+    const failure = await waitFor('the refusal', () => back.recorder.failures[0])
     expect(failure.code).toBe('wiped-node')
     expect(failure.message).toContain(
       'node n3 is a voter of this cluster but has an empty data directory, so it could vote twice; restore its data directory, or run "quorate node remove n3" on a member; then start it with a join token ("quorate token create"), or run "quorate raft add-learner n3 --promote" on a member',
     )
-    expect(cluster.nodes.find(({ id }) => id === n1)?.told.lines).toContainEqual(
+    expect(cluster.nodes.find(({ id }) => id === n1)?.recorder.lines).toContainEqual(
       expect.objectContaining({ level: 'warn', event: 'peer-refused' }),
     )
     expect(
@@ -123,26 +123,26 @@ describe('three nodes', () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     await leaderOf(nodes)
-    const stranger = await cluster.start(n4)
-    const line = await waitFor('the refusal', () => stranger.told.lines.find(({ event }) => event === 'peer-refused'))
+    const outsider = await cluster.start(n4)
+    const line = await waitFor('the refusal', () => outsider.recorder.lines.find(({ event }) => event === 'peer-refused'))
     expect(line.fields).toMatchObject({ code: 'denied' })
     expect(line.fields['error']).toContain('node n4 is not part of cluster "test" (voters: n1, n2, n3')
-    expect(stranger.told.failures).toEqual([])
-    expect(stranger.told.last?.waitingFor).toMatch(/^1 of 3 nodes are connected: n4/)
+    expect(outsider.recorder.failures).toEqual([])
+    expect(outsider.recorder.last?.waitingFor).toMatch(/^1 of 3 nodes are connected: n4/)
   })
 
   it('drop and count undecodable frames, and log them once a second', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
     const leader = await leaderOf(nodes)
-    const before = leader.told.last?.counters.framesRejected ?? 0
+    const before = leader.recorder.last?.counters.framesRejected ?? 0
     for (let at = 0; at < 50; at += 1) {
       const rubbish = { from: n2, to: leader.id, lane: 'ctl', type: 16 + at, payload: Uint8Array.of(0xc1, at) }
       cluster.hub.inject(rubbish)
     }
-    await waitFor('the count', () => (leader.told.last?.counters.framesRejected ?? 0) === before + 50)
-    expect(leader.told.lines.filter(({ event }) => event === 'frame-rejected')).toHaveLength(1)
-    expect(leader.told.failures).toEqual([])
+    await waitFor('the count', () => (leader.recorder.last?.counters.framesRejected ?? 0) === before + 50)
+    expect(leader.recorder.lines.filter(({ event }) => event === 'frame-rejected')).toHaveLength(1)
+    expect(leader.recorder.failures).toEqual([])
   })
 
   it('keep their leader when a link breaks and heals', async () => {
@@ -151,14 +151,14 @@ describe('three nodes', () => {
     const leader = await leaderOf(nodes)
     const follower = nodes.find((node) => node !== leader)
     if (follower === undefined) throw new Error('three nodes were started')
-    const term = leader.told.last?.raft?.term
+    const term = leader.recorder.last?.raft?.term
     cluster.hub.cut(follower.id)
-    await waitFor('the cut', () => leader.told.last?.connected.length === 1)
+    await waitFor('the cut', () => leader.recorder.last?.connected.length === 1)
     await write(leader, 'without it', [leader])
-    await waitFor('that it misses the leader', () => follower.told.last?.raft?.role === 'pre-candidate')
+    await waitFor('that it misses the leader', () => follower.recorder.last?.raft?.role === 'pre-candidate')
     cluster.hub.heal(follower.id)
-    await waitFor('its catching up', () => follower.told.commands().includes('without it'))
-    expect(leader.told.last?.raft).toMatchObject({ role: 'leader', term })
+    await waitFor('its catching up', () => follower.recorder.commands().includes('without it'))
+    expect(leader.recorder.last?.raft).toMatchObject({ role: 'leader', term })
   })
 })
 
@@ -169,7 +169,7 @@ describe('the disk', () => {
     await leaderOf([node])
     await write(node, 'first', [node])
     const store = cluster.store(node)
-    await waitFor('a quiet disk', () => node.told.last?.raft?.commitIndex === store.batches.at(-1)?.hardState.commit)
+    await waitFor('a quiet disk', () => node.recorder.last?.raft?.commitIndex === store.batches.at(-1)?.hardState.commit)
     const from = store.batches.length
     store.shut()
     for (let at = 0; at < 100; at += 1) propose(node, `a${at}`)
@@ -180,9 +180,9 @@ describe('the disk', () => {
     }
     await new Promise((resume) => setImmediate(resume))
     expect(store.batches.length).toBe(from + 1)
-    expect(node.told.commands()).toEqual(['first'])
+    expect(node.recorder.commands()).toEqual(['first'])
     store.unshut()
-    await waitFor('all of them', () => node.told.commands().length === 401)
+    await waitFor('all of them', () => node.recorder.commands().length === 401)
     const written = store.batches.slice(from).filter(({ entries }) => entries.length > 0)
     expect(written.map(({ entries }) => entries.length)).toEqual([100, 300])
     expect(written.map(({ sync }) => sync)).toEqual([true, true])
@@ -201,10 +201,10 @@ describe('the disk', () => {
     await write(leader, 'during', [leader, fast])
     await waitFor('heartbeats', () => cluster.framesOf(slow, 'heartbeat-response') > answered + 5)
     expect(cluster.framesOf(slow, 'append-accepted')).toBe(acknowledged)
-    expect(slow.told.commands()).toEqual(['before'])
-    expect(leader.told.last?.raft?.role).toBe('leader')
+    expect(slow.recorder.commands()).toEqual(['before'])
+    expect(leader.recorder.last?.raft?.role).toBe('leader')
     cluster.store(slow).unshut()
-    await waitFor('the slow one', () => slow.told.commands().includes('during'))
+    await waitFor('the slow one', () => slow.recorder.commands().includes('during'))
     expect(cluster.framesOf(slow, 'append-accepted')).toBeGreaterThan(acknowledged)
   })
 
@@ -217,15 +217,15 @@ describe('the disk', () => {
     if (disk === undefined) throw new Error('it has a disk')
     disk.failure = new Error('EIO')
     propose(leader, 'lost')
-    const failure = await waitFor('the failure', () => leader.told.failures[0])
+    const failure = await waitFor('the failure', () => leader.recorder.failures[0])
     const sent = cluster.hub.sent.filter(({ from }) => from === leader.id).length
     expect(failure.code).toBe('storage-failed')
     const rest = nodes.filter((node) => node !== leader)
     await write(await leaderOf(rest), 'after', rest)
     expect(cluster.hub.sent.filter(({ from }) => from === leader.id)).toHaveLength(sent)
-    expect(leader.told.failures).toHaveLength(1)
+    expect(leader.recorder.failures).toHaveLength(1)
     const late = propose(leader, 'too late')
-    expect(leader.told.refusals.get(late)).toBe('no-leader')
+    expect(leader.recorder.refusals.get(late)).toBe('no-leader')
     await leader.started.consensus.stop()
     expect(leader.clock.pending).toBe(0)
   })
@@ -236,7 +236,7 @@ describe('the disk', () => {
     await leaderOf([node])
     const id = propose(node, 'once')
     node.started.consensus.propose(id, { kind: 'command', data: new Uint8Array(1) })
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect(failure.code).toBe('internal')
     expect((failure.cause as Error).message).toContain('is made once')
   })
@@ -256,15 +256,15 @@ describe('one node', () => {
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
     await write(node, 'one', [node])
-    const { clusterId } = node.told.last ?? {}
+    const { clusterId } = node.recorder.last ?? {}
     await cluster.stop(node)
     const again = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([again])
     await write(again, 'two', [again])
-    expect(again.told.commands()).toEqual(['one', 'two'])
-    expect(again.told.last?.clusterId).toBe(clusterId)
+    expect(again.recorder.commands()).toEqual(['one', 'two'])
+    expect(again.recorder.last?.clusterId).toBe(clusterId)
     const counters = await waitFor('the counters', () =>
-      again.told.last?.counters.proposals === 1 ? again.told.last.counters : undefined,
+      again.recorder.last?.counters.proposals === 1 ? again.recorder.last.counters : undefined,
     )
     expect(counters).toMatchObject({ elections: 1, proposals: 1, refusals: 0, framesIn: 0, framesOut: 0 })
     expect(counters.appendedEntries).toBeGreaterThanOrEqual(2)
@@ -274,7 +274,7 @@ describe('one node', () => {
   it('never bootstraps without bootstrapExpect', async () => {
     const cluster = new LoopCluster()
     const node = await cluster.start(n1, { bootstrapExpect: null })
-    await waitFor('a status', () => node.told.last?.waitingFor?.includes('bootstrapExpect is not set'))
+    await waitFor('a status', () => node.recorder.last?.waitingFor?.includes('bootstrapExpect is not set'))
     expect(cluster.disks.get(n1)?.promise).toBeNull()
   })
 
@@ -285,11 +285,11 @@ describe('one node', () => {
     propose(node, 'in flight')
     await node.started.consensus.stop()
     await node.started.consensus.stop()
-    const told = [node.told.entries.length, node.told.statuses.length]
+    const recorder = [node.recorder.entries.length, node.recorder.statuses.length]
     await new Promise((resume) => setImmediate(() => setImmediate(resume)))
-    expect([node.told.entries.length, node.told.statuses.length]).toEqual(told)
+    expect([node.recorder.entries.length, node.recorder.statuses.length]).toEqual(recorder)
     expect(node.clock.pending).toBe(0)
-    expect(node.told.failures).toEqual([])
+    expect(node.recorder.failures).toEqual([])
   })
 
   it('refuses a log that does not begin with a configuration', async () => {
@@ -368,8 +368,8 @@ describe('three nodes on LevelDB', () => {
       introduce(nodes)
       const leader = await leaderOf(nodes)
       for (let at = 0; at < 10; at += 1) await write(leader, `${round} ${at}`, nodes)
-      for (const { told } of nodes) expect(told.commands().slice(0, written.length)).toEqual(written)
-      written = leader.told.commands()
+      for (const { recorder } of nodes) expect(recorder.commands().slice(0, written.length)).toEqual(written)
+      written = leader.recorder.commands()
       for (const node of nodes) await node.started.consensus.stop()
     }
     expect(written).toHaveLength(20)

@@ -15,7 +15,7 @@ const c1 = 'c1' as ClusterId
 afterEach(stopClusters)
 
 const joins = { bootstrapExpect: null }
-const votersOf = (node: LoopNode): readonly NodeId[] | undefined => node.told.last?.raft?.configuration.voters
+const votersOf = (node: LoopNode): readonly NodeId[] | undefined => node.recorder.last?.raft?.configuration.voters
 
 describe('a node without bootstrapExpect', () => {
   it('is refused with instructions until the cluster lists it, and then catches up', async () => {
@@ -24,21 +24,21 @@ describe('a node without bootstrapExpect', () => {
     const leader = await leaderOf(nodes)
     await write(leader, 'before', nodes)
     const joiner = await cluster.start(n4, joins)
-    const line = await waitFor('the refusal', () => joiner.told.lines.find(({ event }) => event === 'peer-refused'))
+    const line = await waitFor('the refusal', () => joiner.recorder.lines.find(({ event }) => event === 'peer-refused'))
     expect(line.fields).toMatchObject({ code: 'denied' })
     expect(line.fields['error']).toContain('to add it, start it with a join token ("quorate token create")')
-    expect(joiner.told.last?.waitingFor).toContain('run "quorate raft add-learner n4"')
-    expect(joiner.told.last).toMatchObject({ clusterId: null, raft: null })
+    expect(joiner.recorder.last?.waitingFor).toContain('run "quorate raft add-learner n4"')
+    expect(joiner.recorder.last).toMatchObject({ clusterId: null, raft: null })
     await change(leader, { kind: 'add-learner', node: n4, promote: false }, ({ configuration }) =>
       configuration.learners.includes(n4),
     )
     await write(leader, 'after', cluster.nodes)
-    expect(joiner.told.commands()).toEqual(leader.told.commands())
-    await waitFor('its status', () => joiner.told.last?.waitingFor === null)
-    expect(joiner.told.last).toMatchObject({ clusterId: leader.told.last?.clusterId, promised: null })
-    expect(joiner.told.last?.raft).toMatchObject({ role: 'follower', leader: leader.id })
-    expect(cluster.disks.get(n4)).toMatchObject({ joined: leader.told.last?.clusterId, promise: null })
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(joiner.recorder.commands()).toEqual(leader.recorder.commands())
+    await waitFor('its status', () => joiner.recorder.last?.waitingFor === null)
+    expect(joiner.recorder.last).toMatchObject({ clusterId: leader.recorder.last?.clusterId, promised: null })
+    expect(joiner.recorder.last?.raft).toMatchObject({ role: 'follower', leader: leader.id })
+    expect(cluster.disks.get(n4)).toMatchObject({ joined: leader.recorder.last?.clusterId, promise: null })
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
 
   it('resumes joining after a restart midway, and restarts as a member later', async () => {
@@ -50,7 +50,7 @@ describe('a node without bootstrapExpect', () => {
     await change(leader, { kind: 'add-learner', node: n4, promote: false }, ({ configuration }) =>
       configuration.learners.includes(n4),
     )
-    await waitFor('it to be let in', () => cluster.node(n4).told.last?.clusterId !== null)
+    await waitFor('it to be let in', () => cluster.node(n4).recorder.last?.clusterId !== null)
     expect(cluster.disks.get(n4)?.joined).toBeNull()
     cluster.kill(cluster.node(n4))
     const again = await cluster.start(n4, joins)
@@ -58,7 +58,7 @@ describe('a node without bootstrapExpect', () => {
     await cluster.stop(again)
     const third = await cluster.start(n4, joins)
     await write(leader, 'two', [third])
-    expect(third.told.commands()).toEqual(leader.told.commands())
+    expect(third.recorder.commands()).toEqual(leader.recorder.commands())
   })
 
   it('stays bound to the cluster that it joined', async () => {
@@ -76,15 +76,15 @@ describe('a node without bootstrapExpect', () => {
     const second = await other.start(n1)
     await leaderOf([second])
     const lost = await other.start(n4, joins)
-    const line = await waitFor('the refusal', () => lost.told.lines.find(({ event }) => event === 'peer-refused'))
+    const line = await waitFor('the refusal', () => lost.recorder.lines.find(({ event }) => event === 'peer-refused'))
     expect(line.fields).toMatchObject({ code: 'wrong-cluster' })
   })
 
   it('is not counted as an initial voter', async () => {
     const cluster = new LoopCluster()
     await cluster.start(n1, joins)
-    const founders = [await cluster.start(n2), await cluster.start(n3), await cluster.start(n4)]
-    const leader = await leaderOf(founders)
+    const initialVoters = [await cluster.start(n2), await cluster.start(n3), await cluster.start(n4)]
+    const leader = await leaderOf(initialVoters)
     expect(votersOf(leader)).toEqual([n2, n3, n4])
     expect(cluster.disks.get(n1)?.promise).toBeNull()
   })
@@ -111,23 +111,23 @@ describe('the members of a cluster', () => {
     const rest = cluster.nodes.filter((node) => node !== removed)
     await write(leader, 'without one', rest)
     await waitFor('that it is told', () =>
-      removed.told.lines.some(
+      removed.recorder.lines.some(
         ({ event, fields }) =>
           event === 'peer-refused' &&
           fields['code'] === 'denied' &&
           String(fields['error']).includes(`node ${removed.id} was removed from cluster "test"`),
       ),
     )
-    await waitFor('its links to end', () => leader.told.last?.connected.length === 2)
-    expect(leader.told.last?.raft).toMatchObject({ role: 'leader' })
+    await waitFor('its links to end', () => leader.recorder.last?.connected.length === 2)
+    expect(leader.recorder.last?.raft).toMatchObject({ role: 'leader' })
     // The new voter now counts: it and the leader form a majority.
     const [third] = rest.filter((node) => node !== leader && node !== joiner)
     if (third === undefined) throw new Error('there are three')
     await cluster.stop(third)
     await write(leader, 'by two', [leader, joiner])
-    expect(rest.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(rest.flatMap(({ recorder }) => recorder.failures)).toEqual([])
     // It stops once a second voter has denied it.
-    expect(removed.told.failures.filter(({ code }) => code !== 'removed')).toEqual([])
+    expect(removed.recorder.failures.filter(({ code }) => code !== 'removed')).toEqual([])
   })
 
   it('promote a learner automatically once it has caught up', async () => {
@@ -140,11 +140,11 @@ describe('the members of a cluster', () => {
       configuration.voters.includes(n4),
     )
     await write(leader, 'after', cluster.nodes)
-    expect(joiner.told.restores.length).toBeGreaterThan(0)
-    expect(joiner.told.commands()).toEqual(leader.told.commands())
+    expect(joiner.recorder.restores.length).toBeGreaterThan(0)
+    expect(joiner.recorder.commands()).toEqual(leader.recorder.commands())
     // It joined empty, so it has lost nothing.
-    expect(joiner.told.lines.filter(({ level }) => level === 'error')).toEqual([])
-    expect(joiner.told.last?.quarantine).toBe(null)
+    expect(joiner.recorder.lines.filter(({ level }) => level === 'error')).toEqual([])
+    expect(joiner.recorder.last?.quarantine).toBe(null)
   })
 
   it('promote a learner with some network latency during continuous writes', async () => {
@@ -169,7 +169,7 @@ describe('the members of a cluster', () => {
     } finally {
       clearInterval(writing)
     }
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
 
   it('accept a leader that a lagging member does not know yet', async () => {
@@ -214,15 +214,15 @@ describe('the members of a cluster', () => {
       configuration.voters.includes(n4),
     )
     leader.started.consensus.transfer(n4)
-    await waitFor('the new one to lead', () => joiner.told.last?.raft?.role === 'leader')
-    const { told, started } = cluster.node(lagging)
-    await waitFor('its leader', () => told.last?.raft?.leader === n4)
+    await waitFor('the new one to lead', () => joiner.recorder.last?.raft?.role === 'leader')
+    const { recorder, started } = cluster.node(lagging)
+    await waitFor('its leader', () => recorder.last?.raft?.leader === n4)
     expect(votersOf(cluster.node(lagging))).toEqual([n1, n2, n3])
     const id = `${lagging}.refused` as ProposalId
     started.consensus.propose(id, { kind: 'change', change: { kind: 'promote', node: n1 } })
     started.consensus.read(1)
-    await waitFor('the refusal', () => told.refusals.get(id) === 'change-refused')
-    await waitFor('the answer', () => told.reads.has(1))
+    await waitFor('the refusal', () => recorder.refusals.get(id) === 'change-refused')
+    await waitFor('the answer', () => recorder.reads.has(1))
   })
 
   it('refuse a joined voter that returns without its data', async () => {
@@ -238,7 +238,7 @@ describe('the members of a cluster', () => {
     cluster.disks.delete(n4)
     cluster.files.delete(n4)
     const wiped = await cluster.start(n4, joins)
-    const failure = await waitFor('the refusal', () => wiped.told.failures[0])
+    const failure = await waitFor('the refusal', () => wiped.recorder.failures[0])
     expect(failure.code).toBe('wiped-node')
   })
 })

@@ -49,7 +49,7 @@ const lost: FoundSnapshots = { newest: null, damaged: ['8.snapshot: its checksum
 const blank = { snapshot: null, entries: [], hardState: hard(0, 0), promise: null }
 
 /** Formats as `start: snapshot, entries, commit`, plus the term if it is not 2 and `!` if recovering. */
-function told(recovery: Recovery): string {
+function summarize(recovery: Recovery): string {
   const { snapshot, entries, hardState } = recovery.kind === 'start' ? recovery.recovered : recovery.begin
   const [first, last] = [entries[0]?.index, entries.at(-1)?.index]
   const log = first === undefined ? 'no entries' : `${first}-${last}`
@@ -153,7 +153,7 @@ describe('a node starts from', () => {
       'start without: no snapshot, 1-12, commit 9',
     ],
   ])('%s', (_, stored, snapshots, expected) => {
-    expect(told(decideRecovery(stored, snapshots))).toBe(expected)
+    expect(summarize(decideRecovery(stored, snapshots))).toBe(expected)
   })
 })
 
@@ -270,7 +270,7 @@ describe('a node enters quarantine with', () => {
       'quarantine: no snapshot, no entries, commit 0, term 0!',
     ],
   ])('%s', (_, stored, snapshots, expected) => {
-    expect(told(decideRecovery(stored, snapshots))).toBe(expected)
+    expect(summarize(decideRecovery(stored, snapshots))).toBe(expected)
   })
 
   it.each<[string, HardState, NodeId | null]>([
@@ -305,10 +305,10 @@ describe('the snapshot that the log refers to', () => {
 
   it('is lost if absent, and found whether or not it is the newest', async () => {
     const snapshots = new MemorySnapshotStore()
-    expect(told((await inspectStores(node(), snapshots)).recovery)).toMatch(/^quarantine/)
+    expect(summarize((await inspectStores(node(), snapshots)).recovery)).toMatch(/^quarantine/)
     for (const index of [8, 20]) {
       await snapshots.write(snapshotOf(index, 2), new Uint8Array())
-      expect(told((await inspectStores(node(), snapshots)).recovery)).toBe('start: snapshot 8, 6-12, commit 9')
+      expect(summarize((await inspectStores(node(), snapshots)).recovery)).toBe('start: snapshot 8, 6-12, commit 9')
     }
   })
 })

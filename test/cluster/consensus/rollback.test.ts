@@ -10,7 +10,7 @@ import { leaderOf, write } from './test-cluster.ts'
 
 afterEach(stopClusters)
 
-const quarantineOf = (node) => node.told.last?.quarantine
+const quarantineOf = (node) => node.recorder.last?.quarantine
 
 async function startCluster() {
   const cluster = new LoopCluster()
@@ -41,7 +41,7 @@ it('withholds the vote of a restored node, even after each of its peers has rest
     await writeAll(`restarted ${id}`)
   }
   cluster.kill(cluster.node('n1'))
-  await waitFor('no leader', () => cluster.node('n2').told.last.raft.leader === null)
+  await waitFor('no leader', () => cluster.node('n2').recorder.last.raft.leader === null)
 
   cluster.disks.set('n3', copy)
   const restored = await cluster.start('n3')
@@ -49,12 +49,12 @@ it('withholds the vote of a restored node, even after each of its peers has rest
   const campaigns = () => cluster.framesOf(cluster.node('n2'), 'pre-vote-request')
   const before = campaigns()
   await waitFor('n2 to campaign in vain', () => campaigns() >= before + 3)
-  expect(restored.told.last.raft).toMatchObject({ leader: null, isRecovering: true })
+  expect(restored.recorder.last.raft).toMatchObject({ leader: null, isRecovering: true })
 
   await cluster.start('n1')
   await waitFor('the repair', () => quarantineOf(restored).isOver)
   await writeAll('last')
-  expect(restored.told.commands()).toContain('lost')
+  expect(restored.recorder.commands()).toContain('lost')
 })
 
 it('does not quarantine a node that loses committed but unsynced entries in a power cut', async () => {
@@ -64,7 +64,7 @@ it('does not quarantine a node that loses committed but unsynced entries in a po
   cluster.store(victim).shut()
   for (const text of ['a', 'b']) await write(leader, text, [leader, other])
   const synced = cluster.disks.get(victim.id).entries.length
-  await waitFor('a commit index beyond the disk', () => victim.told.last.raft.commitIndex > synced)
+  await waitFor('a commit index beyond the disk', () => victim.recorder.last.raft.commitIndex > synced)
   await untilAnnounced(`${victim.id}>${other.id}:${victim.id}`, synced)
   cluster.kill(victim)
   const restarted = await cluster.start(victim.id)
@@ -77,12 +77,12 @@ it('does not quarantine a node that loses committed but unsynced entries in a po
 it('deposes a leader that learns of its rollback late', async () => {
   const { cluster, writeAll } = await startCluster()
   const leader = await leaderOf(cluster.nodes)
-  const { clusterId, raft } = leader.told.last
+  const { clusterId, raft } = leader.recorder.last
   const frame = encodeWatermarks({ clusterId, watermarks: [{ node: leader.id, boot: 'earlier', index: 2 }] })
   cluster.hub.inject({ from: cluster.nodes.find((node) => node !== leader).id, to: leader.id, lane: 'ctl', ...frame })
   await waitFor('the repair', () => quarantineOf(leader)?.isOver)
   await writeAll('last')
-  expect(leader.told.last.raft.term).toBeGreaterThan(raft.term)
+  expect(leader.recorder.last.raft.term).toBeGreaterThan(raft.term)
 })
 
 it.each([

@@ -23,7 +23,7 @@ async function sender(bytes: number) {
   const store = new MemorySnapshotStore()
   const snapshot = snapshotOf(10, 2)
   await store.write(snapshot, new Uint8Array(bytes))
-  const said: { to: NodeId; message: SnapshotMessage }[] = []
+  const sent: { to: NodeId; message: SnapshotMessage }[] = []
   const failed: NodeId[] = []
   const lines: string[] = []
   const counters = newCounters()
@@ -32,18 +32,18 @@ async function sender(bytes: number) {
     store,
     clock,
     electionTicks,
-    send: (to, message) => void said.push({ to, message }),
+    send: (to, message) => void sent.push({ to, message }),
     progressOf: (node) => ({ node, match: 0, state, isActive: true, isRecovering: false, isDiskFull: false }),
     failed: (peer) => void failed.push(peer),
     counters,
     log: (_, event) => void lines.push(event),
   })
-  const saidTo = <Kind extends SnapshotMessage['kind']>(to: NodeId, kind: Kind): Of<Kind>[] =>
-    said.flatMap((each) => (each.to === to && each.message.kind === kind ? [each.message as Of<Kind>] : []))
+  const sentTo = <Kind extends SnapshotMessage['kind']>(to: NodeId, kind: Kind): Of<Kind>[] =>
+    sent.flatMap((each) => (each.to === to && each.message.kind === kind ? [each.message as Of<Kind>] : []))
   /** Waits for this many offers to the peer, and returns the last. */
   const offer = (to: NodeId, count = 1): Promise<Of<'snapshot-offer'>> =>
     waitFor(`offer ${count}`, () => {
-      const offers = saidTo(to, 'snapshot-offer')
+      const offers = sentTo(to, 'snapshot-offer')
       return offers.length === count && offers.at(-1)
     })
   return {
@@ -54,10 +54,10 @@ async function sender(bytes: number) {
     failed,
     lines,
     counters,
-    saidTo,
+    sentTo,
     offer,
     chunks: (to: NodeId, count: number) =>
-      waitFor(`chunk ${count}`, () => saidTo(to, 'snapshot-chunk').length === count && saidTo(to, 'snapshot-chunk')),
+      waitFor(`chunk ${count}`, () => sentTo(to, 'snapshot-chunk').length === count && sentTo(to, 'snapshot-chunk')),
     resume: (to: NodeId, transfer: number, offset: number): void => {
       sending.received(to, { kind: 'snapshot-resume', transfer, offset })
       clock.advance(0)
@@ -73,7 +73,7 @@ async function sender(bytes: number) {
 
 describe('an outgoing snapshot', () => {
   it('is offered with its size, and sent in chunks from the requested offset', async () => {
-    const { sending, snapshot, offer, resume, chunks, saidTo, store, lines, clock, counters } = await sender(600_000)
+    const { sending, snapshot, offer, resume, chunks, sentTo, store, lines, clock, counters } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     const { transfer, term, size, snapshot: offered } = await offer(n2)
     expect([term, offered]).toEqual([5, snapshot])
@@ -89,11 +89,11 @@ describe('an outgoing snapshot', () => {
     expect(lines).toEqual(['snapshot-sent'])
     expect(counters).toMatchObject({ snapshotsSent: 1, snapshotBytesSent: size })
     expect(sending.snapshots).toEqual([snapshot])
-    expect(saidTo(n3, 'snapshot-offer')).toEqual([])
+    expect(sentTo(n3, 'snapshot-offer')).toEqual([])
   })
 
   it('shares one rate limit across all peers', async () => {
-    const { sending, snapshot, offer, resume, chunks, clock, saidTo } = await sender(4 * snapshotChunkBytes)
+    const { sending, snapshot, offer, resume, chunks, clock, sentTo } = await sender(4 * snapshotChunkBytes)
     sending.send(n2, 5, snapshot)
     sending.send(n3, 5, snapshot)
     const [one, other] = [await offer(n2), await offer(n3)]
@@ -103,24 +103,24 @@ describe('an outgoing snapshot', () => {
     const waitMs = (snapshotChunkBytes * 1000) / snapshotBytesPerSecond
     clock.advance(waitMs / 2)
     await new Promise((resolve) => setImmediate(resolve))
-    expect(saidTo(n3, 'snapshot-chunk')).toEqual([])
+    expect(sentTo(n3, 'snapshot-chunk')).toEqual([])
     clock.advance(waitMs)
     await chunks(n3, 1)
   })
 
   it('is offered again after silence or when a lane opens, and responses to earlier offers are ignored', async () => {
-    const { sending, snapshot, offer, resume, chunks, ticks, saidTo } = await sender(600_000)
+    const { sending, snapshot, offer, resume, chunks, ticks, sentTo } = await sender(600_000)
     sending.send(n2, 5, snapshot)
     const first = await offer(n2)
     ticks(2 * electionTicks)
-    expect(saidTo(n2, 'snapshot-offer')).toHaveLength(1)
+    expect(sentTo(n2, 'snapshot-offer')).toHaveLength(1)
     ticks(1)
     const second = await offer(n2, 2)
     sending.laneOpened(n2)
     const third = await offer(n2, 3)
     expect(new Set([first.transfer, second.transfer, third.transfer]).size).toBe(3)
     resume(n2, second.transfer, 0)
-    expect(saidTo(n2, 'snapshot-chunk')).toEqual([])
+    expect(sentTo(n2, 'snapshot-chunk')).toEqual([])
     resume(n2, third.transfer, snapshotChunkBytes)
     expect((await chunks(n2, 1))[0]?.offset).toBe(snapshotChunkBytes)
   })
@@ -181,12 +181,12 @@ describe('an incoming snapshot', () => {
     await source.write(snapshot, new Uint8Array(5000).fill(7))
     const { bytes, size } = await source.readChunk(snapshot, 0, 100_000)
     const store = new MemorySnapshotStore()
-    const said: SnapshotMessage[] = []
+    const sent: SnapshotMessage[] = []
     const received: SnapshotMeta[] = []
     const counters = newCounters()
     const receiving = new SnapshotReceiver({
       store,
-      send: (_, message) => void said.push(message),
+      send: (_, message) => void sent.push(message),
       term: () => options.term ?? 5,
       commitIndex: () => options.commit ?? 0,
       received: (what) => void received.push(what.snapshot),
@@ -210,8 +210,8 @@ describe('an incoming snapshot', () => {
       offset: from,
       bytes: bytes.subarray(from, to),
     })
-    const answers = (count: number) => waitFor(`answer ${count}`, () => said.length === count && said)
-    return { receiving, offer, chunk, answers, said, received, size, store, snapshot, counters }
+    const answers = (count: number) => waitFor(`answer ${count}`, () => sent.length === count && sent)
+    return { receiving, offer, chunk, answers, sent, received, size, store, snapshot, counters }
   }
 
   it('is requested in chunks, and reported once complete', async () => {
@@ -231,7 +231,7 @@ describe('an incoming snapshot', () => {
   })
 
   it('resumes after a new offer, and ignores unrequested chunks', async () => {
-    const { receiving, offer, chunk, answers, said } = await receiver()
+    const { receiving, offer, chunk, answers, sent } = await receiver()
     receiving.offered(n2, offer(1))
     await answers(1)
     for (const stray of [chunk(9, 0, 3000), chunk(1, 1000, 3000)]) receiving.chunk(n2, stray)
@@ -241,7 +241,7 @@ describe('an incoming snapshot', () => {
     await answers(2)
     receiving.offered(n2, offer(2))
     expect((await answers(3))[2]).toEqual({ kind: 'snapshot-resume', transfer: 2, offset: 3000 })
-    expect(said.filter(({ kind }) => kind !== 'snapshot-resume')).toEqual([])
+    expect(sent.filter(({ kind }) => kind !== 'snapshot-resume')).toEqual([])
   })
 
   it('is answered after the current write if it is offered during one', async () => {

@@ -14,7 +14,7 @@ import { snapshotBytesMax } from '../../../src/net/wire/limits.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../../../src/cluster/consensus/snapshot-codec.ts'
 import { waitFor } from '../../wait.ts'
 import { LoopCluster, change, stopClusters } from './loop-cluster.ts'
-import type { Life } from './loop-cluster.ts'
+import type { Lifetime } from './loop-cluster.ts'
 import { socketTransport } from './socket-transport.ts'
 import { leaderOf, propose, write } from './test-cluster.ts'
 import type { LoopNode } from './test-cluster.ts'
@@ -39,12 +39,12 @@ async function writeMany(
   count: number,
   text: (at: number) => string = (at) => `w${at}`,
 ): Promise<void> {
-  const before = node.told.commands().length
+  const before = node.recorder.commands().length
   let sent = 0
   await waitFor(
     `${count} writes`,
     () => {
-      const done = node.told.commands().length - before
+      const done = node.recorder.commands().length - before
       for (; sent < Math.min(count, done + 500); sent += 1) propose(node, text(sent))
       return done === count
     },
@@ -52,8 +52,8 @@ async function writeMany(
   )
 }
 
-const raftOf = (node: LoopNode): NonNullable<NonNullable<LoopNode['told']['last']>['raft']> => {
-  const raft = node.told.last?.raft
+const raftOf = (node: LoopNode): NonNullable<NonNullable<LoopNode['recorder']['last']>['raft']> => {
+  const raft = node.recorder.last?.raft
   if (!raft) throw new Error('it has no status')
   return raft
 }
@@ -62,21 +62,21 @@ describe('a local snapshot', () => {
   it('is requested after enough entries, and not again until it arrives', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
-    node.told.takesSnapshots = false
+    node.recorder.takesSnapshots = false
     await leaderOf([node])
     await writeMany(node, 50)
-    expect(node.told.wanted).toBe(1)
+    expect(node.recorder.wanted).toBe(1)
     await writeMany(node, 50)
-    expect(node.told.wanted).toBe(1)
+    expect(node.recorder.wanted).toBe(1)
     expect(cluster.files.get(n1)?.whole.size).toBe(0)
-    const index = node.told.applied
-    node.told.saveSnapshot()
+    const index = node.recorder.applied
+    node.recorder.saveSnapshot()
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex === index)
-    await waitFor('the next wish', () => node.told.wanted === 2)
+    await waitFor('the next wish', () => node.recorder.wanted === 2)
     expect(raftOf(node).firstIndex).toBeGreaterThan(index - 20)
-    node.told.saveSnapshot()
+    node.recorder.saveSnapshot()
     await write(node, 'one more', [node])
-    expect(node.told.wanted).toBe(2)
+    expect(node.recorder.wanted).toBe(2)
   })
 
   it('is requested after enough bytes', async () => {
@@ -84,7 +84,7 @@ describe('a local snapshot', () => {
     const node = await cluster.start(n1)
     await leaderOf([node])
     await writeMany(node, 4, () => 'x'.repeat(100_000))
-    expect(node.told.wanted).toBe(0)
+    expect(node.recorder.wanted).toBe(0)
     await writeMany(node, 2, () => 'x'.repeat(100_000))
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex > 0)
   })
@@ -100,15 +100,15 @@ describe('a local snapshot', () => {
   it('is dropped if it is too large, and requested again after another interval', async () => {
     const cluster = new LoopCluster({ bootstrapExpect: 1, snapshotEntries: 20 })
     const node = await cluster.start(n1)
-    node.told.takesSnapshots = false
+    node.recorder.takesSnapshots = false
     await leaderOf([node])
     await writeMany(node, 25)
-    node.told.consensus?.saveSnapshot({ index: node.told.applied, bytes: new Uint8Array(snapshotBytesMax) })
-    expect(node.told.lines.map(({ event }) => event)).toContain('snapshot-too-large')
-    expect([node.told.wanted, raftOf(node).snapshotIndex]).toEqual([1, 0])
+    node.recorder.consensus?.saveSnapshot({ index: node.recorder.applied, bytes: new Uint8Array(snapshotBytesMax) })
+    expect(node.recorder.lines.map(({ event }) => event)).toContain('snapshot-too-large')
+    expect([node.recorder.wanted, raftOf(node).snapshotIndex]).toEqual([1, 0])
     await writeMany(node, 20)
-    await waitFor('the next wish', () => node.told.wanted === 2)
-    node.told.saveSnapshot()
+    await waitFor('the next wish', () => node.recorder.wanted === 2)
+    node.recorder.saveSnapshot()
     await waitFor('the snapshot', () => raftOf(node).snapshotIndex > 0)
   })
 
@@ -121,11 +121,11 @@ describe('a local snapshot', () => {
     await leaderOf([node])
     const hasRoom = async (freeBytes: number): Promise<void> => {
       cluster.free.set(n1, freeBytes)
-      await waitFor('it to know', () => node.told.last?.counters.diskFreeBytes === freeBytes)
+      await waitFor('it to know', () => node.recorder.last?.counters.diskFreeBytes === freeBytes)
     }
     // Above the reserve, so writes are accepted, but too little for a snapshot of half a MiB.
     await hasRoom(100_000)
-    const isRefused = (): boolean => node.told.lines.some(({ event }) => event === 'snapshot-without-room')
+    const isRefused = (): boolean => node.recorder.lines.some(({ event }) => event === 'snapshot-without-room')
     for (let at = 0; !isRefused(); at += 1) await write(node, `${at} `.padEnd(50_000, 'x'), [node])
     await hasRoom(1e12)
     await waitFor('a snapshot', () => raftOf(node).snapshotIndex > 0)
@@ -140,17 +140,17 @@ describe('a local snapshot', () => {
       'a snapshot',
       () => raftOf(node).snapshotIndex > 0 && raftOf(node),
     )
-    const commands = node.told.commands()
+    const commands = node.recorder.commands()
     await cluster.stop(node)
     const again = await cluster.start(n1)
     await leaderOf([again])
-    await waitFor('all of it', () => again.told.applied > commitIndex)
-    expect(again.told.commands()).toEqual(commands)
-    expect(again.told.restores).toHaveLength(1)
-    expect(again.told.restores[0]?.index).toBeGreaterThanOrEqual(snapshotIndex)
-    expect(again.told.restores[0]?.time).toBeGreaterThan(1_500_000_000_000)
-    expect(again.told.entries[0]?.index).toBe((again.told.restores[0]?.index ?? 0) + 1)
-    expect(again.told.last?.clusterId).toMatch(/^[0-9a-f-]{36}$/)
+    await waitFor('all of it', () => again.recorder.applied > commitIndex)
+    expect(again.recorder.commands()).toEqual(commands)
+    expect(again.recorder.restores).toHaveLength(1)
+    expect(again.recorder.restores[0]?.index).toBeGreaterThanOrEqual(snapshotIndex)
+    expect(again.recorder.restores[0]?.time).toBeGreaterThan(1_500_000_000_000)
+    expect(again.recorder.entries[0]?.index).toBe((again.recorder.restores[0]?.index ?? 0) + 1)
+    expect(again.recorder.last?.clusterId).toMatch(/^[0-9a-f-]{36}$/)
   })
 
   it('bounds the log in memory and on disk over 50,000 writes', async () => {
@@ -160,13 +160,13 @@ describe('a local snapshot', () => {
       { store: () => new LevelLogStore(dataDir), snapshots: () => new SnapshotFileStore(dataDir) },
     )
     const node = await cluster.start(n1)
-    node.told.forgets = true
+    node.recorder.forgets = true
     await leaderOf([node])
     const bytes = 'x'.repeat(256)
     await writeMany(node, 50_000, () => bytes)
-    const figures = node.told.statuses.flatMap(({ raft }) => (raft === null ? [] : [raft]))
-    expect(Math.max(...figures.map(({ logBytes }) => logBytes))).toBeLessThan(4 * 1024 * 1024)
-    expect(Math.max(...figures.map(({ firstIndex, lastIndex }) => lastIndex - firstIndex))).toBeLessThan(7000)
+    const readCounters = node.recorder.statuses.flatMap(({ raft }) => (raft === null ? [] : [raft]))
+    expect(Math.max(...readCounters.map(({ logBytes }) => logBytes))).toBeLessThan(4 * 1024 * 1024)
+    expect(Math.max(...readCounters.map(({ firstIndex, lastIndex }) => lastIndex - firstIndex))).toBeLessThan(7000)
     await cluster.stop(node)
     const files = await readdir(path.join(dataDir, 'snapshots'))
     expect(files.length).toBeLessThanOrEqual(2)
@@ -188,9 +188,9 @@ describe('a local snapshot', () => {
     const files = cluster.files.get(n1)
     if (files !== undefined) files.failure = new Error('ENOSPC')
     for (let at = 0; at < 30; at += 1) propose(node, `w${at}`)
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect(failure.code).toBe('storage-failed')
-    expect(node.told.failures).toHaveLength(1)
+    expect(node.recorder.failures).toHaveLength(1)
   })
 })
 
@@ -205,12 +205,12 @@ describe('a follower that needs compacted entries', () => {
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 200)
     const back = await cluster.start(lagging.id)
-    await waitFor('the rest', () => back.told.commands().length === 201)
-    expect(back.told.restores.length).toBeGreaterThanOrEqual(1)
+    await waitFor('the rest', () => back.recorder.commands().length === 201)
+    expect(back.recorder.restores.length).toBeGreaterThanOrEqual(1)
     await write(leader, 'after', cluster.nodes)
-    expect(back.told.commands()).toEqual(leader.told.commands())
+    expect(back.recorder.commands()).toEqual(leader.recorder.commands())
     await waitFor('one file each', () => [...cluster.files.values()].every(({ whole }) => whole.size === 1))
-    expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+    expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
   })
 
   it('discards a corrupt download and fetches it again', async () => {
@@ -234,10 +234,10 @@ describe('a follower that needs compacted entries', () => {
     const leader = await leaderOf(cluster.nodes)
     await writeMany(leader, 100)
     const back = await cluster.start(n3)
-    await waitFor('the rest', () => back.told.commands().length === 100)
+    await waitFor('the rest', () => back.recorder.commands().length === 100)
     expect(damaged).toBe(1)
-    expect(back.told.lines).toContainEqual(expect.objectContaining({ event: 'snapshot-damaged' }))
-    expect(leader.told.lines).toContainEqual(expect.objectContaining({ event: 'snapshot-not-sent' }))
+    expect(back.recorder.lines).toContainEqual(expect.objectContaining({ event: 'snapshot-damaged' }))
+    expect(leader.recorder.lines).toContainEqual(expect.objectContaining({ event: 'snapshot-not-sent' }))
   })
 
   it("gets a new snapshot when the leader's is corrupt", async () => {
@@ -251,8 +251,8 @@ describe('a follower that needs compacted entries', () => {
     for (const bytes of cluster.files.get(leader.id)?.whole.values() ?? [])
       bytes[bytes.length - 2] = (bytes[bytes.length - 2] ?? 0) ^ 1
     const back = await cluster.start(n3)
-    await waitFor('the rest', () => back.told.commands().length === 100)
-    expect(leader.told.lines).toContainEqual(expect.objectContaining({ event: 'damage-found' }))
+    await waitFor('the rest', () => back.recorder.commands().length === 100)
+    expect(leader.recorder.lines).toContainEqual(expect.objectContaining({ event: 'damage-found' }))
   })
 
   it('gets the offered snapshot once, however many the leader takes meanwhile', async () => {
@@ -289,9 +289,9 @@ describe('a follower that needs compacted entries', () => {
     const chunks = held
     held = null
     for (const release of chunks) release()
-    await waitFor('the rest', () => back.told.commands().length === 300)
-    expect(back.told.restores).toHaveLength(1)
-    expect(leader.told.lines.map(({ event }) => event)).not.toContain('snapshot-not-sent')
+    await waitFor('the rest', () => back.recorder.commands().length === 300)
+    expect(back.recorder.restores).toHaveLength(1)
+    expect(leader.recorder.lines.map(({ event }) => event)).not.toContain('snapshot-not-sent')
     await waitFor('one file each', () => [...cluster.files.values()].every(({ whole }) => whole.size === 1))
   })
 
@@ -328,8 +328,8 @@ describe('a follower that needs compacted entries', () => {
     await change(leader, { kind: 'add-learner', node: n2, promote: false }, ({ configuration }) =>
       configuration.learners.includes(n2),
     )
-    await waitFor('the rest', () => joiner.told.commands().length === 50, 20_000)
-    expect(joiner.told.commands()).toEqual(leader.told.commands())
+    await waitFor('the rest', () => joiner.recorder.commands().length === 50, 20_000)
+    expect(joiner.recorder.commands()).toEqual(leader.recorder.commands())
     expect(cuts).toBe(2)
     expect(new Set(offsets).size).toBeGreaterThan(12)
     // Only a chunk that was in flight when the connection broke is resent.
@@ -341,7 +341,7 @@ describe('a follower that needs compacted entries', () => {
 /** Wraps a store so that its process is killed before or after the call that `when` selects. */
 function killedAt<Port extends object>(
   port: Port,
-  life: Life,
+  lifetime: Lifetime,
   when: (name: string, parameters: unknown[]) => 'before' | 'after' | null,
 ): Port {
   return new Proxy(port, {
@@ -350,10 +350,10 @@ function killedAt<Port extends object>(
       if (typeof member !== 'function') return member
       return async (...parameters: unknown[]): Promise<unknown> => {
         const place = when(String(name), parameters)
-        if (place === 'before') life.kill()
-        if (life.isOver) return new Promise(() => undefined)
+        if (place === 'before') lifetime.kill()
+        if (lifetime.isOver) return new Promise(() => undefined)
         const answer: unknown = await Reflect.apply(member, target, parameters)
-        if (place === 'after') life.kill()
+        if (place === 'after') lifetime.kill()
         return answer
       }
     },
@@ -383,7 +383,7 @@ const rows = (steps: Record<string, Step>) =>
   Object.entries(steps).flatMap(([name, step]) => places.map((place) => [place, name, step] as const))
 
 /** A cluster in which, once armed, the victim is killed at its first call of the step. */
-function fragile(victim: NodeId, step: Step, place: 'before' | 'after') {
+function crashingCluster(victim: NodeId, step: Step, place: 'before' | 'after') {
   const state = { armed: false, kills: 0 }
   const when = (name: string, parameters: unknown[]): 'before' | 'after' | null => {
     if (!state.armed || !step.is(name, parameters)) return null
@@ -396,17 +396,17 @@ function fragile(victim: NodeId, step: Step, place: 'before' | 'after') {
   const cluster = new LoopCluster(
     { snapshotEntries: 20 },
     {
-      store: (id, life): LogStore | undefined => {
+      store: (id, lifetime): LogStore | undefined => {
         if (id !== victim) return undefined
         // The killed process no longer holds the lock.
         disk.held = false
         const store = new MemoryLogStore(disk)
-        return step.port === 'log' ? killedAt(store, life, when) : store
+        return step.port === 'log' ? killedAt(store, lifetime, when) : store
       },
-      snapshots: (id, life): SnapshotStore | undefined => {
+      snapshots: (id, lifetime): SnapshotStore | undefined => {
         if (id !== victim) return undefined
         const store = new MemorySnapshotStore(files)
-        return step.port === 'snapshots' ? killedAt(store, life, when) : store
+        return step.port === 'snapshots' ? killedAt(store, lifetime, when) : store
       },
     },
   )
@@ -417,7 +417,7 @@ describe('a crash', () => {
   it.each(rows(installSteps))(
     '%s %s of an install leaves a node that restarts and catches up',
     async (place, _, step) => {
-      const { cluster, state, files } = fragile(n3, step, place)
+      const { cluster, state, files } = crashingCluster(n3, step, place)
       const nodes = await cluster.startAll([n1, n2, n3])
       await write(await leaderOf(nodes), 'before', nodes)
       await cluster.stop(cluster.node(n3))
@@ -429,16 +429,16 @@ describe('a crash', () => {
       await waitFor('the crash', () => state.kills === 1 && !cluster.nodes.some(({ id }) => id === n3))
       await writeMany(leader, 30)
       const again = await cluster.start(n3)
-      await waitFor('the rest', () => again.told.commands().length === 131)
+      await waitFor('the rest', () => again.recorder.commands().length === 131)
       await write(leader, 'after', cluster.nodes)
-      expect(again.told.commands()).toEqual(leader.told.commands())
+      expect(again.recorder.commands()).toEqual(leader.recorder.commands())
       await waitFor('one file', () => files.whole.size === 1)
-      expect(cluster.nodes.flatMap(({ told }) => told.failures)).toEqual([])
+      expect(cluster.nodes.flatMap(({ recorder }) => recorder.failures)).toEqual([])
     },
   )
 
   it.each(rows(ownSteps))('%s %s of a local snapshot leaves a node that restarts', async (place, _, step) => {
-    const { cluster, state, files } = fragile(n1, step, place)
+    const { cluster, state, files } = crashingCluster(n1, step, place)
     const node = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([node])
     await writeMany(node, 50)
@@ -449,14 +449,14 @@ describe('a crash', () => {
       await new Promise((resume) => setImmediate(resume))
     }
     await waitFor('the crash', () => state.kills === 1 && cluster.nodes.length === 0)
-    const known = node.told.commands()
+    const known = node.recorder.commands()
     const again = await cluster.start(n1, { bootstrapExpect: 1 })
     await leaderOf([again])
     await write(again, 'after', [again])
-    expect(again.told.commands().slice(0, known.length)).toEqual(known)
+    expect(again.recorder.commands().slice(0, known.length)).toEqual(known)
     await writeMany(again, 60)
     await waitFor('one file', () => files.whole.size === 1)
-    expect(again.told.failures).toEqual([])
+    expect(again.recorder.failures).toEqual([])
   })
 })
 
@@ -471,10 +471,10 @@ describe('a start', () => {
     cluster.files.delete(n1)
     for (const start of ['first', 'second']) {
       const again = await cluster.start(n1)
-      const { waitingFor, quarantine } = await waitFor(`the ${start} status`, () => again.told.last)
+      const { waitingFor, quarantine } = await waitFor(`the ${start} status`, () => again.recorder.last)
       expect(quarantine).toMatchObject({ isOver: false, why: expect.stringMatching(lostSnapshot) as string })
       expect(waitingFor).toContain('the log of n1 is lost')
-      expect([again.told.commands(), again.told.failures]).toEqual([[], []])
+      expect([again.recorder.commands(), again.recorder.failures]).toEqual([[], []])
       await cluster.stop(again)
     }
   })

@@ -16,7 +16,7 @@ import type { OperatingError } from '../../../src/model/operating-error.ts'
 import { waitFor } from '../../wait.ts'
 
 /** Records a node's events since its start. */
-export class Told implements ConsensusEvents {
+export class Recorder implements ConsensusEvents {
   /** Since the last `restore`. */
   entries: Entry[] = []
   readonly restores: { index: number; time: number }[] = []
@@ -168,7 +168,7 @@ export class CountingClock implements Clock {
 
 export type TestNode = {
   readonly id: NodeId
-  readonly told: Told
+  readonly recorder: Recorder
   readonly started: ConsensusStarted
 }
 
@@ -176,7 +176,7 @@ export type LoopNode = TestNode & { readonly clock: CountingClock }
 
 export type NodePorts = Pick<ConsensusPorts, 'store' | 'snapshots' | 'makeTransport'> & {
   /** Nothing runs once it is over. */
-  readonly life?: { readonly isOver: boolean }
+  readonly lifetime?: { readonly isOver: boolean }
   readonly freeBytes?: ConsensusPorts['freeBytes']
   readonly clock?: CountingClock
 }
@@ -187,14 +187,14 @@ export async function startNode(
   options: ConsensusOptions & { readonly nodeId: NodeId },
   ports: NodePorts,
 ): Promise<LoopNode> {
-  const told = new Told()
-  const { life, clock = new CountingClock(), ...given } = ports
+  const recorder = new Recorder()
+  const { lifetime, clock = new CountingClock(), ...given } = ports
   const ifAlive = (run: () => void): (() => void) => {
     return () => {
-      if (life?.isOver !== true) run()
+      if (lifetime?.isOver !== true) run()
     }
   }
-  const started = await startConsensus(options, told, {
+  const started = await startConsensus(options, recorder, {
     freeBytes: () => Promise.resolve(Infinity),
     ...given,
     clock: {
@@ -207,10 +207,10 @@ export async function startNode(
     boot: randomUUID(),
     newClusterId: randomUUID() as ClusterId,
   })
-  told.consensus = started.consensus
+  recorder.consensus = started.consensus
   // Report what was applied before consensus was available.
-  if (told.applied > 0) started.consensus.applied(told.applied)
-  return { id: options.nodeId, told, started, clock }
+  if (recorder.applied > 0) started.consensus.applied(recorder.applied)
+  return { id: options.nodeId, recorder, started, clock }
 }
 
 export function introduce(nodes: readonly TestNode[]): void {
@@ -221,10 +221,10 @@ export function introduce(nodes: readonly TestNode[]): void {
 /** The leader that all nodes agree on. */
 export function leaderOf<Node extends TestNode>(nodes: readonly Node[]): Promise<Node> {
   return waitFor(`one leader of ${nodes.map(({ id }) => id).join(', ')}`, () => {
-    const leaders = new Set(nodes.map(({ told }) => told.last?.raft?.leader ?? null))
+    const leaders = new Set(nodes.map(({ recorder }) => recorder.last?.raft?.leader ?? null))
     const [leader] = leaders
     if (leaders.size !== 1 || leader === null) return undefined
-    return nodes.find(({ id, told }) => id === leader && told.last?.raft?.role === 'leader')
+    return nodes.find(({ id, recorder }) => id === leader && recorder.last?.raft?.role === 'leader')
   })
 }
 
@@ -240,7 +240,7 @@ export function propose(node: TestNode, text: string): ProposalId {
 export async function write(node: TestNode, text: string, on: readonly TestNode[]): Promise<void> {
   let id = propose(node, text)
   await waitFor(`"${text.slice(0, 40)}" on ${on.map((each) => each.id).join(', ')}`, () => {
-    if (node.told.refusals.has(id)) id = propose(node, text)
-    return on.every(({ told }) => told.commands().includes(text))
+    if (node.recorder.refusals.has(id)) id = propose(node, text)
+    return on.every(({ recorder }) => recorder.commands().includes(text))
   })
 }

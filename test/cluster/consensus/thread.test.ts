@@ -17,15 +17,15 @@ import { crc32 } from '../../../src/std/hash.ts'
 import type { NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { entry } from '../../fixtures/log-batches.ts'
 import { waitFor } from '../../wait.ts'
-import { Told, consensusOptions, introduce, leaderOf, propose, write } from './test-cluster.ts'
+import { Recorder, consensusOptions, introduce, leaderOf, propose, write } from './test-cluster.ts'
 import type { TestNode } from './test-cluster.ts'
 import { recordDuration } from '../../durations.ts'
 
 // A worker cannot load TypeScript, so this runs the built file.
 const built = path.resolve(import.meta.dirname, '../../../dist/consensus/worker.js')
 
-function startBuilt(options: ConsensusOptions, told: Told): Promise<ConsensusStarted> {
-  return attachThread(new Worker(built, { workerData: options }), told)
+function startBuilt(options: ConsensusOptions, recorder: Recorder): Promise<ConsensusStarted> {
+  return attachThread(new Worker(built, { workerData: options }), recorder)
 }
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
@@ -42,13 +42,13 @@ describe('the consensus thread', () => {
   })
 
   async function start(id: NodeId, change: Partial<ConsensusOptions> = {}): Promise<TestNode> {
-    const told = new Told()
+    const recorder = new Recorder()
     const options = consensusOptions(id, { dataDir: path.join(folder, id), bootstrapExpect: 1, ...change })
-    const started = await startBuilt(options, told)
+    const started = await startBuilt(options, recorder)
     nodes.push(started)
-    told.consensus = started.consensus
-    started.consensus.applied(told.applied)
-    return { id, told, started }
+    recorder.consensus = started.consensus
+    started.consensus.applied(recorder.applied)
+    return { id, recorder, started }
   }
 
   it('commits proposals, and keeps them after a restart', async () => {
@@ -59,7 +59,7 @@ describe('the consensus thread', () => {
     expect(first.started.raftAddress).toMatch(/^127\.0\.0\.1:\d+$/)
     await leaderOf([first])
     for (let at = 0; at < 200; at += 1) propose(first, `write ${at}`)
-    await waitFor('all of them', () => first.told.commands().length === 200)
+    await waitFor('all of them', () => first.recorder.commands().length === 200)
     await first.started.consensus.stop()
 
     const second = await start(n1)
@@ -67,9 +67,9 @@ describe('the consensus thread', () => {
     expect(second.started.boot).not.toBe(first.started.boot)
     await leaderOf([second])
     await write(second, 'after', [second])
-    expect(second.told.commands()).toEqual([...Array.from({ length: 200 }, (_, at) => `write ${at}`), 'after'])
-    expect(second.told.entries.map(({ index }) => index)).toEqual(second.told.entries.map((_, at) => at + 1))
-    expect(second.told.last?.counters.loopDelayMs).toBeGreaterThanOrEqual(0)
+    expect(second.recorder.commands()).toEqual([...Array.from({ length: 200 }, (_, at) => `write ${at}`), 'after'])
+    expect(second.recorder.entries.map(({ index }) => index)).toEqual(second.recorder.entries.map((_, at) => at + 1))
+    expect(second.recorder.last?.counters.loopDelayMs).toBeGreaterThanOrEqual(0)
   })
 
   it('can be condemned, and restarts in quarantine', async () => {
@@ -77,16 +77,16 @@ describe('the consensus thread', () => {
     await leaderOf([first])
     await write(first, 'before', [first])
     first.started.consensus.condemn('its digest is another')
-    const failure = await waitFor('the failure', () => first.told.failures[0])
+    const failure = await waitFor('the failure', () => first.recorder.failures[0])
     expect([failure.code, failure.message]).toEqual([
       'state-diverged',
       expect.stringContaining('its digest is another'),
     ])
     await first.started.consensus.stop()
     const second = await start(n1)
-    const { quarantine } = await waitFor('its status', () => second.told.last)
+    const { quarantine } = await waitFor('its status', () => second.recorder.last)
     expect(quarantine).toMatchObject({ why: expect.stringContaining('its digest is another') as string, isOver: false })
-    expect(second.told.last?.counters.diskFreeBytes).not.toBe(0)
+    expect(second.recorder.last?.counters.diskFreeBytes).not.toBe(0)
   })
 
   it('bootstraps a cluster of three over real sockets', async () => {
@@ -96,36 +96,36 @@ describe('the consensus thread', () => {
     const leader = await leaderOf(started)
     await write(leader, 'by the leader', started)
     for (const node of started) if (node !== leader) await write(node, `by ${node.id}`, started)
-    for (const { told } of started) expect(told.commands()).toEqual(leader.told.commands())
-    await waitFor('all lanes', () => started.every(({ told }) => told.last?.connected.length === 2))
+    for (const { recorder } of started) expect(recorder.commands()).toEqual(leader.recorder.commands())
+    await waitFor('all lanes', () => started.every(({ recorder }) => recorder.last?.connected.length === 2))
   })
 
   it('counts a frame that its transport rejects', async () => {
     const node = await start(n1)
-    const stranger = new WebSocket(`ws://${node.started.raftAddress}/raft/ctl`)
-    stranger.addEventListener('open', () => stranger.send('no frame'))
-    await waitFor('the count', () => node.told.last?.counters.framesRejected === 1)
-    stranger.close()
+    const outsider = new WebSocket(`ws://${node.started.raftAddress}/raft/ctl`)
+    outsider.addEventListener('open', () => outsider.send('no frame'))
+    await waitFor('the count', () => node.recorder.last?.counters.framesRejected === 1)
+    outsider.close()
   })
 
   it('takes snapshots, restores from them, and serves reads', async () => {
     const first = await start(n1, { snapshotEntries: 50 })
     await leaderOf([first])
     for (let at = 0; at < 300; at += 1) propose(first, `write ${at}`)
-    await waitFor('a snapshot', () => (first.told.last?.raft?.snapshotIndex ?? 0) > 0)
-    await waitFor('all of them', () => first.told.commands().length === 300)
+    await waitFor('a snapshot', () => (first.recorder.last?.raft?.snapshotIndex ?? 0) > 0)
+    await waitFor('all of them', () => first.recorder.commands().length === 300)
     first.started.consensus.read(1)
-    await waitFor('the read', () => (first.told.reads.get(1) ?? 0) > 300)
+    await waitFor('the read', () => (first.recorder.reads.get(1) ?? 0) > 300)
     await first.started.consensus.stop()
     const second = await start(n1, { snapshotEntries: 50 })
     await leaderOf([second])
     await write(second, 'after', [second])
-    expect(second.told.restores).toHaveLength(1)
-    expect(second.told.commands()).toEqual([...Array.from({ length: 300 }, (_, at) => `write ${at}`), 'after'])
+    expect(second.recorder.restores).toHaveLength(1)
+    expect(second.recorder.commands()).toEqual([...Array.from({ length: 300 }, (_, at) => `write ${at}`), 'after'])
     second.started.consensus.transfer(null)
     await second.started.consensus.stop()
     second.started.consensus.read(2)
-    expect(second.told.readsRefused).toEqual([2])
+    expect(second.recorder.readsRefused).toEqual([2])
   })
 
   it('adds a learner over real sockets, with a snapshot', async () => {
@@ -134,22 +134,22 @@ describe('the consensus thread', () => {
     const leader = await start(n1, { snapshotEntries: 50, electionTimeoutMs })
     await leaderOf([leader])
     for (let at = 0; at < 300; at += 1) propose(leader, `write ${at}`)
-    await waitFor('a snapshot', () => (leader.told.last?.raft?.firstIndex ?? 0) > 1)
+    await waitFor('a snapshot', () => (leader.recorder.last?.raft?.firstIndex ?? 0) > 1)
     const joiner = await start(n2, { bootstrapExpect: null, electionTimeoutMs })
     introduce([leader, joiner])
     const id = 'n1.1.change' as ProposalId
     const change = { kind: 'add-learner', node: n2, promote: true } as const
     leader.started.consensus.propose(id, { kind: 'change', change })
-    await waitFor('all of it', () => joiner.told.commands().length === 300)
-    expect(joiner.told.restores.length).toBeGreaterThan(0)
+    await waitFor('all of it', () => joiner.recorder.commands().length === 300)
+    expect(joiner.recorder.restores.length).toBeGreaterThan(0)
     await waitFor('its promotion', () => {
-      const raft = leader.told.last?.raft
+      const raft = leader.recorder.last?.raft
       const isSettled = raft?.isConfigurationCommitted === true && raft.configuration.votersOutgoing.length === 0
       return isSettled && raft.configuration.voters.length === 2
     })
     const startMs = performance.now()
     await leader.started.consensus.stop()
-    await waitFor('the other to lead', () => joiner.told.last?.raft?.role === 'leader')
+    await waitFor('the other to lead', () => joiner.recorder.last?.raft?.role === 'leader')
     recordDuration(performance.now() - startMs, 3000)
   })
 
@@ -175,9 +175,9 @@ describe('the consensus thread', () => {
       return left.length <= before.filter((name) => name === 'MessagePort' || name === 'Worker').length
     })
     const id = propose(node, 'too late')
-    expect(node.told.refusals.get(id)).toBe('no-leader')
-    expect(node.told.failures).toEqual([])
-    expect(node.told.lines.map(({ event }) => event)).not.toContain('consensus-thread-terminated')
+    expect(node.recorder.refusals.get(id)).toBe('no-leader')
+    expect(node.recorder.failures).toEqual([])
+    expect(node.recorder.lines.map(({ event }) => event)).not.toContain('consensus-thread-terminated')
     await node.started.consensus.stop()
   })
 
@@ -185,10 +185,10 @@ describe('the consensus thread', () => {
     const node = await start(n1)
     await leaderOf([node])
     const ids = Array.from({ length: 9000 }, (_, at) => propose(node, `${at}`))
-    const refused = ids.filter((id) => node.told.refusals.get(id) === 'overloaded')
+    const refused = ids.filter((id) => node.recorder.refusals.get(id) === 'overloaded')
     expect(refused.length).toBe(9000 - 8192)
-    await waitFor('an outcome of each', () => ids.every((id) => node.told.refusals.has(id) || node.told.knows(id)))
-    expect(JSON.stringify(node.told.lines)).not.toContain(consensusOptions(n1).secret)
+    await waitFor('an outcome of each', () => ids.every((id) => node.recorder.refusals.has(id) || node.recorder.knows(id)))
+    expect(JSON.stringify(node.recorder.lines)).not.toContain(consensusOptions(n1).secret)
   })
 
   it('fails startup with the underlying error', async () => {
@@ -204,26 +204,26 @@ describe('the consensus thread', () => {
     await leaderOf([node])
     const id = propose(node, 'once')
     node.started.consensus.propose(id, { kind: 'command', data: new Uint8Array(1) })
-    const failure = await waitFor('the failure', () => node.told.failures[0])
+    const failure = await waitFor('the failure', () => node.recorder.failures[0])
     expect(failure).toMatchObject({ code: 'internal', cause: { message: expect.stringContaining('once') as string } })
   })
 
   it('fails the node once when it dies', async () => {
-    const told = new Told()
+    const recorder = new Recorder()
     const script = `const { parentPort } = require('node:worker_threads')
       parentPort.postMessage({ kind: 'started', started: {} })
       parentPort.on('message', () => { throw new Error('an accident') })`
-    const { consensus } = await attachThread(new Worker(script, { eval: true }), told)
+    const { consensus } = await attachThread(new Worker(script, { eval: true }), recorder)
     consensus.learnPeer(n2, '127.0.0.1:1')
-    const failure = await waitFor('the failure', () => told.failures[0])
+    const failure = await waitFor('the failure', () => recorder.failures[0])
     expect(failure).toMatchObject({ code: 'internal', cause: { message: 'an accident' } })
     await consensus.stop()
-    expect(told.failures).toHaveLength(1)
+    expect(recorder.failures).toHaveLength(1)
   })
 
   it('fails startup if it dies first', async () => {
     const worker = new Worker('process.exit(3)', { eval: true })
-    await expect(attachThread(worker, new Told())).rejects.toMatchObject({
+    await expect(attachThread(worker, new Recorder())).rejects.toMatchObject({
       code: 'internal',
       cause: { message: 'it exited with code 3' },
     })

@@ -63,7 +63,7 @@ class Station {
   readonly generation: number
   readonly address: string
   readonly driver: GossipDriver
-  readonly told: MemberEvent[] = []
+  readonly memberEvents: MemberEvent[] = []
   readonly logged: { event: string; fields: Record<string, unknown> }[] = []
   readonly dialled = new Set<string>()
   readonly afterIo: (() => void)[] = []
@@ -101,7 +101,7 @@ class Station {
       afterIo: (run) => (this.isSlow ? this.afterIo.push(run) : run()),
       log: recordingLog(this.logged),
     })
-    this.driver.onMember((event) => this.told.push(event))
+    this.driver.onMember((event) => this.memberEvents.push(event))
     this.driver.start()
   }
 
@@ -124,7 +124,7 @@ const n = (number: number): NodeId => `n${number}` as NodeId
 const pair = (a: NodeId, b: NodeId): string => [a, b].sort().join(' ')
 
 /** A converged cluster, in which the first node is the others' contact. */
-function formed(count: number): { lab: Lab; all: Station[] } {
+function converged(count: number): { lab: Lab; all: Station[] } {
   const lab = new Lab()
   const all = Array.from({ length: count }, (_, at) => lab.add(at + 1))
   for (const each of all.slice(1)) each.knows(...all.slice(0, 1))
@@ -140,7 +140,7 @@ function ping(from: number, generation: number): GossipMessage {
 
 describe('nodes that gossip', () => {
   it('discover each other from one contact, and share their values', () => {
-    const { lab, all } = formed(5)
+    const { lab, all } = converged(5)
     all[4]?.driver.setState('role', 'learner')
     all[4]?.driver.setGauges(new Map([['cpu', 0.5]]))
     lab.run(10_000)
@@ -151,7 +151,7 @@ describe('nodes that gossip', () => {
   })
 
   it('declare a killed node dead, and alive after it restarts', () => {
-    const { lab, all } = formed(3)
+    const { lab, all } = converged(3)
     const [one, , three] = all as [Station, Station, Station]
     lab.kill(three)
     lab.run(9000)
@@ -164,7 +164,7 @@ describe('nodes that gossip', () => {
   })
 
   it('learn that a node is leaving before its connections close', async () => {
-    const { lab, all } = formed(3)
+    const { lab, all } = converged(3)
     const leaving = all[2]?.driver.leave(1000)
     lab.run(900)
     await leaving
@@ -173,7 +173,7 @@ describe('nodes that gossip', () => {
   })
 
   it("report changes of other nodes' values", () => {
-    const { lab, all } = formed(3)
+    const { lab, all } = converged(3)
     const [one, two] = all as [Station, Station]
     const changes: unknown[] = []
     one.driver.onChange(({ owner, key, value }) => changes.push([owner, key, value]))
@@ -184,7 +184,7 @@ describe('nodes that gossip', () => {
   })
 
   it('learn that an operator removed a node, including that node', () => {
-    const { lab, all } = formed(3)
+    const { lab, all } = converged(3)
     const [one, two, three] = all as [Station, Station, Station]
     const ended: string[] = []
     three.driver.onEnded((phase) => ended.push(phase))
@@ -201,7 +201,7 @@ describe('nodes that gossip', () => {
   })
 
   it('learn that they were superseded', () => {
-    const { lab, all } = formed(2)
+    const { lab, all } = converged(2)
     const [one, two] = all as [Station, Station]
     const ended: string[] = []
     two.driver.onEnded((phase) => ended.push(phase))
@@ -253,14 +253,14 @@ describe('a message', () => {
     expect(one.driver.counters.messagesRefused).toBe(2)
     lab.clock.advance(1000)
     one.driver.frame(n(2), 111, Uint8Array.of(0x90))
-    const told = one.logged.filter(({ event }) => event === 'gossip-message-refused')
-    expect(told.map(({ fields }) => fields['count'])).toEqual([1, 2])
+    const memberEvents = one.logged.filter(({ event }) => event === 'gossip-message-refused')
+    expect(memberEvents.map(({ fields }) => fields['count'])).toEqual([1, 2])
   })
 })
 
 describe('a paused node', () => {
   it('reads pending input before its tick, and doubts its own health first', () => {
-    const { lab, all } = formed(3)
+    const { lab, all } = converged(3)
     const [one, two] = all as [Station, Station, Station]
     one.isSlow = true
     lab.clock.pause(20_000)
@@ -281,7 +281,7 @@ describe('a paused node', () => {
     one.afterIo.shift()?.()
     expect(one.driver.status().health).toBeGreaterThan(0)
     lab.run(1000)
-    expect(one.told.filter(({ kind }) => kind === 'suspect' || kind === 'dead')).toEqual([])
+    expect(one.memberEvents.filter(({ kind }) => kind === 'suspect' || kind === 'dead')).toEqual([])
   })
 })
 
@@ -315,7 +315,7 @@ describe('a lane', () => {
 
   it('that breaks makes its peer suspect quickly, in any cluster size', () => {
     const suspectedAfter = (kill: (lab: Lab, station: Station) => void): number => {
-      const { lab, all } = formed(20)
+      const { lab, all } = converged(20)
       const [one, , three] = all as [Station, Station, Station]
       for (const each of all)
         each.driver.keepOpen(new Set(all.map(({ node }) => node).filter((to) => to !== each.node)))
@@ -323,7 +323,7 @@ describe('a lane', () => {
       kill(lab, three)
       for (let ms = 0; ms < 20_000; ms += 100) {
         lab.run(100)
-        if (one.told.some(({ kind, node }) => kind === 'suspect' && node === three.node)) return ms
+        if (one.memberEvents.some(({ kind, node }) => kind === 'suspect' && node === three.node)) return ms
       }
       return Infinity
     }

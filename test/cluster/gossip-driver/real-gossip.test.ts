@@ -14,7 +14,7 @@ afterEach(async () => {
   gossip = null
 })
 
-async function formed(count: number): Promise<RealGossip> {
+async function converged(count: number): Promise<RealGossip> {
   gossip = new RealGossip({ voters, speed: 5 })
   await gossip.start(count)
   await agreed(gossip)
@@ -45,7 +45,7 @@ function events(nodes: readonly RealNode[], event: string): number {
 
 describe('ten nodes over real sockets', () => {
   it("discover each other from one address, and receive each other's values", async () => {
-    const { nodes } = await formed(10)
+    const { nodes } = await converged(10)
     const last = lastOf(nodes)
     last.driver.setState('label.zone', 'z')
     last.driver.setGauges(new Map([['cpu', 0.5]]))
@@ -59,7 +59,7 @@ describe('ten nodes over real sockets', () => {
   })
 
   it('keep the lanes of voters open, and open others on demand', async () => {
-    const { nodes } = await formed(10)
+    const { nodes } = await converged(10)
     const open = (at: readonly RealNode[]): number[] => at.map(({ driver }) => driver.counters.openNow)
     await waitFor(
       () => `the lanes of voters, which are ${open(nodes.slice(0, voters)).join()}`,
@@ -73,7 +73,7 @@ describe('ten nodes over real sockets', () => {
   })
 
   it('declare only the node with broken sockets dead', async () => {
-    const cluster = await formed(10)
+    const cluster = await converged(10)
     const victim = lastOf(cluster.nodes)
     await cluster.kill(victim)
     await waitFor('it to be dead at all', () => cluster.nodes.every((node) => statusOf(node, victim.id) === 'dead'))
@@ -82,7 +82,7 @@ describe('ten nodes over real sockets', () => {
   })
 
   it('admit five more at once, and see a graceful leave', async () => {
-    const cluster = await formed(10)
+    const cluster = await converged(10)
     await cluster.start(5)
     await agreed(cluster)
     const leaver = lastOf(cluster.nodes)

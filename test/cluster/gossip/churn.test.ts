@@ -24,20 +24,20 @@ describe('while nodes join, leave and are removed under seeded faults', () => {
 })
 
 describe('a node that joins', () => {
-  const formed = (nodes: number, options: { lossPerMille?: number } = {}): Sim => {
+  const converged = (nodes: number, options: { lossPerMille?: number } = {}): Sim => {
     const sim = new Sim({ seed: 21, nodes, ...options })
     expect(sim.runUntil(() => sim.divergence() === null, agreementBoundMs(sim))).not.toBeNull()
     return sim
   }
 
   it.each([3, 25, 100])('through one address is known to all %i within seconds', { timeout: 60_000 }, (nodes) => {
-    const sim = formed(nodes)
+    const sim = converged(nodes)
     sim.join(nodeId(nodes), nodeId(1))
     expect(sim.runUntil(() => sim.divergence() === null, 10_000)).not.toBeNull()
   })
 
   it('is known to all even if its contact dies immediately', () => {
-    const sim = formed(5)
+    const sim = converged(5)
     sim.join(nodeId(5), nodeId(1))
     expect(sim.runUntil(() => sim.node(nodeId(5)).gossip.members().length > 0, 5000)).not.toBeNull()
     sim.crash(nodeId(1))
@@ -45,7 +45,7 @@ describe('a node that joins', () => {
   })
 
   it('and crashes later is declared dead by all', () => {
-    const sim = formed(5)
+    const sim = converged(5)
     sim.run(30_000)
     sim.join(nodeId(5), nodeId(1))
     sim.run(60_000)
@@ -54,7 +54,7 @@ describe('a node that joins', () => {
   })
 
   it('and is removed through any member stops, and can return as a new process', () => {
-    const sim = formed(5)
+    const sim = converged(5)
     sim.join(nodeId(5), nodeId(1))
     sim.run(5000)
     sim.remove(nodeId(5), nodeId(3))

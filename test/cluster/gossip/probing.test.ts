@@ -34,8 +34,8 @@ describe('a probe', () => {
     expect(asked.every(({ to }) => to !== ping.to)).toBe(true)
     const ended = lab.tick(5)
     expect(kinds(ended)).toContain(`suspect ${ping.to}`)
-    const told = ended.send.find(({ to }) => to === ping.to)
-    expect(told?.claims[0]).toMatchObject({ node: ping.to, status: 'suspect', by: n(1) })
+    const notified = ended.send.find(({ to }) => to === ping.to)
+    expect(notified?.claims[0]).toMatchObject({ node: ping.to, status: 'suspect', by: n(1) })
   })
 
   it('accepts an indirect ack only from a node that it asked', () => {
@@ -43,10 +43,10 @@ describe('a probe', () => {
     lab.know(8)
     const ping = lab.until('ping')
     const asked = lab.tick(5).send.filter(({ kind }) => kind === 'ping-request')
-    const stranger = [2, 3, 4, 5, 6, 7, 8].find(
+    const outsider = [2, 3, 4, 5, 6, 7, 8].find(
       (node) => n(node) !== ping.to && !asked.some(({ to }) => to === n(node)),
     )
-    lab.receive(stranger ?? 0, { kind: 'ack', seq: ping.seq })
+    lab.receive(outsider ?? 0, { kind: 'ack', seq: ping.seq })
     lab.receive(Number(ping.to.slice(1)), { kind: 'ack', seq: ping.seq - 1 })
     lab.receive(Number(asked[0]?.to.slice(1)), { kind: 'ack', seq: ping.seq - 1 })
     expect(kinds(lab.tick(5))).toContain(`suspect ${ping.to}`)

@@ -1,10 +1,10 @@
 /**
- * Text scenarios (test/story.ts): gossip cores in one time, of which a tick is 100 ms; a message arrives within the tick in
- * which it was sent. What is printed is what each node comes to believe, as `TICK NODE: EVENT NODE GENERATION/INCARNATION`.
+ * Text scenarios (test/story.ts): gossip cores on one clock, with a tick of 100 ms. A message arrives within the tick
+ * in which it was sent. Each change of a node's view is printed as `TICK NODE: EVENT NODE GENERATION/INCARNATION`.
  *
  *   cluster SIZE [probe=10] [timeout=5] [reap=T] [tombstone=T] [exchange=T] [reconnect=T] ...   start NODE   tick COUNT
  *   members [NODE]   state OWNER (on every node)   health NODE   trace KIND.. | claims | none (which messages are printed)
- *   crash NODE   restart NODE (a later process)   twin NODE (which starts beside the earlier process, that is cut off)
+ *   crash NODE   restart NODE (a later process)   twin NODE (a later process; the earlier one keeps running, isolated)
  *   leave NODE   remove NODE WHO (an operator, at NODE)   pause NODE   resume NODE   broken NODE PEER (the link, as NODE sees it)
  *   cut FROM->TO [KIND..]   isolate NODE   heal   hold FROM->TO (messages wait)   pass FROM->TO (new ones do not)
  *   release FROM->TO (what waits arrives now, late)

@@ -11,7 +11,7 @@ function agree(sim: Sim): number {
   return tookMs
 }
 
-function told(sim: Sim, kind: string): number {
+function countEvents(sim: Sim, kind: string): number {
   return sim.events.filter((event) => event.kind === kind).length
 }
 
@@ -40,7 +40,7 @@ describe('a hundred nodes', () => {
     agree(sim)
     sim.crash(nodeId(17))
     agree(sim)
-    expect(told(sim, 'dead')).toBe(99)
+    expect(countEvents(sim, 'dead')).toBe(99)
   })
 })
 
@@ -92,8 +92,8 @@ describe('a partition', () => {
     sim.cut(nodeId(0), nodeId(1))
     sim.cut(nodeId(1), nodeId(0))
     sim.run(300_000)
-    expect(told(sim, 'dead')).toBe(0)
-    expect(told(sim, 'suspect')).toBe(0)
+    expect(countEvents(sim, 'dead')).toBe(0)
+    expect(countEvents(sim, 'suspect')).toBe(0)
   })
 })
 
@@ -116,7 +116,7 @@ describe('restarts', () => {
       sim.restart(id)
       expect(agree(sim)).toBeLessThan(10_000)
     }
-    expect(told(sim, 'dead')).toBe(0)
+    expect(countEvents(sim, 'dead')).toBe(0)
   })
 })
 
@@ -146,8 +146,8 @@ describe('a departed node', () => {
     sim.leave(nodeId(2))
     agree(sim)
     sim.run(60_000)
-    expect(told(sim, 'left')).toBe(4)
-    expect(told(sim, 'suspect') + told(sim, 'dead')).toBe(0)
+    expect(countEvents(sim, 'left')).toBe(4)
+    expect(countEvents(sim, 'suspect') + countEvents(sim, 'dead')).toBe(0)
   })
 })
 

@@ -15,8 +15,8 @@ import { checkDisk, Invariants } from './invariants.ts'
 import { Lab } from './lab.ts'
 import type { LabNode } from './lab.ts'
 import { configurationOf, lastIndexOf } from './lab-disk.ts'
-import { drawLimits, drawWeather } from './weather.ts'
-import type { Weather } from './weather.ts'
+import { drawLimits, drawFaultMix } from './fault-mix.ts'
+import type { FaultMix } from './fault-mix.ts'
 
 type OfClients = 'committed' | 'proposed' | 'refused' | 'reads'
 type OfNodes = 'terms' | 'falls' | 'restored' | 'compacted' | 'changed' | 'recovered'
@@ -25,18 +25,18 @@ type OfNodes = 'terms' | 'falls' | 'restored' | 'compacted' | 'changed' | 'recov
 export type ChaosOutcome = Record<OfClients | OfNodes, number>
 
 export function runChaos(seed: number, actions: number): ChaosOutcome {
-  const life = new Life(seed)
-  for (let i = 0; i < actions; i += 1) life.act()
-  life.heal()
-  return life.outcome
+  const run = new Run(seed)
+  for (let i = 0; i < actions; i += 1) run.act()
+  run.heal()
+  return run.outcome
 }
 
 /** Ids that may join. Each can rejoin after it was removed. */
 const spares = ['n6', 'n7', 'n8'] as NodeId[]
 
-class Life {
+class Run {
   readonly #random: Random
-  readonly #weather: Weather
+  readonly #mix: FaultMix
   readonly #lab: Lab
   readonly #invariants = new Invariants()
   #cut: NodeId | null = null
@@ -49,11 +49,11 @@ class Life {
   constructor(seed: number) {
     const random = new Random(seed)
     this.#random = random
-    this.#weather = drawWeather(random)
+    this.#mix = drawFaultMix(random)
     this.#lab = new Lab({
       size: random.below(3) === 0 ? 5 : 3,
       seed,
-      limits: drawLimits(random, this.#weather),
+      limits: drawLimits(random, this.#mix),
       observe: (node, effects) => {
         this.#restored += effects.restore === null ? 0 : 1
         this.#compacted += (effects.persist?.compact ?? null) === null ? 0 : 1
@@ -80,8 +80,8 @@ class Life {
   }
 
   act(): void {
-    const { tick, deliver, lose, persist, fall, cut, read, snapshot, install, change, transfer, gone } = this.#weather
-    const { damage, full } = this.#weather
+    const { tick, deliver, lose, persist, fall, cut, read, snapshot, install, change, transfer, gone } = this.#mix
+    const { damage, full } = this.#mix
     const choices: [number, () => void][] = [
       [tick, () => this.#tick()],
       [deliver, () => this.#deliver()],
@@ -120,12 +120,12 @@ class Life {
     const lab = this.#lab
     this.#cut = null
     lab.network = []
-    for (const snapshot of lab.snapshotsOnTheirWay.splice(0)) lab.failSnapshot(snapshot)
+    for (const snapshot of lab.snapshotsInFlight.splice(0)) lab.failSnapshot(snapshot)
     for (const id of lab.ids) {
       if (lab.node(id).raft === undefined) this.#start(id)
       this.#setDisk(id, null)
     }
-    if (this.#weather.isFullAtTheEnd) this.#goOnWithFullDisks()
+    if (this.#mix.isFullAtTheEnd) this.#goOnWithFullDisks()
     let read = 0
     for (let round = 0; round < 300; round += 1) {
       this.#beat(round)
@@ -200,10 +200,10 @@ class Life {
     // Clocks differ, and sometimes go back.
     this.#lab.now += this.#random.below(40) - 5
     if (node === undefined) return
-    const ids = this.#weather.hasLeases
+    const ids = this.#mix.hasLeases
       ? this.#lab.ids.filter((id) => this.#lab.node(id).raft !== undefined)
       : [node.id]
-    const ticks = 1 + this.#random.below(this.#weather.hasLeases ? 1 : 3)
+    const ticks = 1 + this.#random.below(this.#mix.hasLeases ? 1 : 3)
     for (const id of ids) this.#lab.tick(id, ticks)
   }
 
@@ -217,7 +217,7 @@ class Life {
   #deliver(): void {
     const message = this.#takeMessage()
     if (message === undefined) return
-    const isRepeated = this.#random.below(100) < this.#weather.repeat && message.kind !== 'propose'
+    const isRepeated = this.#random.below(100) < this.#mix.repeat && message.kind !== 'propose'
     if (isRepeated) this.#lab.network.splice(this.#random.below(this.#lab.network.length + 1), 0, message)
     if (message.from !== this.#cut && message.to !== this.#cut) this.#lab.deliver(message)
   }
@@ -272,7 +272,7 @@ class Life {
     const { term } = this.#random.below(4) === 0 ? left.hardState : node.disk.hardState
     const last = lastIndexOf(left)
     const upTo = this.#random.below(8) === 0 ? 0 : last - this.#random.below(Math.min(5, last + 1))
-    this.#lab.damage(node.id, { left, upTo, term, isTold: true })
+    this.#lab.damage(node.id, { left, upTo, term, isDetected: true })
     if (this.#random.below(2) === 0) this.#start(node.id)
   }
 
@@ -332,9 +332,9 @@ class Life {
   }
 
   #install(): void {
-    const { snapshotsOnTheirWay } = this.#lab
-    const at = this.#random.below(Math.max(1, snapshotsOnTheirWay.length))
-    const [snapshot] = snapshotsOnTheirWay.splice(at, 1)
+    const { snapshotsInFlight } = this.#lab
+    const at = this.#random.below(Math.max(1, snapshotsInFlight.length))
+    const [snapshot] = snapshotsInFlight.splice(at, 1)
     if (this.#random.below(10) === 0) this.#lab.giveUpSnapshots()
     if (snapshot === undefined) return
     const { from, to } = snapshot

@@ -137,7 +137,7 @@ export class Invariants {
     const leader = this.#leaderOfTerm.get(term)
     assert(leader === undefined || leader === node.id, `election safety: ${leader} and ${node.id} lead term ${term}`)
     this.#leaderOfTerm.set(term, node.id)
-    const key = `${node.lives} ${term}`
+    const key = `${node.starts} ${term}`
     const before = this.#leading.get(node.id)
     if (before?.key !== key) {
       for (const entry of this.committed) {

@@ -15,23 +15,23 @@ export type Disk = LogImage & { hardState: HardState }
  * What corruption leaves: `left` up to `upTo`. If that precedes the snapshot, it is lost too. `isTold`: the next start
  * detects it.
  */
-export type Sound = {
+export type Remains = {
   readonly left: LogImage
   readonly upTo: Index
   readonly term: number
-  readonly isTold: boolean
+  readonly isDetected: boolean
 }
 
 /** The disk after corruption. `commit` is its earlier commit index. */
-export function diskOf({ left, upTo, term, isTold }: Sound, commit: Index): Disk {
+export function diskOf({ left, upTo, term, isDetected }: Remains, commit: Index): Disk {
   const snapshot = upTo < (left.snapshot?.index ?? 0) ? null : left.snapshot
   const entries = left.entries.filter((entry) => entry.index <= upTo)
   // Entries are useless without their predecessors.
   const isWhole = snapshot !== null || entries[0]?.index === 1
   const image = { snapshot, entries: isWhole ? entries : [] }
   // The commit hint belongs to the lost log, not to an older one.
-  const known = Math.max(isTold ? 0 : commit, snapshot?.index ?? 0, 1)
-  const hardState = { term, vote: null, commit: Math.min(known, lastIndexOf(image)), isRecovering: isTold }
+  const known = Math.max(isDetected ? 0 : commit, snapshot?.index ?? 0, 1)
+  const hardState = { term, vote: null, commit: Math.min(known, lastIndexOf(image)), isRecovering: isDetected }
   return { ...image, hardState }
 }
 

@@ -13,7 +13,7 @@ import { assert } from '../../../src/std/assert.ts'
 import { compareIds } from '../../../src/model/ids.ts'
 import type { ClusterId, NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { assertKept, diskOf, lastIndexOf, writeInto } from './lab-disk.ts'
-import type { Disk, LogImage, Sound } from './lab-disk.ts'
+import type { Disk, LogImage, Remains } from './lab-disk.ts'
 
 export type LabLimits = Omit<RaftOptions, 'id' | 'hardState' | 'snapshot' | 'entries' | 'seed'>
 
@@ -38,7 +38,7 @@ export const labLimits: LabLimits = {
 const beforeMax = 20
 
 /** A snapshot in transit. */
-export type SnapshotOnItsWay = { from: NodeId; to: NodeId; term: number; snapshot: SnapshotMeta }
+export type SnapshotInFlight = { from: NodeId; to: NodeId; term: number; snapshot: SnapshotMeta }
 
 export class LabNode {
   readonly id: NodeId
@@ -62,7 +62,7 @@ export class LabNode {
   /** The current process's completed and refused reads. */
   readable: { id: number; index: Index }[] = []
   readsRefused: number[] = []
-  lives = 0
+  starts = 0
 
   constructor(id: NodeId, disk: Disk) {
     this.id = id
@@ -82,7 +82,7 @@ export class Lab {
   readonly nodes = new Map<NodeId, LabNode>()
   /** Undelivered messages, in send order. */
   network: Message[] = []
-  snapshotsOnTheirWay: SnapshotOnItsWay[] = []
+  snapshotsInFlight: SnapshotInFlight[] = []
   /** The wall clock of all nodes. */
   now = 1_000
   readonly #limits: LabLimits
@@ -120,9 +120,9 @@ export class Lab {
   /** Adds a joining node with an empty disk, replacing any node with this id. */
   join(id: string): void {
     const hardState = { term: 0, vote: null, commit: 0, isRecovering: true }
-    const lives = this.nodes.get(id as NodeId)?.lives ?? 0
+    const starts = this.nodes.get(id as NodeId)?.starts ?? 0
     const node = new LabNode(id as NodeId, { hardState, snapshot: null, entries: [] })
-    node.lives = lives
+    node.starts = starts
     this.nodes.set(node.id, node)
     this.start(id)
   }
@@ -130,7 +130,7 @@ export class Lab {
   /** Starts the node from its disk. */
   start(id: string, limits: Partial<LabLimits> = {}): void {
     const node = this.node(id)
-    node.lives += 1
+    node.starts += 1
     node.applied = []
     node.writes = []
     node.readable = []
@@ -143,7 +143,7 @@ export class Lab {
       hardState: node.disk.hardState,
       snapshot: node.disk.snapshot,
       entries: [...node.disk.entries],
-      seed: this.#seed * 1_000 + this.ids.indexOf(node.id) * 100 + node.lives,
+      seed: this.#seed * 1_000 + this.ids.indexOf(node.id) * 100 + node.starts,
     })
     this.take(id)
   }
@@ -164,17 +164,17 @@ export class Lab {
    * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isTold`: the next start
    * detects it.
    */
-  lose(id: string, index: Index, { term, isTold }: { term: string | undefined; isTold: boolean }): void {
+  lose(id: string, index: Index, { term, isDetected }: { term: string | undefined; isDetected: boolean }): void {
     const { disk } = this.node(id)
-    this.damage(id, { left: disk, upTo: index, term: Number(term ?? disk.hardState.term), isTold })
+    this.damage(id, { left: disk, upTo: index, term: Number(term ?? disk.hardState.term), isDetected })
   }
 
   /** Replaces a crashed node's disk with what corruption left. */
-  damage(id: string, sound: Sound): void {
+  damage(id: string, remains: Remains): void {
     const node = this.node(id)
     assert(node.raft === undefined, `${id} has crashed`)
     node.lostUpTo = Math.max(node.disk.hardState.isRecovering ? node.lostUpTo : 0, lastIndexOf(node.disk))
-    node.disk = diskOf(sound, node.disk.hardState.commit)
+    node.disk = diskOf(remains, node.disk.hardState.commit)
     node.before = []
   }
 
@@ -195,7 +195,7 @@ export class Lab {
     this.send(id, effects.send)
     for (const { peer, term, snapshot } of effects.sendSnapshot) {
       assert(node.snapshots.has(snapshot.index), `${id} has the snapshot that it is to send`)
-      this.snapshotsOnTheirWay.push({ from: node.id, to: peer, term, snapshot })
+      this.snapshotsInFlight.push({ from: node.id, to: peer, term, snapshot })
     }
     if (effects.restore !== null) node.applied = [...this.#contentOf(node, effects.restore)]
     node.applied.push(...effects.apply)
@@ -273,7 +273,7 @@ export class Lab {
   }
 
   /** Delivers a snapshot and makes it durable at the receiver. */
-  deliverSnapshot({ from, to, term, snapshot }: SnapshotOnItsWay): void {
+  deliverSnapshot({ from, to, term, snapshot }: SnapshotInFlight): void {
     const node = this.node(to)
     if (node.raft === undefined) {
       this.failSnapshot({ from, to })
@@ -283,7 +283,7 @@ export class Lab {
     this.step(to, { kind: 'snapshot-received', from, term, snapshot })
   }
 
-  failSnapshot({ from, to }: Pick<SnapshotOnItsWay, 'from' | 'to'>): void {
+  failSnapshot({ from, to }: Pick<SnapshotInFlight, 'from' | 'to'>): void {
     if (this.node(from).raft !== undefined) this.step(from, { kind: 'snapshot-failed', peer: to })
   }
 
@@ -291,8 +291,8 @@ export class Lab {
   giveUpSnapshots(): void {
     for (const from of this.leaders) {
       for (const { node: to, state } of this.raft(from).status().progress) {
-        const isOnItsWay = this.snapshotsOnTheirWay.some((one) => one.from === from && one.to === to)
-        if (state === 'snapshot' && !isOnItsWay) this.failSnapshot({ from, to })
+        const isInFlight = this.snapshotsInFlight.some((one) => one.from === from && one.to === to)
+        if (state === 'snapshot' && !isInFlight) this.failSnapshot({ from, to })
       }
     }
   }
@@ -317,9 +317,9 @@ export class Lab {
   settle(isCut: (message: Message) => boolean = () => false): void {
     for (let round = 0; round < 1_000; round += 1) {
       for (const id of this.ids) if (this.node(id).raft !== undefined) this.persistAll(id)
-      if (this.network.length === 0 && this.snapshotsOnTheirWay.length === 0) return
+      if (this.network.length === 0 && this.snapshotsInFlight.length === 0) return
       for (const message of this.takeMessages(() => true)) if (!isCut(message)) this.deliver(message)
-      for (const snapshot of this.snapshotsOnTheirWay.splice(0)) {
+      for (const snapshot of this.snapshotsInFlight.splice(0)) {
         const { from, to, term } = snapshot
         if (isCut({ from, to, term, kind: 'timeout-now' })) this.failSnapshot(snapshot)
         else this.deliverSnapshot(snapshot)

@@ -35,8 +35,8 @@ function sent(lab: Lab, kind: MessageKind): Message[] {
   return lab.network.filter((message) => message.kind === kind)
 }
 
-function hear(lab: Lab, heard: Message): void {
-  lab.deliver(heard)
+function deliver(lab: Lab, incoming: Message): void {
+  lab.deliver(incoming)
 }
 
 function terms(lab: Lab, id: string): number[] {
@@ -48,7 +48,7 @@ function candidate(size: number): Lab {
   const lab = cluster(size)
   lab.campaign('n1')
   for (const id of lab.ids.slice(1)) {
-    hear(lab, message('pre-vote-response', { from: id, to: 'n1', term: 2, granted: true }))
+    deliver(lab, message('pre-vote-response', { from: id, to: 'n1', term: 2, granted: true }))
   }
   lab.network = []
   lab.persistAll('n1')
@@ -59,23 +59,23 @@ function candidate(size: number): Lab {
 describe('Raft 5.1: terms', () => {
   it('a candidate or leader that sees a higher term becomes a follower of that term', () => {
     const leading = ledCluster(3)
-    hear(leading, message('append-rejected', { from: n2, to: n1, term: 5, prevIndex: 1, hintIndex: 0, hintTerm: 0 }))
+    deliver(leading, message('append-rejected', { from: n2, to: n1, term: 5, prevIndex: 1, hintIndex: 0, hintTerm: 0 }))
     expect(leading.raft('n1').status()).toMatchObject({ role: 'follower', term: 5, leader: null })
     const campaigning = candidate(3)
-    hear(campaigning, message('vote-response', { from: n2, to: n1, term: 7, granted: false }))
+    deliver(campaigning, message('vote-response', { from: n2, to: n1, term: 7, granted: false }))
     expect(campaigning.raft('n1').status()).toMatchObject({ role: 'follower', term: 7 })
   })
 
   it('a request with a lower term changes nothing, and its sender is told the current term', () => {
     const lab = ledCluster(3)
     const before = lab.raft('n1').status()
-    hear(
+    deliver(
       lab,
       message('append-request', { from: n2, to: n1, term: 1, prevIndex: 1, prevTerm: 1, entries: [], commit: 1 }),
     )
-    hear(lab, message('heartbeat-request', { from: n2, to: n1, term: 1, commit: 1, read: 0, match: 0 }))
-    hear(lab, message('vote-request', { from: n2, to: n1, term: 1, lastIndex: 9, lastTerm: 1, transfer: false }))
-    hear(lab, message('pre-vote-request', { from: n2, to: n1, term: 2, lastIndex: 9, lastTerm: 1 }))
+    deliver(lab, message('heartbeat-request', { from: n2, to: n1, term: 1, commit: 1, read: 0, match: 0 }))
+    deliver(lab, message('vote-request', { from: n2, to: n1, term: 1, lastIndex: 9, lastTerm: 1, transfer: false }))
+    deliver(lab, message('pre-vote-request', { from: n2, to: n1, term: 2, lastIndex: 9, lastTerm: 1 }))
     expect(lab.network.map(({ kind, term }) => [kind, term])).toEqual([
       ['append-rejected', 2],
       ['heartbeat-response', 2],
@@ -117,7 +117,7 @@ describe('Raft 5.2: election', () => {
     const lab = cluster(3)
     const ask = (from: NodeId): Message =>
       message('vote-request', { from, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false })
-    for (const from of [n2, n3, n2]) hear(lab, ask(from))
+    for (const from of [n2, n3, n2]) deliver(lab, ask(from))
     lab.persistAll('n1')
     const answers = sent(lab, 'vote-response').map((answer) => [answer.to, 'granted' in answer && answer.granted])
     expect(answers).toEqual([
@@ -130,9 +130,9 @@ describe('Raft 5.2: election', () => {
   it('a candidate needs a majority, and a duplicate vote counts once', () => {
     const lab = candidate(5)
     const vote = (from: NodeId): Message => message('vote-response', { from, to: n1, term: 2, granted: true })
-    for (const from of [n2, n2, n2]) hear(lab, vote(from))
+    for (const from of [n2, n2, n2]) deliver(lab, vote(from))
     expect(lab.raft('n1').status().role).toBe('candidate')
-    hear(lab, vote(n3))
+    deliver(lab, vote(n3))
     expect(lab.raft('n1').status().role).toBe('leader')
   })
 
@@ -140,28 +140,28 @@ describe('Raft 5.2: election', () => {
     const lab = candidate(5)
     lab.campaign('n1')
     for (const from of ['n2', 'n3', 'n4']) {
-      hear(lab, message('vote-response', { from, to: n1, term: 2, granted: true }))
-      hear(lab, message('pre-vote-response', { from, to: n1, term: 2, granted: true }))
+      deliver(lab, message('vote-response', { from, to: n1, term: 2, granted: true }))
+      deliver(lab, message('pre-vote-response', { from, to: n1, term: 2, granted: true }))
     }
     expect(lab.raft('n1').status()).toMatchObject({ role: 'pre-candidate', term: 2 })
   })
 
   it('a candidate that a majority rejects becomes a follower', () => {
     const lab = candidate(3)
-    for (const from of [n2, n3]) hear(lab, message('vote-response', { from, to: n1, term: 2, granted: false }))
+    for (const from of [n2, n3]) deliver(lab, message('vote-response', { from, to: n1, term: 2, granted: false }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 2, leader: null })
   })
 
   it('a candidate that hears the leader of its term follows it', () => {
     const lab = candidate(3)
-    hear(lab, message('heartbeat-request', { from: n2, to: n1, term: 2, commit: 0, read: 0, match: 0 }))
+    deliver(lab, message('heartbeat-request', { from: n2, to: n1, term: 2, commit: 0, read: 0, match: 0 }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 2, leader: n2 })
   })
 
   it('a candidate without responses campaigns again in a higher term', () => {
     const lab = candidate(3)
     lab.campaign('n1')
-    hear(lab, message('pre-vote-response', { from: n2, to: n1, term: 3, granted: true }))
+    deliver(lab, message('pre-vote-response', { from: n2, to: n1, term: 3, granted: true }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'candidate', term: 3 })
   })
 
@@ -219,7 +219,7 @@ describe('Raft 5.3: log replication', () => {
   it('a follower deletes an entry that conflicts and all that follow it', () => {
     const lab = cluster(3, { n1: [1, 1, 2, 2, 2] })
     const entries = [command(3, 3)]
-    hear(lab, message('append-request', { from: n2, to: n1, term: 3, prevIndex: 2, prevTerm: 1, entries, commit: 1 }))
+    deliver(lab, message('append-request', { from: n2, to: n1, term: 3, prevIndex: 2, prevTerm: 1, entries, commit: 1 }))
     lab.persistAll('n1')
     expect(lab.node('n1').disk.entries.map((entry) => entry.term)).toEqual([1, 1, 3])
   })
@@ -256,7 +256,7 @@ describe('Raft 5.3: log replication', () => {
   it('a leader never changes its own log, whoever claims to lead its term', () => {
     const lab = ledCluster(3)
     const entries = [command(2, 2), command(3, 2)]
-    hear(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 3 }))
+    deliver(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 3 }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'leader', lastIndex: 2, commitIndex: 2 })
     expect(lab.network).toEqual([])
   })
@@ -286,8 +286,8 @@ describe('Raft 5.4: safety', () => {
     ]
     for (const [lastIndex, lastTerm, granted] of places) {
       const lab = cluster(3, { n1: [1, 1, 2, 2] })
-      hear(lab, message('pre-vote-request', { from: n2, to: n1, term: 4, lastIndex, lastTerm }))
-      hear(lab, message('vote-request', { from: n2, to: n1, term: 4, lastIndex, lastTerm, transfer: false }))
+      deliver(lab, message('pre-vote-request', { from: n2, to: n1, term: 4, lastIndex, lastTerm }))
+      deliver(lab, message('vote-request', { from: n2, to: n1, term: 4, lastIndex, lastTerm, transfer: false }))
       lab.persistAll('n1')
       expect(lab.network).toMatchObject([
         { kind: 'pre-vote-response', granted },
@@ -300,9 +300,9 @@ describe('Raft 5.4: safety', () => {
     const lab = cluster(3, { n1: [1, 2, 2], n2: [1, 2, 2] })
     lab.campaign('n1')
     lab.settle(({ kind }) => kind === 'append-request')
-    hear(lab, message('append-accepted', { from: n2, to: n1, term: 3, match: 3 }))
+    deliver(lab, message('append-accepted', { from: n2, to: n1, term: 3, match: 3 }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'leader', commitIndex: 1 })
-    hear(lab, message('append-accepted', { from: n2, to: n1, term: 3, match: 4 }))
+    deliver(lab, message('append-accepted', { from: n2, to: n1, term: 3, match: 4 }))
     expect(lab.raft('n1').status().commitIndex).toBe(4)
   })
 
@@ -336,10 +336,10 @@ describe('Raft 5.5: crashes', () => {
       entries,
       commit: 2,
     })
-    hear(lab, append)
+    deliver(lab, append)
     lab.persistAll('n1')
     const before = lab.raft('n1').status()
-    hear(lab, append)
+    deliver(lab, append)
     expect(lab.raft('n1').status()).toEqual(before)
     expect(sent(lab, 'append-accepted')).toMatchObject([{ match: 3 }, { match: 3 }])
   })
@@ -361,8 +361,8 @@ describe('Raft 5.5: crashes', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
     lab.network = []
-    hear(lab, message('append-rejected', { from: n2, to: n1, term: 2, prevIndex: 2, hintIndex: 0, hintTerm: 0 }))
-    hear(lab, message('append-rejected', { from: n2, to: n1, term: 2, prevIndex: 1, hintIndex: 0, hintTerm: 0 }))
+    deliver(lab, message('append-rejected', { from: n2, to: n1, term: 2, prevIndex: 2, hintIndex: 0, hintTerm: 0 }))
+    deliver(lab, message('append-rejected', { from: n2, to: n1, term: 2, prevIndex: 1, hintIndex: 0, hintTerm: 0 }))
     expect(lab.network).toEqual([])
   })
 })
@@ -420,20 +420,20 @@ describe('Raft 8: clients', () => {
 describe('thesis 3.8: persistent state', () => {
   it('a vote survives a crash, and no other candidate of the term gets it', () => {
     const lab = cluster(3)
-    hear(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
+    deliver(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     lab.persistAll('n1')
     lab.crash('n1')
     lab.start('n1')
     lab.network = []
-    hear(lab, message('vote-request', { from: n3, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
+    deliver(lab, message('vote-request', { from: n3, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     expect(lab.network).toMatchObject([{ kind: 'vote-response', granted: false }])
   })
 
   it('no vote, acknowledgement or vote request is sent before what it promises is durable', () => {
     const lab = cluster(3)
-    hear(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
+    deliver(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     const entries = [command(2, 2)]
-    hear(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 1 }))
+    deliver(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 1 }))
     expect(lab.network).toEqual([])
     lab.persist('n1')
     expect(lab.network.map(({ kind }) => kind)).toEqual(['vote-response'])
@@ -442,7 +442,7 @@ describe('thesis 3.8: persistent state', () => {
     lab.network = []
     lab.campaign('n1')
     lab.network = []
-    hear(lab, message('pre-vote-response', { from: n2, to: n1, term: 3, granted: true }))
+    deliver(lab, message('pre-vote-response', { from: n2, to: n1, term: 3, granted: true }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'candidate', term: 3 })
     expect(lab.network).toEqual([])
     lab.persist('n1')
@@ -452,8 +452,8 @@ describe('thesis 3.8: persistent state', () => {
   it("a candidate's own vote counts only when it is durable", () => {
     const lab = cluster(3)
     lab.campaign('n1')
-    hear(lab, message('pre-vote-response', { from: n2, to: n1, term: 2, granted: true }))
-    hear(lab, message('vote-response', { from: n2, to: n1, term: 2, granted: true }))
+    deliver(lab, message('pre-vote-response', { from: n2, to: n1, term: 2, granted: true }))
+    deliver(lab, message('vote-response', { from: n2, to: n1, term: 2, granted: true }))
     expect(lab.raft('n1').status().role).toBe('candidate')
     lab.persist('n1')
     expect(lab.raft('n1').status().role).toBe('leader')
@@ -487,7 +487,7 @@ describe('thesis 4: configuration', () => {
     lab.start('n1')
     lab.tick('n1', 200)
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 1 })
-    hear(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
+    deliver(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     lab.persistAll('n1')
     expect(lab.network).toMatchObject([{ kind: 'vote-response', granted: true }])
   })
@@ -497,17 +497,17 @@ describe('thesis 4: configuration', () => {
     const data = encodeConfiguration(makeConfiguration('lab' as ClusterId, nodeIds(5)))
     const entry = { index: 2, term: 2, kind: 'configuration' as const, id: '' as ProposalId, time: 0, data }
     const append = { to: n1, prevIndex: 1, prevTerm: 1, commit: 1 }
-    hear(lab, message('append-request', { ...append, from: n2, term: 2, entries: [entry] }))
+    deliver(lab, message('append-request', { ...append, from: n2, term: 2, entries: [entry] }))
     expect(lab.raft('n1').status().configuration.voters).toHaveLength(5)
-    hear(lab, message('append-request', { ...append, from: n3, term: 3, entries: [command(2, 3)] }))
+    deliver(lab, message('append-request', { ...append, from: n3, term: 3, entries: [command(2, 3)] }))
     expect(lab.raft('n1').status().configuration.voters).toHaveLength(3)
   })
 
   it('4.2.3: a node that hears its leader ignores vote requests and keeps its term', () => {
     const lab = ledCluster(3)
     for (const to of [n1, n2]) {
-      hear(lab, message('vote-request', { from: n3, to, term: 9, lastIndex: 9, lastTerm: 9, transfer: false }))
-      hear(lab, message('pre-vote-request', { from: n3, to, term: 9, lastIndex: 9, lastTerm: 9 }))
+      deliver(lab, message('vote-request', { from: n3, to, term: 9, lastIndex: 9, lastTerm: 9, transfer: false }))
+      deliver(lab, message('pre-vote-request', { from: n3, to, term: 9, lastIndex: 9, lastTerm: 9 }))
       expect(lab.raft(to).status()).toMatchObject({ term: 2, leader: n1 })
     }
     expect(lab.network).toEqual([])
@@ -517,18 +517,18 @@ describe('thesis 4: configuration', () => {
     const lab = cluster(3, { n1: [1, 2, 2], n2: [1, 2, 2], n3: [1, 2, 2] })
     const place = { from: 'n9', to: n1, term: 9, lastTerm: 2, transfer: true }
     // Its log is not ahead of this node's, so it cannot be a member, and its term is ignored.
-    hear(lab, message('vote-request', { ...place, lastIndex: 3 }))
-    hear(lab, message('pre-vote-request', { ...place, lastIndex: 3 }))
-    hear(lab, message('append-rejected', { from: 'n9', to: n1, term: 9, prevIndex: 1, hintIndex: 1, hintTerm: 1 }))
-    hear(lab, message('heartbeat-response', { from: 'n9', to: n1, term: 9, read: 0, isDiskFull: false }))
-    hear(lab, message('timeout-now', { from: 'n9', to: n1, term: 9 }))
+    deliver(lab, message('vote-request', { ...place, lastIndex: 3 }))
+    deliver(lab, message('pre-vote-request', { ...place, lastIndex: 3 }))
+    deliver(lab, message('append-rejected', { from: 'n9', to: n1, term: 9, prevIndex: 1, hintIndex: 1, hintTerm: 1 }))
+    deliver(lab, message('heartbeat-response', { from: 'n9', to: n1, term: 9, read: 0, isDiskFull: false }))
+    deliver(lab, message('timeout-now', { from: 'n9', to: n1, term: 9 }))
     expect(lab.raft('n1').status().term).toBe(2)
     expect(lab.network).toEqual([])
     // Its log may hold the configuration that makes it a candidate or leader.
-    hear(lab, message('vote-request', { ...place, lastIndex: 4 }))
+    deliver(lab, message('vote-request', { ...place, lastIndex: 4 }))
     lab.persistAll('n1')
     expect(lab.network).toMatchObject([{ kind: 'vote-response', to: 'n9', granted: true }])
-    hear(lab, message('heartbeat-request', { from: 'n9', to: n1, term: 10, commit: 1, read: 0, match: 0 }))
+    deliver(lab, message('heartbeat-request', { from: 'n9', to: n1, term: 10, commit: 1, read: 0, match: 0 }))
     expect(lab.raft('n1').status()).toMatchObject({ term: 10, leader: 'n9' })
   })
 
@@ -546,7 +546,7 @@ describe('thesis 6: clients', () => {
   it('6.2: a leader without a quorum for an election timeout steps down in its own term', () => {
     const lab = ledCluster(5)
     const answer = (from: string): void =>
-      hear(lab, message('heartbeat-response', { from, to: n1, term: 2, read: 0, isDiskFull: false }))
+      deliver(lab, message('heartbeat-response', { from, to: n1, term: 2, read: 0, isDiskFull: false }))
     lab.tick('n1', 10)
     for (const from of ['n2', 'n3']) answer(from)
     lab.tick('n1', 10)
@@ -572,7 +572,7 @@ describe('thesis 9.6: pre-vote', () => {
     const lab = cluster(3)
     const before = lab.raft('n1').status()
     for (const from of [n2, n3]) {
-      hear(lab, message('pre-vote-request', { from, to: n1, term: 2, lastIndex: 1, lastTerm: 1 }))
+      deliver(lab, message('pre-vote-request', { from, to: n1, term: 2, lastIndex: 1, lastTerm: 1 }))
     }
     expect(lab.network).toMatchObject([{ granted: true }, { granted: true }])
     expect(lab.raft('n1').status()).toEqual(before)
@@ -582,7 +582,7 @@ describe('thesis 9.6: pre-vote', () => {
   it('a node that a majority would not vote for does not raise its term', () => {
     const lab = cluster(3)
     lab.campaign('n1')
-    for (const from of [n2, n3]) hear(lab, message('pre-vote-response', { from, to: n1, term: 1, granted: false }))
+    for (const from of [n2, n3]) deliver(lab, message('pre-vote-response', { from, to: n1, term: 1, granted: false }))
     expect(lab.raft('n1').status()).toMatchObject({ role: 'follower', term: 1 })
   })
 
@@ -629,7 +629,7 @@ describe('thesis 10.2: performance', () => {
     lab.propose('n1', { id: 'x' })
     expect(lab.node('n1').writes).toHaveLength(1)
     expect(sent(lab, 'append-request')).toHaveLength(2)
-    for (const from of [n2, n3]) hear(lab, message('append-accepted', { from, to: n1, term: 2, match: 3 }))
+    for (const from of [n2, n3]) deliver(lab, message('append-accepted', { from, to: n1, term: 2, match: 3 }))
     expect(lab.raft('n1').status().commitIndex).toBe(3)
     expect(lab.node('n1').applied).toHaveLength(2)
     lab.persistAll('n1')
@@ -639,7 +639,7 @@ describe('thesis 10.2: performance', () => {
   it('10.2.1: a leader counts itself only for what is on its own disk', () => {
     const lab = ledCluster(3)
     lab.propose('n1', { id: 'x' })
-    hear(lab, message('append-accepted', { from: n2, to: n1, term: 2, match: 3 }))
+    deliver(lab, message('append-accepted', { from: n2, to: n1, term: 2, match: 3 }))
     expect(lab.raft('n1').status().commitIndex).toBe(2)
     lab.persistAll('n1')
     expect(lab.raft('n1').status().commitIndex).toBe(3)
@@ -677,7 +677,7 @@ describe('thesis 10.2: performance', () => {
     const [from, to] = [n3, n2]
     const entries = [command(2, 3)]
     const overwrite = message('append-request', { from, to, term: 3, prevIndex: 1, prevTerm: 1, entries, commit: 1 })
-    expect(() => hear(lab, overwrite)).toThrow('leader n3 of term 3 would overwrite entry 2, which is committed')
+    expect(() => deliver(lab, overwrite)).toThrow('leader n3 of term 3 would overwrite entry 2, which is committed')
   })
 
   it('a driver that reports writes out of order is stopped', () => {

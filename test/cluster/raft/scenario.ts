@@ -6,12 +6,12 @@
  *   lead NODE (campaign, then settle)   propose NODE TEXT   read NODE   transfer NODE [TO]
  *   change NODE add-learner|promote|remove WHO [promote=yes]   snapshot NODE [INDEX]   persist NODE   crash NODE
  *   restart NODE   state [NODE]   members NODE   status NODE   times NODE (of its log)
- *   silent NODE (its state machine no longer says what it applied)   applies NODE (it does again)
+ *   silent NODE (its state machine stops reporting progress)   applies NODE (it resumes)
  *   deliver FROM->TO [COUNT]   deliver all   drop FROM->TO [COUNT]   unsent FROM->TO   copy FROM->TO
- *   install FROM->TO (a snapshot that is on its way)   bring FROM->TO INDEX [term=T] (one that FROM has)   fail FROM->TO
+ *   install FROM->TO (a snapshot in flight)   bring FROM->TO INDEX [term=T] (one that FROM has)   fail FROM->TO
  *   isolate NODE   heal   settle   miss NODE (ticks)
- *   lose NODE INDEX [term=T] (a crashed node's disk: all behind INDEX, and the vote; found out at the start, so it is
- *   recovering; or, with told=no, not found out)   full NODE [SPARE] (its disk; so many bytes it still takes: 0)
+ *   lose NODE INDEX [term=T] (a crashed node loses its vote and the entries after INDEX; it then starts as
+ *   recovering, unless told=no)   full NODE [SPARE] (its disk, with SPARE bytes still allowed; default 0)
  *   room NODE
  *   inject FROM->TO KIND key=value..   unreachable NODE PEER   gone NODE PEER   `quiet` before a command: no output.
  * Disk and network move only by `persist`, `deliver`, `install` and `settle`; `*` stands for any node in FROM->TO.
@@ -22,7 +22,7 @@ import type { Message } from '../../../src/cluster/raft/messages.ts'
 import type { NodeId, ProposalId } from '../../../src/model/ids.ts'
 import { renderStory } from '../../story.ts'
 import { command as commandEntry, Lab, logOfTerms, nodeIds } from './lab.ts'
-import type { LabLimits, LabNode, SnapshotOnItsWay } from './lab.ts'
+import type { LabLimits, LabNode, SnapshotInFlight } from './lab.ts'
 import { entryText, logText, membersText, messageText, placeText, recoveringText, statusText } from './scenario-text.ts'
 
 export function render(text: string): string {
@@ -154,7 +154,7 @@ class Scenario {
         this.#cluster.crash(first)
         return
       case 'lose':
-        this.#cluster.lose(first, Number(second), { term: given.get('term'), isTold: given.get('told') !== 'no' })
+        this.#cluster.lose(first, Number(second), { term: given.get('term'), isDetected: given.get('told') !== 'no' })
         return
       case 'full':
       case 'room':
@@ -241,22 +241,22 @@ class Scenario {
     return this.#cluster.takeMessages((message) => isMeant(message) && (left -= 1) >= 0)
   }
 
-  #takeSnapshots(link: string): SnapshotOnItsWay[] {
+  #takeSnapshots(link: string): SnapshotInFlight[] {
     const [from, to] = link.split('->')
-    const isMeant = (one: SnapshotOnItsWay): boolean => one.from === from && one.to === to
-    const taken = this.#cluster.snapshotsOnTheirWay.filter(isMeant)
-    this.#cluster.snapshotsOnTheirWay = this.#cluster.snapshotsOnTheirWay.filter((one) => !isMeant(one))
+    const isMeant = (one: SnapshotInFlight): boolean => one.from === from && one.to === to
+    const taken = this.#cluster.snapshotsInFlight.filter(isMeant)
+    this.#cluster.snapshotsInFlight = this.#cluster.snapshotsInFlight.filter((one) => !isMeant(one))
     return taken
   }
 
-  #snapshotOf(link: string, { index, term }: { index: number; term: string | undefined }): SnapshotOnItsWay {
+  #snapshotOf(link: string, { index, term }: { index: number; term: string | undefined }): SnapshotInFlight {
     const [from, to] = link.split('->') as [NodeId, NodeId]
     const snapshot = this.#cluster.node(from).snapshots.get(index)?.meta
     if (snapshot === undefined) throw new Error(`${from} has no snapshot at ${index}`)
     return { from, to, term: Number(term ?? this.#cluster.raft(from).status().term), snapshot }
   }
 
-  #deliverSnapshot(snapshot: SnapshotOnItsWay): void {
+  #deliverSnapshot(snapshot: SnapshotInFlight): void {
     const { from, to } = snapshot
     if (this.#isCut(snapshot)) this.#print(`${from}->${to} snapshot (lost)`)
     else this.#cluster.deliverSnapshot(snapshot)

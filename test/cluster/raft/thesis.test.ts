@@ -204,7 +204,7 @@ describe('replication', () => {
       for (const heard of lab.takeMessages(({ from, to }) => from === n3 || to === n3)) lab.deliver(heard)
       for (const id of ['n1', 'n3']) lab.persistAll(id)
     }
-    expect(lab.snapshotsOnTheirWay).toHaveLength(1)
+    expect(lab.snapshotsInFlight).toHaveLength(1)
     expect(lab.raft('n3').status().lastIndex).toBe(2)
     lab.settle()
     lab.beat('n1')

@@ -293,16 +293,16 @@ describe('a corrupt data directory', () => {
   it('is not reported after a kill, and all acknowledged writes survive', async () => {
     const at = path.join(root, 'killed')
     let last = 0
-    for (let life = 1; life <= 6; life += 1) {
-      const said = await lifeOf(at, 20 + life * 17)
+    for (let start = 1; start <= 6; start += 1) {
+      const acknowledged = await writeUntilKilled(at, 20 + start * 17)
       const store = new LevelLogStore(at)
       const { damage, entries, hardState } = await store.open({ nodeId: null })
       await store.close()
       expect(damage).toBeNull()
-      expect(said.index).toBeGreaterThan(last)
+      expect(acknowledged.index).toBeGreaterThan(last)
       last = entries.at(-1)?.index ?? 0
-      expect(last).toBeGreaterThanOrEqual(said.index)
-      expect(hardState.term).toBeGreaterThanOrEqual(said.term)
+      expect(last).toBeGreaterThanOrEqual(acknowledged.index)
+      expect(hardState.term).toBeGreaterThanOrEqual(acknowledged.term)
     }
   }, 60_000)
 
@@ -316,21 +316,21 @@ describe('a corrupt data directory', () => {
 })
 
 /** Kills a writing process after it has acknowledged this many batches, and returns its last acknowledgement. */
-async function lifeOf(dataDir: string, batches: number): Promise<{ index: number; term: number }> {
+async function writeUntilKilled(dataDir: string, batches: number): Promise<{ index: number; term: number }> {
   const program = path.resolve(import.meta.dirname, '../../fixtures/log-store-process.ts')
   const child = spawn(process.execPath, ['--import', 'tsx', program, dataDir, 'write'], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   const exit = once(child, 'exit')
-  let said = { index: 0, term: 0 }
+  let acknowledged = { index: 0, term: 0 }
   let lines = 0
   for await (const line of createInterface({ input: child.stdout })) {
     const [, index, term] = /^durable (\d+) (\d+)$/.exec(line) ?? []
     if (index === undefined) continue
-    said = { index: Number(index), term: Number(term) }
+    acknowledged = { index: Number(index), term: Number(term) }
     lines += 1
     if (lines === batches) child.kill('SIGKILL')
   }
   await exit
-  return said
+  return acknowledged
 }

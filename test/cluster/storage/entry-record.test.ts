@@ -28,11 +28,11 @@ describe('an entry record', () => {
   })
 
   it('encodes identically into a reused buffer', () => {
-    const room = new EncodingBuffer()
+    const buffer = new EncodingBuffer()
     const before = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2)
     const longer = entries.map((entry) => ({ ...entry, term: 2 ** 40, data: new Uint8Array(100).fill(0xff) }))
-    const [first] = encodeEntries(longer, new Uint8Array(8).fill(0xff), room)
-    const records = encodeEntries(entries, before, room)
+    const [first] = encodeEntries(longer, new Uint8Array(8).fill(0xff), buffer)
+    const records = encodeEntries(entries, before, buffer)
     expect(records.map((record) => Buffer.from(record).toString('hex'))).toEqual(written)
     expect(records[0]?.buffer).toBe(first?.buffer)
   })

@@ -16,7 +16,7 @@ type Side = Partial<PeerHello> & {
   secret?: ClusterSecret
   versions?: WireVersions
   admit?: AdmitPeer
-  isOutgrown?: () => boolean
+  isHelloStale?: () => boolean
   lane?: string
   nonce?: number
 }
@@ -26,7 +26,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
     secret: ownSecret = secret,
     versions = { min: 2, max: 2 },
     admit = () => null,
-    isOutgrown = () => false,
+    isHelloStale = () => false,
     lane = 'ctl',
     nonce,
     ...peer
@@ -49,7 +49,7 @@ function handshake(role: HandshakeRole, side: Side): Handshake {
       ...peer,
     },
   })
-  return new Handshake({ role, own, secret: ownSecret, admit, isHelloStale: isOutgrown })
+  return new Handshake({ role, own, secret: ownSecret, admit, isHelloStale })
 }
 
 /** Relays encoded messages between both sides until they are done. Each admits a peer that has proven the secret. */
@@ -212,7 +212,7 @@ describe('the handshake', () => {
 
   it('does not stop a node that looked wiped because it joined during the handshake', () => {
     const admit: AdmitPeer = () => new OperatingError('wiped-node', 'it came with an empty data directory')
-    const met = meet(handshake('dialer', { isOutgrown: () => true }), handshake('acceptor', { admit }))
+    const met = meet(handshake('dialer', { isHelloStale: () => true }), handshake('acceptor', { admit }))
     expect(endOf(met.dialer)).toEqual({ why: 'outgrown' })
   })
 
@@ -220,7 +220,7 @@ describe('the handshake', () => {
     'reports no error when the cluster of the %s bootstraps during the handshake',
     (side) => {
       const admit: AdmitPeer = () => new OperatingError('wiped-node', 'it came with an empty data directory')
-      const formed = { admit, isOutgrown: () => true }
+      const formed = { admit, isHelloStale: () => true }
       const met = meet(
         handshake('dialer', side === 'dialer' ? formed : {}),
         handshake('acceptor', side === 'acceptor' ? formed : {}),

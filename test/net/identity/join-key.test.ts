@@ -4,13 +4,13 @@ import { ExchangeKey, exchangeKeyBytes, JoinKey } from '../../../src/net/identit
 
 const key = new JoinKey(new Uint8Array(32).fill(7))
 const otherKey = new JoinKey(new Uint8Array(32).fill(8))
-const about = new Uint8Array(32).fill(1)
+const context = new Uint8Array(32).fill(1)
 const plain = new Uint8Array(Buffer.from('the secret of the cluster, and what else a node needs'))
 
 /** Sealed by `there` for `here`. */
 const [here, there] = [new ExchangeKey(), new ExchangeKey()]
 function sealed(): Uint8Array {
-  const box = key.seal(plain, { own: there, theirs: here.publicBytes, context: about })
+  const box = key.seal(plain, { own: there, theirs: here.publicBytes, context })
   if (box === null) throw new Error('it was not sealed')
   return box
 }
@@ -18,7 +18,7 @@ function sealed(): Uint8Array {
 describe('a sealed join grant', () => {
   it('opens at the other end with the same token, and differs each time', () => {
     const box = sealed()
-    expect(key.open(box, { own: here, theirs: there.publicBytes, context: about })).toEqual(plain)
+    expect(key.open(box, { own: here, theirs: there.publicBytes, context })).toEqual(plain)
     expect(Buffer.from(box).includes('secret')).toBe(false)
     expect(sealed()).not.toEqual(box)
   })
@@ -26,8 +26,8 @@ describe('a sealed join grant', () => {
   it('carries arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 2000 }), (bytes) => {
-        const box = key.seal(bytes, { own: there, theirs: here.publicBytes, context: about })
-        expect(key.open(box ?? bytes, { own: here, theirs: there.publicBytes, context: about })).toEqual(bytes)
+        const box = key.seal(bytes, { own: there, theirs: here.publicBytes, context })
+        expect(key.open(box ?? bytes, { own: here, theirs: there.publicBytes, context })).toEqual(bytes)
       }),
       { numRuns: 50 },
     )
@@ -36,16 +36,16 @@ describe('a sealed join grant', () => {
   it('does not open with another key pair, token or context', () => {
     const box = sealed()
     const theirs = there.publicBytes
-    expect(key.open(box, { own: new ExchangeKey(), theirs, context: about })).toBe(null)
-    expect(key.open(box, { own: here, theirs: new ExchangeKey().publicBytes, context: about })).toBe(null)
+    expect(key.open(box, { own: new ExchangeKey(), theirs, context })).toBe(null)
+    expect(key.open(box, { own: here, theirs: new ExchangeKey().publicBytes, context })).toBe(null)
     expect(key.open(box, { own: here, theirs, context: new Uint8Array(32) })).toBe(null)
-    expect(otherKey.open(box, { own: here, theirs, context: about })).toBe(null)
+    expect(otherKey.open(box, { own: here, theirs, context })).toBe(null)
   })
 
   it('does not open when modified, truncated or extended', () => {
     const box = sealed()
     const open = (changed: Uint8Array): unknown =>
-      key.open(changed, { own: here, theirs: there.publicBytes, context: about })
+      key.open(changed, { own: here, theirs: there.publicBytes, context })
     for (let at = 0; at < box.length; at += 1) {
       const changed = new Uint8Array(box)
       changed[at] = (changed[at] ?? 0) ^ (1 << (at % 8))
@@ -70,8 +70,8 @@ describe('a sealed join grant', () => {
     ['nothing', ''],
   ])('is neither sealed nor opened for an invalid key: %s', (_, hex) => {
     const theirs = new Uint8Array(Buffer.from(hex, 'hex'))
-    expect(key.seal(plain, { own: there, theirs, context: about })).toBe(null)
-    expect(key.open(sealed(), { own: here, theirs, context: about })).toBe(null)
+    expect(key.seal(plain, { own: there, theirs, context })).toBe(null)
+    expect(key.open(sealed(), { own: here, theirs, context })).toBe(null)
   })
 })
 

@@ -11,7 +11,7 @@ const secret = ClusterSecret.from('the secret of one cluster, and long enough')
 const other = ClusterSecret.from('the secret of another cluster, long enough too')
 const clusterId = '9f3c6a1e-2b7d-4c58-8e0f-1a2b3c4d5e6f' as ClusterId
 const label = 'test'
-const told = [Uint8Array.of(1, 2, 3)]
+const parts = [Uint8Array.of(1, 2, 3)]
 
 /** The error message, or null if the token is accepted. */
 function refusalOf(text: string): string | null {
@@ -25,9 +25,9 @@ function refusalOf(text: string): string | null {
 }
 
 /** Whether a node with this secret accepts a proof by the token. */
-function isBelieved(text: string, by: ClusterSecret): boolean {
+function verifies(text: string, by: ClusterSecret): boolean {
   const token = parseJoinToken(text)
-  return joinKeyOf(by, token).verify(token.key.prove(label, told), label, told)
+  return joinKeyOf(by, token).verify(token.key.prove(label, parts), label, parts)
 }
 
 describe('a join token', () => {
@@ -35,8 +35,8 @@ describe('a join token', () => {
     const { id, text } = makeJoinToken(secret, clusterId)
     expect(text).toMatch(/^qj1\.[0-9a-f-]{36}\.[0-9a-f]{16}\.[A-Za-z0-9_-]{43}$/)
     expect(parseJoinToken(text)).toMatchObject({ clusterId, id })
-    expect(isBelieved(text, secret)).toBe(true)
-    expect(isBelieved(text, other)).toBe(false)
+    expect(verifies(text, secret)).toBe(true)
+    expect(verifies(text, other)).toBe(false)
   })
 
   it('has a new id and key each time', () => {
@@ -47,14 +47,14 @@ describe('a join token', () => {
 
   it('derives the same key from the same secret in every release', () => {
     const id = '0123456789abcdef'
-    const proof = joinKeyOf(secret, { clusterId, id }).prove(label, told)
+    const proof = joinKeyOf(secret, { clusterId, id }).prove(label, parts)
     // Computed by an independent implementation.
     expect(Buffer.from(proof).toString('hex')).toBe('ea689bc831986d7c8ed9e27ccf7916471a6fb6f1392d3d7dfb1623434c971165')
   })
 
   it('is accepted with surrounding whitespace', () => {
     const { text } = makeJoinToken(secret, clusterId)
-    expect(isBelieved(`\r\n ${text}\n\n`, secret)).toBe(true)
+    expect(verifies(`\r\n ${text}\n\n`, secret)).toBe(true)
   })
 
   it('is invalid or unverifiable when any character is changed', () => {
@@ -64,7 +64,7 @@ describe('a join token', () => {
       fc.property(fc.nat({ max: text.length - 1 }), character, (at, changed) => {
         fc.pre(text[at] !== changed)
         const wrong = `${text.slice(0, at)}${changed}${text.slice(at + 1)}`
-        expect(refusalOf(wrong) === null && isBelieved(wrong, secret)).toBe(false)
+        expect(refusalOf(wrong) === null && verifies(wrong, secret)).toBe(false)
       }),
       { numRuns: 2000 },
     )

@@ -19,49 +19,49 @@ const members = (voters: string, learners = '', votersOutgoing = '') => ({
 const long = { livenessMs: 3000, linkWaitMs: 2000 }
 const short = { livenessMs: 1000, linkWaitMs: 500 }
 /** Time from the loss until a reconnect is no longer expected. */
-const returnMs = 1500
+const reconnectGraceMs = 1500
 const clock = { nowMs: 0, monotonic: () => clock.nowMs }
-const patienceOf = (self: string): LinkTimeouts => new LinkTimeouts({ self: id(self), clock })
-const of = (patience: LinkTimeouts, node: string) => ({
-  livenessMs: patience.livenessMs(id(node)),
-  linkWaitMs: patience.linkWaitMs(id(node)),
+const timeoutsOf = (self: string): LinkTimeouts => new LinkTimeouts({ self: id(self), clock })
+const of = (timeouts: LinkTimeouts, node: string) => ({
+  livenessMs: timeouts.livenessMs(id(node)),
+  linkWaitMs: timeouts.linkWaitMs(id(node)),
 })
 
 describe('a peer', () => {
   it('gets short timeouts only while consensus has lost its lanes to it', () => {
-    const patience = patienceOf('a')
-    patience.update(members('a b c'), ids('b c'))
-    expect([of(patience, 'b'), of(patience, 'c')]).toEqual([long, long])
-    patience.update(members('a b c'), ids('c'))
-    expect([of(patience, 'b'), of(patience, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, long])
-    clock.nowMs += returnMs - 1
+    const timeouts = timeoutsOf('a')
+    timeouts.update(members('a b c'), ids('b c'))
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([long, long])
+    timeouts.update(members('a b c'), ids('c'))
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([{ ...short, linkWaitMs: 2000 }, long])
+    clock.nowMs += reconnectGraceMs - 1
     // The status is repeated every second.
-    patience.update(members('a b c'), ids('c'))
-    expect(of(patience, 'b').linkWaitMs).toBe(2000)
+    timeouts.update(members('a b c'), ids('c'))
+    expect(of(timeouts, 'b').linkWaitMs).toBe(2000)
     clock.nowMs += 1
-    expect([of(patience, 'b'), of(patience, 'c')]).toEqual([short, long])
-    patience.update(members('a b c'), ids('b c'))
-    expect(of(patience, 'b')).toEqual(long)
+    expect([of(timeouts, 'b'), of(timeouts, 'c')]).toEqual([short, long])
+    timeouts.update(members('a b c'), ids('b c'))
+    expect(of(timeouts, 'b')).toEqual(long)
   })
 
   it('gets long timeouts before its first lane, and when it is not a member', () => {
-    const patience = patienceOf('a')
-    patience.update(null, ids('b'))
-    patience.update(members('a b c'), [])
-    expect([of(patience, 'b'), of(patience, 'x')]).toEqual([long, long])
-    patience.update(members('a b c'), ids('b'))
-    patience.update(members('a c'), [])
-    expect(of(patience, 'b')).toEqual(long)
-    patience.update(members('a b c'), [])
-    expect(of(patience, 'b')).toEqual(long)
+    const timeouts = timeoutsOf('a')
+    timeouts.update(null, ids('b'))
+    timeouts.update(members('a b c'), [])
+    expect([of(timeouts, 'b'), of(timeouts, 'x')]).toEqual([long, long])
+    timeouts.update(members('a b c'), ids('b'))
+    timeouts.update(members('a c'), [])
+    expect(of(timeouts, 'b')).toEqual(long)
+    timeouts.update(members('a b c'), [])
+    expect(of(timeouts, 'b')).toEqual(long)
   })
 
   it('is tracked if it or this node votes, including as an outgoing voter', () => {
-    const learner = patienceOf('l')
+    const learner = timeoutsOf('l')
     for (const reached of ['a m o', '']) learner.update(members('a', 'l m', 'o'), ids(reached))
-    const voter = patienceOf('a')
+    const voter = timeoutsOf('a')
     for (const reached of ['l', '']) voter.update(members('a', 'l'), ids(reached))
-    clock.nowMs += returnMs
+    clock.nowMs += reconnectGraceMs
     expect(['a', 'm', 'o'].map((node) => of(learner, node))).toEqual([short, long, short])
     expect(of(voter, 'l')).toEqual(short)
   })
@@ -123,19 +123,19 @@ describe('a wait for a link', () => {
   })
 
   it.each([
-    { how: 'fell silent and its links were closed', lostForMs: 750, returnsMs: null, overMs: returnMs - 750 },
-    { how: 'is lost while both links are reset', lostForMs: 0, returnsMs: null, overMs: returnMs },
+    { how: 'fell silent and its links were closed', lostForMs: 750, returnsMs: null, overMs: reconnectGraceMs - 750 },
+    { how: 'is lost while both links are reset', lostForMs: 0, returnsMs: null, overMs: reconnectGraceMs },
     { how: 'comes back to consensus after such a reset', lostForMs: 0, returnsMs: 1100, overMs: 2000 },
   ])('ends on time when the node $how', async ({ lostForMs, returnsMs, overMs }) => {
     const clock = new ManualClock()
-    const patience = new LinkTimeouts({ self: id('a'), clock })
-    const waits = new LinkWaits({ clock, linkWaitMs: (node) => patience.linkWaitMs(node) })
-    for (const reached of ['b', '']) patience.update(members('a b'), ids(reached))
+    const timeouts = new LinkTimeouts({ self: id('a'), clock })
+    const waits = new LinkWaits({ clock, linkWaitMs: (node) => timeouts.linkWaitMs(node) })
+    for (const reached of ['b', '']) timeouts.update(members('a b'), ids(reached))
     clock.advance(lostForMs)
     let isOver = false
     const wait = waits.wait(id('b'), null).then(() => (isOver = true))
     clock.advance(returnsMs ?? 0)
-    if (returnsMs !== null) patience.update(members('a b'), ids('b'))
+    if (returnsMs !== null) timeouts.update(members('a b'), ids('b'))
     clock.advance(overMs - (returnsMs ?? 0) - 1)
     await Promise.resolve()
     expect(isOver).toBe(false)

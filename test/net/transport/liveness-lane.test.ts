@@ -20,14 +20,14 @@ async function link(options = {}) {
   await linked(a, b)
   async function beatWithTraffic(beats) {
     for (let beat = 0; beat < beats; beat += 1) {
-      const before = a.said.frames.length
+      const before = a.recorder.frames.length
       b.transport.send(a.node, 'ctl', 16, new Uint8Array(1))
-      await waitFor('the frame', () => a.said.frames.length > before)
+      await waitFor('the frame', () => a.recorder.frames.length > before)
       clock.advance(100)
     }
   }
   await beatWithTraffic(1)
-  return { a, b, relay, clock, beatWithTraffic, closed: () => a.said.closes.map(({ lane }) => lane) }
+  return { a, b, relay, clock, beatWithTraffic, closed: () => a.recorder.closes.map(({ lane }) => lane) }
 }
 
 describe('a lane with a liveness lane', () => {
@@ -43,11 +43,11 @@ describe('a lane with a liveness lane', () => {
 
   it.each([600, 1000])('sends no ping after an answered frame, with a timeout of %i ms', async (livenessMs) => {
     const { a, b, relay, beatWithTraffic, closed } = await link({ livenessMs })
-    const before = a.said.frames.length
+    const before = a.recorder.frames.length
     a.transport.send(b.node, 'log', 16, new Uint8Array(1))
-    await waitFor('the request', () => b.said.frames.length > 0)
+    await waitFor('the request', () => b.recorder.frames.length > 0)
     b.transport.send(a.node, 'log', 16, new Uint8Array(1))
-    await waitFor('the answer', () => a.said.frames.length > before)
+    await waitFor('the answer', () => a.recorder.frames.length > before)
     const sent = relay.dialled.length
     await beatWithTraffic(20)
     expect(relay.dialled).toHaveLength(sent)

@@ -71,7 +71,7 @@ export type Station = {
   node: NodeId
   address: string
   transport: WebSocketTransport
-  said: Recorder
+  recorder: Recorder
   logged: { event: string; fields: Record<string, unknown> }[]
 }
 
@@ -103,9 +103,9 @@ export async function station(
     ...options,
   })
   stations.push(transport)
-  const said = new Recorder()
-  const bound: Address = await transport.open(said)
-  return { node: own.node, address: `${bound.host}:${bound.port}`, transport, said, logged }
+  const recorder = new Recorder()
+  const bound: Address = await transport.open(recorder)
+  return { node: own.node, address: `${bound.host}:${bound.port}`, transport, recorder, logged }
 }
 
 export async function closeStations(): Promise<void> {

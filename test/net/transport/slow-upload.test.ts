@@ -43,13 +43,13 @@ it.each([500, 1000])('delivers a frame that takes longer than the liveness timeo
 
   relay.throttle()
   a.transport.send(b.node, 'log', 16, new Uint8Array(400_000))
-  while (!b.said.frames.some(({ lane }) => lane === 'log')) {
+  while (!b.recorder.frames.some(({ lane }) => lane === 'log')) {
     relay.release(20_000)
-    const before = a.said.frames.length
+    const before = a.recorder.frames.length
     a.transport.send(b.node, 'ctl', 16, new Uint8Array(1))
     b.transport.send(a.node, 'ctl', 16, new Uint8Array(1))
-    await waitFor('the control frame', () => a.said.frames.length > before)
+    await waitFor('the control frame', () => a.recorder.frames.length > before)
     clock.advance(100)
-    expect(a.said.closes).toEqual([])
+    expect(a.recorder.closes).toEqual([])
   }
 })

@@ -14,7 +14,7 @@ import { RawClient, RawPeer, rawTcp, Relay } from './strangers.ts'
 
 afterEach(closeStations)
 
-const opens = (at: Station, lane = 'ctl'): number => at.said.opens.filter((each) => each.lane === lane).length
+const opens = (at: Station, lane = 'ctl'): number => at.recorder.opens.filter((each) => each.lane === lane).length
 
 describe('connecting two nodes', () => {
   it('different secrets are refused once, and neither is logged', async () => {
@@ -24,22 +24,22 @@ describe('connecting two nodes', () => {
     const { relay, address } = await Relay.to(b.address)
     onTestFinished(() => relay.close())
     a.transport.dial(address)
-    await waitFor('both refusals', () => a.said.refusals.length > 0 && b.said.refusals.length > 0)
+    await waitFor('both refusals', () => a.recorder.refusals.length > 0 && b.recorder.refusals.length > 0)
     const before = relay.dialled.length
     await waitFor('a slow retry', () => relay.dialled.length > before + 4)
-    expect(a.said.refusals).toMatchObject([{ code: 'wrong-secret', address, fatal: false }])
-    expect(b.said.refusals).toMatchObject([{ code: 'wrong-secret', fatal: false }])
-    expect(JSON.stringify([a.said, b.said, a.logged, b.logged])).not.toContain(text)
+    expect(a.recorder.refusals).toMatchObject([{ code: 'wrong-secret', address, fatal: false }])
+    expect(b.recorder.refusals).toMatchObject([{ code: 'wrong-secret', fatal: false }])
+    expect(JSON.stringify([a.recorder, b.recorder, a.logged, b.logged])).not.toContain(text)
   })
 
   it('different cluster names are refused, and both are named', async () => {
     const a = await station('a', { clusterName: 'alpha' })
     const b = await station('b', { clusterName: 'beta' })
     a.transport.dial(b.address)
-    await waitFor('both refusals', () => a.said.refusals.length > 0 && b.said.refusals.length > 0)
-    for (const { said } of [a, b]) {
-      expect(said.refusals[0]).toMatchObject({ code: 'wrong-cluster', fatal: false })
-      expect(said.refusals[0]?.message).toMatch(/alpha.*beta|beta.*alpha/)
+    await waitFor('both refusals', () => a.recorder.refusals.length > 0 && b.recorder.refusals.length > 0)
+    for (const { recorder } of [a, b]) {
+      expect(recorder.refusals[0]).toMatchObject({ code: 'wrong-cluster', fatal: false })
+      expect(recorder.refusals[0]?.message).toMatch(/alpha.*beta|beta.*alpha/)
     }
   })
 
@@ -47,9 +47,9 @@ describe('connecting two nodes', () => {
     const a = await station('a', { clusterId: 'aaaa' as ClusterId })
     const b = await station('b', { clusterId: 'bbbb' as ClusterId })
     a.transport.dial(b.address)
-    await waitFor('both refusals', () => a.said.refusals.length > 0 && b.said.refusals.length > 0)
-    expect(a.said.refusals[0]?.code).toBe('wrong-cluster')
-    expect(b.said.refusals[0]?.code).toBe('wrong-cluster')
+    await waitFor('both refusals', () => a.recorder.refusals.length > 0 && b.recorder.refusals.length > 0)
+    expect(a.recorder.refusals[0]?.code).toBe('wrong-cluster')
+    expect(b.recorder.refusals[0]?.code).toBe('wrong-cluster')
   })
 
   it('a node that looked wiped just before bootstrap is retried soon', async () => {
@@ -58,7 +58,7 @@ describe('connecting two nodes', () => {
     const a = await station('a', {}, { admit, refusedRetryMs: 60_000 })
     const b = await station('b')
     a.transport.dial(b.address)
-    await waitFor('the refusal', () => a.said.refusals.length > 0)
+    await waitFor('the refusal', () => a.recorder.refusals.length > 0)
     wiped = false
     await linked(a, b)
   })
@@ -74,7 +74,7 @@ describe('connecting two nodes', () => {
     const b = await station('b', { clusterId }, { admit })
     a.transport.dial(b.address)
     await linked(a, b)
-    expect(a.said.refusals).toEqual([])
+    expect(a.recorder.refusals).toEqual([])
   })
 
   it('a permanent refusal is retried slowly', async () => {
@@ -82,7 +82,7 @@ describe('connecting two nodes', () => {
     const b = await station('b')
     const c = await station('c', { clusterName: 'other' })
     a.transport.dial(b.address)
-    await waitFor('the refusal', () => a.said.refusals.length > 0)
+    await waitFor('the refusal', () => a.recorder.refusals.length > 0)
     await waitFor('both lanes to be refused', () => b.transport.counters.framesIn === 4)
     a.transport.dial(c.address)
     await linked(a, c)
@@ -93,9 +93,9 @@ describe('connecting two nodes', () => {
     const a = await station('a')
     const peer = new RawPeer(a.address, helloOf('b'), { versions: { min: 7, max: 9 } })
     expect(await peer.shakeHands()).toBe('incompatible-version')
-    await waitFor('the report', () => a.said.refusals.length === 1)
-    expect(a.said.refusals[0]).toMatchObject({ code: 'incompatible-version', peer: 'b', fatal: false })
-    expect(a.said.refusals[0]?.message).toContain('7 to 9')
+    await waitFor('the report', () => a.recorder.refusals.length === 1)
+    expect(a.recorder.refusals[0]).toMatchObject({ code: 'incompatible-version', peer: 'b', fatal: false })
+    expect(a.recorder.refusals[0]?.message).toContain('7 to 9')
   })
 
   it('the highest common wire version is used', async () => {
@@ -103,7 +103,7 @@ describe('connecting two nodes', () => {
     const peer = new RawPeer(a.address, helloOf('b'), { versions: { min: 1, max: 9 } })
     expect(await peer.shakeHands()).toBe('open')
     await waitFor('the opening', () => opens(a) === 1)
-    expect(a.said.opens).toMatchObject([{ node: 'b', version: wireVersions.max }])
+    expect(a.recorder.opens).toMatchObject([{ node: 'b', version: wireVersions.max }])
     peer.socket.terminate()
   })
 
@@ -130,11 +130,11 @@ describe('a second process with the same node id', () => {
     await linked(a, first)
     const second = await station('twin', { generation: 1 })
     second.transport.dial(a.address)
-    await waitFor('the refusal', () => second.said.refusals.length > 0)
-    expect(second.said.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'a', fatal: true }])
-    await waitFor('the report', () => a.said.refusals.length > 0)
-    expect(a.said.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'twin', fatal: false }])
-    expect([a.said.closes, first.said.closes]).toEqual([[], []])
+    await waitFor('the refusal', () => second.recorder.refusals.length > 0)
+    expect(second.recorder.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'a', fatal: true }])
+    await waitFor('the report', () => a.recorder.refusals.length > 0)
+    expect(a.recorder.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'twin', fatal: false }])
+    expect([a.recorder.closes, first.recorder.closes]).toEqual([[], []])
     expect(a.transport.isOpen(first.node, 'ctl')).toBe(true)
   })
 
@@ -145,8 +145,8 @@ describe('a second process with the same node id', () => {
     await linked(a, first)
     const second = await station('twin')
     a.transport.dial(second.address)
-    await waitFor('the refusal', () => second.said.refusals.length > 0)
-    expect(second.said.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'a', fatal: true }])
+    await waitFor('the refusal', () => second.recorder.refusals.length > 0)
+    expect(second.recorder.refusals).toMatchObject([{ code: 'duplicate-node', peer: 'a', fatal: true }])
   })
 
   it('replaces the first one if that no longer responds', async () => {
@@ -157,17 +157,17 @@ describe('a second process with the same node id', () => {
     living.transport.dial(a.address)
     await linked(a, living)
     await dead.closed()
-    expect(living.said.refusals).toEqual([])
-    expect(a.said.closes).toEqual([{ node: 'twin', lane: 'ctl' }])
+    expect(living.recorder.refusals).toEqual([])
+    expect(a.recorder.closes).toEqual([{ node: 'twin', lane: 'ctl' }])
   })
 
   it('is detected when the two connect, and the one without a cluster must stop', async () => {
     const member = await station('twin', { clusterId: 'cccc' as ClusterId })
     const newcomer = await station('twin')
     member.transport.dial(newcomer.address)
-    await waitFor('both refusals', () => member.said.refusals.length > 0 && newcomer.said.refusals.length > 0)
-    expect(member.said.refusals).toMatchObject([{ code: 'duplicate-node', fatal: false }])
-    expect(newcomer.said.refusals).toMatchObject([{ code: 'duplicate-node', fatal: true }])
+    await waitFor('both refusals', () => member.recorder.refusals.length > 0 && newcomer.recorder.refusals.length > 0)
+    expect(member.recorder.refusals).toMatchObject([{ code: 'duplicate-node', fatal: false }])
+    expect(newcomer.recorder.refusals).toMatchObject([{ code: 'duplicate-node', fatal: true }])
   })
 })
 
@@ -182,9 +182,9 @@ describe('two nodes that dial each other', () => {
       await linked(a, b)
       a.transport.send(b.node, 'ctl', 16, Buffer.from('there'))
       b.transport.send(a.node, 'ctl', 16, Buffer.from('back'))
-      await waitFor('frames in both directions', () => a.said.frames.length === 1 && b.said.frames.length === 1)
+      await waitFor('frames in both directions', () => a.recorder.frames.length === 1 && b.recorder.frames.length === 1)
       expect([opens(a), opens(b), opens(a, 'log'), opens(b, 'log')], `round ${round}`).toEqual([1, 1, 1, 1])
-      expect([a.said.closes, b.said.closes, a.said.refusals, b.said.refusals], `round ${round}`).toEqual([
+      expect([a.recorder.closes, b.recorder.closes, a.recorder.refusals, b.recorder.refusals], `round ${round}`).toEqual([
         [],
         [],
         [],
@@ -204,7 +204,7 @@ describe('two nodes that dial each other', () => {
     a.transport.dial(c.address)
     await linked(a, c)
     expect([opens(b), opens(b, 'log')]).toEqual([1, 1])
-    expect(b.said.closes).toEqual([])
+    expect(b.recorder.closes).toEqual([])
   })
 
   it('reconnect when one restarts with the same id', async () => {
@@ -214,11 +214,11 @@ describe('two nodes that dial each other', () => {
     b.transport.dial(a.address)
     await linked(a, b)
     await b.transport.close()
-    await waitFor('the lanes to close', () => a.said.closes.length === 2)
+    await waitFor('the lanes to close', () => a.recorder.closes.length === 2)
     const again = await station('b', { generation: 2 })
     again.transport.dial(a.address)
     await linked(a, again)
-    expect(again.said.refusals).toEqual([])
+    expect(again.recorder.refusals).toEqual([])
   })
 })
 
@@ -236,10 +236,10 @@ describe('a silent connection', () => {
       a.transport.dial(address)
       await linked(a, b)
       relay.swallow(true)
-      await waitFor('both to notice', () => a.said.closes.length === 2 && b.said.closes.length === 2)
+      await waitFor('both to notice', () => a.recorder.closes.length === 2 && b.recorder.closes.length === 2)
       expect(a.transport.send(b.node, 'ctl', 16, new Uint8Array(1))).toBe(false)
       // Silence says nothing about its process.
-      expect([a.said.gones, b.said.gones]).toEqual([[], []])
+      expect([a.recorder.gones, b.recorder.gones]).toEqual([[], []])
       relay.swallow(false)
       await linked(a, b)
     } finally {
@@ -255,7 +255,7 @@ describe('a silent connection', () => {
       await linked(a, b)
       // Longer than the liveness timeout, on both lanes.
       await waitFor('signs of life', () => relay.dialled.filter(isPing).length >= 32, 20_000)
-      expect([a.said.closes, b.said.closes]).toEqual([[], []])
+      expect([a.recorder.closes, b.recorder.closes]).toEqual([[], []])
     } finally {
       await relay.close()
     }
@@ -273,7 +273,7 @@ describe('a silent connection', () => {
       await linked(a, b, ['ctl'])
       for (let frames = 1; frames <= 3; frames += 1) {
         b.transport.send(a.node, 'ctl', 16, new Uint8Array(1))
-        await waitFor('the frame', () => a.said.frames.length === frames)
+        await waitFor('the frame', () => a.recorder.frames.length === frames)
         for (let beats = 0; beats < 2; beats += 1) clock.advance(100)
       }
       clock.advance(100)
@@ -296,7 +296,7 @@ describe('a silent connection', () => {
       while (taken < 100 && a.transport.send(b.node, 'ctl', 16, frame)) taken += 1
       expect(taken).toBeGreaterThan(1)
       expect(taken).toBeLessThan(100)
-      await waitFor('what was taken to arrive', () => b.said.frames.length === taken)
+      await waitFor('what was taken to arrive', () => b.recorder.frames.length === taken)
       expect(a.transport.send(b.node, 'ctl', 16, frame)).toBe(true)
     } finally {
       await relay.close()
@@ -380,7 +380,7 @@ describe('the listener', () => {
     expect(await client.closed()).toBe(code)
     expect(a.transport.counters.framesRejected).toBe(1)
     expect(a.logged.map((each) => each.event)).toContain('frame-rejected')
-    expect(a.said.opens).toEqual([])
+    expect(a.recorder.opens).toEqual([])
     await survives(a)
   })
 
@@ -423,9 +423,9 @@ describe('the listener', () => {
     await waitFor('the opening', () => opens(a) === 1)
     misbehave(peer)
     expect(await peer.closed()).toBe(code)
-    await waitFor('the lane to be closed here', () => a.said.closes.length > 0)
-    expect(a.said.closes).toEqual([{ node: 'b', lane: 'ctl' }])
-    expect(a.said.frames).toEqual([])
+    await waitFor('the lane to be closed here', () => a.recorder.closes.length > 0)
+    expect(a.recorder.closes).toEqual([{ node: 'b', lane: 'ctl' }])
+    expect(a.recorder.frames).toEqual([])
     expect(a.transport.counters.framesRejected).toBe(1)
     const again = new RawPeer(a.address, hello)
     expect(await again.shakeHands()).toBe('open')
@@ -478,6 +478,6 @@ describe('after close', () => {
     await stranger.closed()
     await waitFor('the resources to be gone', () => resources().length <= before)
     await expect(fetch(`http://${a.address}/`)).rejects.toThrowError('fetch failed')
-    expect(a.said.closes.length).toBe(a.said.opens.length)
+    expect(a.recorder.closes.length).toBe(a.recorder.opens.length)
   })
 })

@@ -148,7 +148,7 @@ export const snapshotMessage: fc.Arbitrary<SnapshotMessage> = fc.oneof(
   fc.record({ kind: fc.constant('snapshot-refuse' as const), transfer, why: text }),
 )
 
-export const formingMessage: fc.Arbitrary<BootstrapMessage> = fc.oneof(
+export const bootstrapMessage: fc.Arbitrary<BootstrapMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('form-propose' as const),
     clusterId,

@@ -25,7 +25,7 @@ import {
   callMessage,
   damage,
   envelope,
-  formingMessage,
+  bootstrapMessage,
   gossipMessage,
   handMessage,
   mailMessage,
@@ -47,7 +47,7 @@ const families: Record<
     decode: (type, payload) => decodeMessage(type, payload, envelope),
   },
   forming: {
-    any: formingMessage,
+    any: bootstrapMessage,
     encode: (message) => encodeBootstrapMessage(message as never),
     decode: decodeBootstrapMessage,
   },

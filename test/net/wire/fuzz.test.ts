@@ -33,7 +33,7 @@ import { collectGarbage } from '../../collect-garbage.ts'
 import {
   callMessage,
   envelope,
-  formingMessage,
+  bootstrapMessage,
   gossipMessage,
   handMessage,
   mailMessage,
@@ -96,7 +96,7 @@ const families: Record<string, Family> = {
     encode: (message: Message) => encodeMessage(message),
   },
   forming: {
-    samples: sampled(formingMessage, encodeBootstrapMessage),
+    samples: sampled(bootstrapMessage, encodeBootstrapMessage),
     decode: decodeBootstrapMessage,
     encode: (message: BootstrapMessage) => encodeBootstrapMessage(message),
   },

@@ -9,42 +9,42 @@ export function addStateMetrics(metrics: Metrics, { cluster, snapshots, checks }
   metrics.counter(
     'quorate_raft_changes_total',
     'Configuration changes requested through this node.',
-    () => cluster.figures.changes,
+    () => cluster.stats.changes,
   )
-  metrics.counter('quorate_reads_total', 'Linearizable reads, including failed ones.', () => cluster.figures.reads)
+  metrics.counter('quorate_reads_total', 'Linearizable reads, including failed ones.', () => cluster.stats.reads)
   metrics.counter(
     'quorate_reads_failed_total',
     'Linearizable reads that no quorum confirmed.',
-    () => cluster.figures.readsFailed,
+    () => cluster.stats.readsFailed,
   )
   metrics.counter(
     'quorate_read_requests_total',
     'Read index requests. Concurrent reads share one.',
-    () => cluster.figures.readRequests,
+    () => cluster.stats.readRequests,
   )
   metrics.counter(
     'quorate_snapshots_total',
     'Snapshots of the state machine, taken and restored.',
     'direction',
-    () => ({ taken: snapshots.figures.taken, restored: cluster.figures.restores }),
+    () => ({ taken: snapshots.stats.taken, restored: cluster.stats.restores }),
   )
   metrics.counter(
     'quorate_snapshot_seconds_total',
     'Time spent taking snapshots.',
-    () => snapshots.figures.takenMs / 1000,
+    () => snapshots.stats.takenMs / 1000,
   )
-  metrics.gauge('quorate_snapshot_bytes', 'Size of the latest snapshot.', () => snapshots.figures.lastBytes)
+  metrics.gauge('quorate_snapshot_bytes', 'Size of the latest snapshot.', () => snapshots.stats.lastBytes)
   metrics.gauge(
     'quorate_snapshot_longest_slice_seconds',
     'Longest time that a snapshot blocked the event loop.',
-    () => snapshots.figures.longestSliceMs / 1000,
+    () => snapshots.stats.longestSliceMs / 1000,
   )
   metrics.gauge(
     'quorate_idempotency_keys',
     'Writes whose result is retained for a retry.',
-    () => cluster.figures.answers,
+    () => cluster.stats.answers,
   )
-  metrics.gauge('quorate_kv_watches', 'Key watches on this node.', () => cluster.figures.kvWatches)
+  metrics.gauge('quorate_kv_watches', 'Key watches on this node.', () => cluster.stats.kvWatches)
   metrics.gauge(
     'quorate_state_checked_index',
     'Log index at which the nodes last compared their states.',

@@ -66,9 +66,9 @@ function nodeMetrics(raft = leading) {
   addStateMetrics(metrics, {
     cluster: {
       state: { appliedIndex: 11 },
-      figures: { reads: 20, readsFailed: 2, readRequests: 5, restores: 1, changes: 7, answers: 8, kvWatches: 9 },
+      stats: { reads: 20, readsFailed: 2, readRequests: 5, restores: 1, changes: 7, answers: 8, kvWatches: 9 },
     },
-    snapshots: { figures: { taken: 3, takenMs: 250, lastBytes: 1234, longestSliceMs: 4 } },
+    snapshots: { stats: { taken: 3, takenMs: 250, lastBytes: 1234, longestSliceMs: 4 } },
     checks: { outcome: { index: 8192, diverged: ['n3'] } },
   })
   addMembershipMetrics(metrics, {

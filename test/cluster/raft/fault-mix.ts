@@ -3,7 +3,7 @@ import type { Random } from '../../../src/std/random.ts'
 import type { LabLimits } from './lab.ts'
 
 /** The relative frequency of each action. */
-export type Weather = {
+export type FaultMix = {
   readonly tick: number
   readonly deliver: number
   readonly lose: number
@@ -25,7 +25,7 @@ export type Weather = {
   readonly isFullAtTheEnd: boolean
 }
 
-export function drawWeather(random: Random): Weather {
+export function drawFaultMix(random: Random): FaultMix {
   const isSteady = random.below(3) === 0
   return {
     hasLeases: random.below(5) === 0,
@@ -48,7 +48,7 @@ export function drawWeather(random: Random): Weather {
   }
 }
 
-export function drawLimits(random: Random, { hasLeases }: Weather): Partial<LabLimits> {
+export function drawLimits(random: Random, { hasLeases }: FaultMix): Partial<LabLimits> {
   return {
     appendBytesMax: 150 + random.below(400),
     inflightMax: 1 + random.below(6),
