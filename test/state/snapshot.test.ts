@@ -17,7 +17,7 @@ function decoded(bytes: Uint8Array): StateImage {
   return image
 }
 
-/** What the state answers, its own versions aside. */
+/** The observable state, excluding local version counters. */
 function seen(state: ClusterState): unknown {
   return {
     applied: state.appliedIndex,
@@ -47,8 +47,8 @@ function filled(keys: number): ClusterState {
   return state
 }
 
-describe('a snapshot of the state', () => {
-  it('and the entries behind it make the state that all entries make, wherever it was taken', () => {
+describe('a state snapshot', () => {
+  it('plus the later entries equals the full log, wherever it was taken', () => {
     fc.assert(
       fc.property(anyLog(), fc.nat(), (log, place) => {
         const takenAt = log.length === 0 ? 0 : place % (log.length + 1)
@@ -68,7 +68,7 @@ describe('a snapshot of the state', () => {
     )
   })
 
-  it('stays what it was taken of while the state goes on', () => {
+  it('is unaffected by later changes to the state', () => {
     const state = filled(10)
     const image = state.capture()
     const bytes = bytesOf(image)
@@ -79,7 +79,7 @@ describe('a snapshot of the state', () => {
     expect(decoded(bytes)).toEqual(image)
   })
 
-  it('comes in parts, each small unless one record is not', () => {
+  it('is encoded in small parts, except for large records', () => {
     const state = filled(5000)
     const value = asJsonText(`"${'y'.repeat(1_000_000)}"`)
     const command = { kind: 'kv-set', key: 'large', value, expect: null } as const
@@ -89,7 +89,7 @@ describe('a snapshot of the state', () => {
     expect(lengths.filter((length) => length > 2 * 64 * 1024)).toHaveLength(1)
   })
 
-  it('has its keys in order when it is restored, however many there are and in whatever order they came', () => {
+  it('restores keys in sorted order, for any count and insertion order', () => {
     const state = new ClusterState()
     const keys = Array.from(
       { length: 13_001 },
@@ -106,7 +106,7 @@ describe('a snapshot of the state', () => {
     expect(entries.map(({ key }) => key)).toEqual(sorted.map((key) => key.toString()))
   })
 
-  it('replaces whatever the state held, and tells that catalog, members and tokens are others', () => {
+  it('replaces the whole state, and reports catalog, members and tokens as changed', () => {
     const state = filled(3)
     const version = state.catalogVersion
     state.restore(decoded(bytesOf(new ClusterState().capture())))
@@ -116,7 +116,7 @@ describe('a snapshot of the state', () => {
     expect(state.takeChange()).toEqual({ ...noChange, catalog: true, members: true, tokens: true, checks: true })
   })
 
-  it('is refused when it is cut, at whatever place, or goes on behind its end', () => {
+  it('is refused when truncated at any position or followed by extra bytes', () => {
     const bytes = bytesOf(filled(4).capture())
     for (let length = 0; length < bytes.length; length += 1) {
       expect(decodeSnapshot(bytes.subarray(0, length))).toHaveProperty('malformed')
@@ -124,7 +124,7 @@ describe('a snapshot of the state', () => {
     expect(decodeSnapshot(new Uint8Array([...bytes, 0]))).toHaveProperty('malformed')
   })
 
-  it('never makes the decoder throw, whatever its bytes', () => {
+  it('never makes the decoder throw', () => {
     const bytes = bytesOf(filled(4).capture())
     fc.assert(
       fc.property(fc.nat(), fc.nat({ max: 255 }), (place, byte) => {
@@ -137,7 +137,7 @@ describe('a snapshot of the state', () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), (random) => 'malformed' in decodeSnapshot(random)))
   })
 
-  it('of a later format is refused, and says so', () => {
+  it('in a later format is refused with an explanation', () => {
     const bytes = bytesOf(new ClusterState().capture())
     expect(bytes[6]).toBe(5)
     bytes[6] = 8

@@ -87,25 +87,13 @@ describe('a state check', () => {
     ['all three differ', {}, 'n1:a n2:b n3:c', a, 'disputed'],
     ['this node has no digest, as after a snapshot', {}, 'n1:a n2:b n3:b', null, 'other'],
     ['an earlier process of this node was wrong', {}, 'n1:b n2:a n3:a', a, 'other'],
-    [
-      'one of two disagrees',
-      { configuration: makeConfiguration(cluster, [n1, n2]) },
-      'n1:a n2:b',
-      a,
-      'disputed',
-    ],
+    ['one of two disagrees', { configuration: makeConfiguration(cluster, [n1, n2]) }, 'n1:a n2:b', a, 'disputed'],
     ['a non-voter disagrees', {}, 'n1:a n4:b n5:b', a, 'sound'],
     ['this node is a learner and differs from the majority', { configuration: learning }, 'n2:b n3:b', a, 'diverged'],
     ['this node is a learner and one voter differs', { configuration: learning }, 'n2:b', a, 'sound'],
     ['two of five disagree', { configuration: five }, 'n2:b n3:b', a, 'sound'],
     ['three of five disagree', { configuration: five }, 'n2:b n3:b n4:b', a, 'diverged'],
-    [
-      'only one majority of a joint configuration disagrees',
-      { configuration: joint },
-      'n2:b n3:b',
-      a,
-      'sound',
-    ],
+    ['only one majority of a joint configuration disagrees', { configuration: joint }, 'n2:b n3:b', a, 'sound'],
     ['both majorities disagree', { configuration: joint }, 'n2:b n3:b n4:b n5:b', a, 'diverged'],
   ])('when %s', (_, world, told, own, outcome) => {
     const { checks, diverged, logged } = makeChecks({

@@ -49,7 +49,11 @@ const rules: Readonly<Record<string, readonly Row[]>> = {
       ['50 s: 1 2 3:dead | 4', '0 s: 1 2 3:suspect | 4', '50 s: 1 2 3:dead | 4'],
       'enough-voters, not-long-dead 3',
     ],
-    ['is not replaced if it was drained, because it is expected back', ['99 s: 1 2 3:down | 4'], 'enough-voters, awaited 3'],
+    [
+      'is not replaced if it was drained, because it is expected back',
+      ['99 s: 1 2 3:down | 4'],
+      'enough-voters, awaited 3',
+    ],
     ['of five is not removed when it was drained', ['99 s: 1 2 3 4 5:down'], 'awaited 5'],
     ['is replaced once the drain is cancelled', ['60 s: 1 2 3:down | 4', '0 s: 1 2 3:dead | 4'], 'promote 4'],
     ['of three is not removed without a learner', ['99 s: 1 2 3:dead'], 'too-few-left 3'],

@@ -209,9 +209,19 @@ describe('Bootstrap', () => {
   })
 
   it.each<[string, NodeId, BootstrapPromise, RegExp]>([
-    ['with a different number of voters', n1, { clusterId: cluster('x'), voters: [n1, n2] }, /cluster of 2, but n2 has .* 3/],
+    [
+      'with a different number of voters',
+      n1,
+      { clusterId: cluster('x'), voters: [n1, n2] },
+      /cluster of 2, but n2 has .* 3/,
+    ],
     ['that omits this node', n1, { clusterId: cluster('x'), voters: [n1, n3, n4] }, /not a valid voter list/],
-    ['from a node that does not have the lowest id', n3, { clusterId: cluster('x'), voters: [n1, n2, n3] }, /not a valid voter list/],
+    [
+      'from a node that does not have the lowest id',
+      n3,
+      { clusterId: cluster('x'), voters: [n1, n2, n3] },
+      /not a valid voter list/,
+    ],
     ['that is not sorted', n1, { clusterId: cluster('x'), voters: [n1, n3, n2] }, /not a valid voter list/],
     ['with a duplicate id', n1, { clusterId: cluster('x'), voters: [n1, n2, n2] }, /not a valid voter list/],
   ])('refuses a proposal %s', (_what, from, promise, why) => {

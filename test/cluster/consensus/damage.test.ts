@@ -85,7 +85,10 @@ describe('a node whose files were corrupted while it was down', () => {
       'the LevelDB log has a flipped byte',
       (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'flip', seed: 7 }),
     ],
-    ['the LevelDB log is truncated', (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'cut', seed: 3 })],
+    [
+      'the LevelDB log is truncated',
+      (dataDir) => damageFile(filesOf(dataDir, 'log')[0] ?? '', { how: 'cut', seed: 3 }),
+    ],
     ['CURRENT is empty', (dataDir) => damageFile(filesOf(dataDir, 'current')[0] ?? '', { how: 'cut', seed: 1 })],
     [
       'the manifest has a flipped byte',

@@ -23,7 +23,11 @@ function status(fields: StatusFields): RaftStatus {
 }
 
 /** The view of n4. `removed` counts how often it concluded that it was removed. */
-function makeDenials(first: StatusFields = {}): { denials: Denials; deny: (...by: string[]) => void; removed: () => number } {
+function makeDenials(first: StatusFields = {}): {
+  denials: Denials
+  deny: (...by: string[]) => void
+  removed: () => number
+} {
   let count = 0
   const denials = new Denials(() => (count += 1))
   denials.raftChanged(status(first))

@@ -50,7 +50,9 @@ describe('full disks on a majority', () => {
     const rest = nodes.filter((node) => node !== leader)
     await write(leader, 'before', nodes)
     for (const { id } of rest) cluster.free.set(id, 900)
-    await waitFor('the leader to know', () => leader.recorder.last?.raft?.progress.every(({ isDiskFull }) => isDiskFull))
+    await waitFor('the leader to know', () =>
+      leader.recorder.last?.raft?.progress.every(({ isDiskFull }) => isDiskFull),
+    )
     const id = propose(leader, 'too much')
     expect(await waitFor('its outcome', () => leader.recorder.refusals.get(id))).toBe('disk-full')
     cluster.kill(leader)

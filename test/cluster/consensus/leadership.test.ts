@@ -141,7 +141,8 @@ describe('leadership', () => {
     cluster.kill(leader)
     await write(await leaderOf(rest), 'after', rest)
     recordDuration(performance.now() - startMs, 1500)
-    for (const { recorder } of rest) expect(recorder.lines).toContainEqual(expect.objectContaining({ event: 'peer-gone' }))
+    for (const { recorder } of rest)
+      expect(recorder.lines).toContainEqual(expect.objectContaining({ event: 'peer-gone' }))
   })
 
   it('is re-elected as quickly over real sockets', async () => {
@@ -175,9 +176,9 @@ describe('leadership', () => {
     cluster.hub.heal(cut.id)
     await write(leader, 'healed', cluster.nodes)
     expect(leader.recorder.last?.raft).toMatchObject({ role: 'leader', term })
-    expect(cut.recorder.lines.filter(({ event, fields }) => event === 'peer-gone' && fields['peer'] === leader.id)).toEqual(
-      [],
-    )
+    expect(
+      cut.recorder.lines.filter(({ event, fields }) => event === 'peer-gone' && fields['peer'] === leader.id),
+    ).toEqual([])
   })
 })
 

@@ -62,7 +62,10 @@ describe('three nodes', () => {
     const id = propose(first, 'too early')
     expect(first.recorder.refusals.get(id)).toBe('no-leader')
     await cluster.start(n2)
-    await waitFor('two', () => first.recorder.last?.waitingFor === '2 of 3 nodes are connected: n1, n2; waiting for 1 more')
+    await waitFor(
+      'two',
+      () => first.recorder.last?.waitingFor === '2 of 3 nodes are connected: n1, n2; waiting for 1 more',
+    )
     await cluster.start(n3)
     await leaderOf(cluster.nodes)
     expect(first.recorder.last?.waitingFor).toBeNull()
@@ -124,7 +127,9 @@ describe('three nodes', () => {
     const nodes = await cluster.startAll([n1, n2, n3])
     await leaderOf(nodes)
     const outsider = await cluster.start(n4)
-    const line = await waitFor('the refusal', () => outsider.recorder.lines.find(({ event }) => event === 'peer-refused'))
+    const line = await waitFor('the refusal', () =>
+      outsider.recorder.lines.find(({ event }) => event === 'peer-refused'),
+    )
     expect(line.fields).toMatchObject({ code: 'denied' })
     expect(line.fields['error']).toContain('node n4 is not part of cluster "test" (voters: n1, n2, n3')
     expect(outsider.recorder.failures).toEqual([])
@@ -169,7 +174,10 @@ describe('the disk', () => {
     await leaderOf([node])
     await write(node, 'first', [node])
     const store = cluster.store(node)
-    await waitFor('a quiet disk', () => node.recorder.last?.raft?.commitIndex === store.batches.at(-1)?.hardState.commit)
+    await waitFor(
+      'a quiet disk',
+      () => node.recorder.last?.raft?.commitIndex === store.batches.at(-1)?.hardState.commit,
+    )
     const from = store.batches.length
     store.shut()
     for (let at = 0; at < 100; at += 1) propose(node, `a${at}`)

@@ -275,7 +275,12 @@ describe('admission', () => {
     ],
     ['a leader that is not known as a member', helloOf('n4', { clusterId: c1 }), { leader: n4 }, 'welcome'],
     ['anyone, before there is a cluster', helloOf('n4'), { configuration: null }, 'welcome'],
-    ['an unbound node, on a node that never bootstraps', helloOf('n4'), { configuration: null, neverForms: true }, 'denied'],
+    [
+      'an unbound node, on a node that never bootstraps',
+      helloOf('n4'),
+      { configuration: null, neverForms: true },
+      'denied',
+    ],
     [
       'a member, on a node that never bootstraps',
       helloOf('n4', { clusterId: c1 }),

@@ -175,10 +175,7 @@ describe('a scrub', () => {
     ['corruption that only a restart can repair', [damage('restart')]],
     ['entries that keep getting corrupted', times(11, damage({ first: 5, last: 6 }), damage({ first: 6, last: 6 }))],
     ['entries that are no longer in memory', times(11, damage({ first: 2, last: 3 }))],
-    [
-      'records that keep getting corrupted',
-      times(11, damage({ first: 1, last: 0 }), damage({ first: 4, last: 3 })),
-    ],
+    ['records that keep getting corrupted', times(11, damage({ first: 1, last: 0 }), damage({ first: 4, last: 3 }))],
   ])('stops the node for %s', async (_, reports) => {
     const rig = new Rig()
     rig.reports = [...reports]

@@ -187,7 +187,9 @@ describe('the consensus thread', () => {
     const ids = Array.from({ length: 9000 }, (_, at) => propose(node, `${at}`))
     const refused = ids.filter((id) => node.recorder.refusals.get(id) === 'overloaded')
     expect(refused.length).toBe(9000 - 8192)
-    await waitFor('an outcome of each', () => ids.every((id) => node.recorder.refusals.has(id) || node.recorder.knows(id)))
+    await waitFor('an outcome of each', () =>
+      ids.every((id) => node.recorder.refusals.has(id) || node.recorder.knows(id)),
+    )
     expect(JSON.stringify(node.recorder.lines)).not.toContain(consensusOptions(n1).secret)
   })
 

@@ -46,7 +46,10 @@ describe('initial voters that return with empty disks', () => {
     const initialVoters = []
     for (const id of [n1, n2, n3]) initialVoters.push(await cluster.start(id))
     for (const initialVoter of initialVoters)
-      await waitFor('it to know', () => initialVoter.recorder.last?.waitingFor?.includes('already has this name') === true)
+      await waitFor(
+        'it to know',
+        () => initialVoter.recorder.last?.waitingFor?.includes('already has this name') === true,
+      )
     for (const { id } of initialVoters)
       await change(survivor, { kind: 'add-learner', node: id, promote: true }, ({ configuration }) =>
         configuration.voters.includes(id),

@@ -200,9 +200,7 @@ class Run {
     // Clocks differ, and sometimes go back.
     this.#lab.now += this.#random.below(40) - 5
     if (node === undefined) return
-    const ids = this.#mix.hasLeases
-      ? this.#lab.ids.filter((id) => this.#lab.node(id).raft !== undefined)
-      : [node.id]
+    const ids = this.#mix.hasLeases ? this.#lab.ids.filter((id) => this.#lab.node(id).raft !== undefined) : [node.id]
     const ticks = 1 + this.#random.below(this.#mix.hasLeases ? 1 : 3)
     for (const id of ids) this.#lab.tick(id, ticks)
   }

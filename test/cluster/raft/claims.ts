@@ -453,7 +453,12 @@ const rows: readonly Row[] = [
     paper,
     'a partitioned node does not depose the leader when it returns',
   ],
-  ['thesis 9.6', 'Only a server that has heard no leader for an election timeout grants a pre-vote.', story, 'stickiness'],
+  [
+    'thesis 9.6',
+    'Only a server that has heard no leader for an election timeout grants a pre-vote.',
+    story,
+    'stickiness',
+  ],
   [
     'thesis 10.2.1',
     'A leader writes its disk in parallel with replication, and counts itself when that is done.',
@@ -466,12 +471,7 @@ const rows: readonly Row[] = [
     thesis,
     'requests to an up-to-date member are pipelined up to the window',
   ],
-  [
-    'recovery',
-    'A node that lost data grants no vote or pre-vote.',
-    story,
-    'votes-asked-of-a-recovering-node',
-  ],
+  ['recovery', 'A node that lost data grants no vote or pre-vote.', story, 'votes-asked-of-a-recovering-node'],
   ['recovery', 'It does not campaign, even when its leader tells it to.', story, 'votes-asked-of-a-recovering-node'],
   [
     'recovery',
@@ -523,12 +523,7 @@ const rows: readonly Row[] = [
     story,
     'recovery-begins-anew-with-another-leader',
   ],
-  [
-    'recovery',
-    'It votes only once the end of its recovery is durable.',
-    story,
-    'crash-before-recovery-is-durable',
-  ],
+  ['recovery', 'It votes only once the end of its recovery is durable.', story, 'crash-before-recovery-is-durable'],
   [
     'recovery',
     'No election loses an acknowledged entry whose only other holder is recovering.',

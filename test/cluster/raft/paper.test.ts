@@ -219,7 +219,10 @@ describe('Raft 5.3: log replication', () => {
   it('a follower deletes an entry that conflicts and all that follow it', () => {
     const lab = cluster(3, { n1: [1, 1, 2, 2, 2] })
     const entries = [command(3, 3)]
-    deliver(lab, message('append-request', { from: n2, to: n1, term: 3, prevIndex: 2, prevTerm: 1, entries, commit: 1 }))
+    deliver(
+      lab,
+      message('append-request', { from: n2, to: n1, term: 3, prevIndex: 2, prevTerm: 1, entries, commit: 1 }),
+    )
     lab.persistAll('n1')
     expect(lab.node('n1').disk.entries.map((entry) => entry.term)).toEqual([1, 1, 3])
   })
@@ -256,7 +259,10 @@ describe('Raft 5.3: log replication', () => {
   it('a leader never changes its own log, whoever claims to lead its term', () => {
     const lab = ledCluster(3)
     const entries = [command(2, 2), command(3, 2)]
-    deliver(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 3 }))
+    deliver(
+      lab,
+      message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 3 }),
+    )
     expect(lab.raft('n1').status()).toMatchObject({ role: 'leader', lastIndex: 2, commitIndex: 2 })
     expect(lab.network).toEqual([])
   })
@@ -433,7 +439,10 @@ describe('thesis 3.8: persistent state', () => {
     const lab = cluster(3)
     deliver(lab, message('vote-request', { from: n2, to: n1, term: 2, lastIndex: 1, lastTerm: 1, transfer: false }))
     const entries = [command(2, 2)]
-    deliver(lab, message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 1 }))
+    deliver(
+      lab,
+      message('append-request', { from: n2, to: n1, term: 2, prevIndex: 1, prevTerm: 1, entries, commit: 1 }),
+    )
     expect(lab.network).toEqual([])
     lab.persist('n1')
     expect(lab.network.map(({ kind }) => kind)).toEqual(['vote-response'])

@@ -58,7 +58,10 @@ describe('the scrub of the records', () => {
       'replaced by another valid entry',
       (name) => records.rows.set(name, encodeEntries([entry(5, 1, 'other')], chainStart)[0] ?? chainStart),
     ],
-    ['replaced by the entry of another index', (name) => records.rows.set(name, records.rows.get(nameOf(entryKey(4))) ?? chainStart)],
+    [
+      'replaced by the entry of another index',
+      (name) => records.rows.set(name, records.rows.get(nameOf(entryKey(4))) ?? chainStart),
+    ],
   ])('finds and rewrites an entry that is %s', async (_what, harm) => {
     harm(nameOf(entryKey(5)))
     const { damages } = await round(store, log)

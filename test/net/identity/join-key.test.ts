@@ -44,8 +44,7 @@ describe('a sealed join grant', () => {
 
   it('does not open when modified, truncated or extended', () => {
     const box = sealed()
-    const open = (changed: Uint8Array): unknown =>
-      key.open(changed, { own: here, theirs: there.publicBytes, context })
+    const open = (changed: Uint8Array): unknown => key.open(changed, { own: here, theirs: there.publicBytes, context })
     for (let at = 0; at < box.length; at += 1) {
       const changed = new Uint8Array(box)
       changed[at] = (changed[at] ?? 0) ^ (1 << (at % 8))

@@ -184,12 +184,10 @@ describe('two nodes that dial each other', () => {
       b.transport.send(a.node, 'ctl', 16, Buffer.from('back'))
       await waitFor('frames in both directions', () => a.recorder.frames.length === 1 && b.recorder.frames.length === 1)
       expect([opens(a), opens(b), opens(a, 'log'), opens(b, 'log')], `round ${round}`).toEqual([1, 1, 1, 1])
-      expect([a.recorder.closes, b.recorder.closes, a.recorder.refusals, b.recorder.refusals], `round ${round}`).toEqual([
-        [],
-        [],
-        [],
-        [],
-      ])
+      expect(
+        [a.recorder.closes, b.recorder.closes, a.recorder.refusals, b.recorder.refusals],
+        `round ${round}`,
+      ).toEqual([[], [], [], []])
       await closeStations()
     }
   })

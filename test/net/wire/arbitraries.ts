@@ -23,7 +23,7 @@ import type { SnapshotMessage } from '../../../src/cluster/consensus/snapshot-co
 import type { HandoffMessage } from '../../../src/mcp/forwarding/handoff-codec.ts'
 import type { SessionControlMessage } from '../../../src/mcp/forwarding/control-codec.ts'
 
-/** Every message that nodes send each other once they know each other, at random. */
+/** Generators for every message that nodes exchange after the handshake. */
 
 export const envelope = { from: 'n1' as NodeId, to: 'n2' as NodeId }
 
@@ -335,7 +335,7 @@ export const handMessage: fc.Arbitrary<HandoffMessage> = fc.oneof(
   }),
 )
 
-/** One change of some bytes: cut at the end, lengthened, or with one bit flipped. */
+/** One corruption of some bytes: truncated, extended, or with one bit flipped. */
 export const damage: fc.Arbitrary<(bytes: Uint8Array) => Uint8Array> = fc.oneof(
   fc.nat().map((at) => (bytes: Uint8Array) => bytes.slice(0, at % bytes.length)),
   fc.uint8Array({ minLength: 1, maxLength: 20 }).map((tail) => (bytes: Uint8Array) => Buffer.concat([bytes, tail])),

@@ -39,11 +39,7 @@ export function addStateMetrics(metrics: Metrics, { cluster, snapshots, checks }
     'Longest time that a snapshot blocked the event loop.',
     () => snapshots.stats.longestSliceMs / 1000,
   )
-  metrics.gauge(
-    'quorate_idempotency_keys',
-    'Writes whose result is retained for a retry.',
-    () => cluster.stats.answers,
-  )
+  metrics.gauge('quorate_idempotency_keys', 'Writes whose result is retained for a retry.', () => cluster.stats.answers)
   metrics.gauge('quorate_kv_watches', 'Key watches on this node.', () => cluster.stats.kvWatches)
   metrics.gauge(
     'quorate_state_checked_index',
