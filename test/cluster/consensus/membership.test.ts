@@ -278,13 +278,13 @@ describe('admission', () => {
     [
       'an unbound node, on a node that never bootstraps',
       helloOf('n4'),
-      { configuration: null, neverForms: true },
+      { configuration: null, neverBootstraps: true },
       'denied',
     ],
     [
       'a member, on a node that never bootstraps',
       helloOf('n4', { clusterId: c1 }),
-      { configuration: null, neverForms: true },
+      { configuration: null, neverBootstraps: true },
       'welcome',
     ],
     [

@@ -161,7 +161,7 @@ export class Lab {
   }
 
   /**
-   * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isTold`: the next start
+   * Drops a crashed node's vote and its entries after `index`, and resets its term to `term`. `isDetected`: the next start
    * detects it.
    */
   lose(id: string, index: Index, { term, isDetected }: { term: string | undefined; isDetected: boolean }): void {

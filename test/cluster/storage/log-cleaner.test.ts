@@ -13,10 +13,10 @@ it('keys queued just as another deletion finishes are deleted too', async () => 
         write: async () => undefined,
       }),
     }
-    const leftBehind = new LogCleaner(records as Records, (error) => expect(error).toBe(null))
-    leftBehind.deleteRange(1, 1)
+    const cleaner = new LogCleaner(records as Records, (error) => expect(error).toBe(null))
+    cleaner.deleteRange(1, 1)
     for (let turn = 0; turn < turns; turn += 1) await Promise.resolve()
-    leftBehind.deleteRange(2, 2)
+    cleaner.deleteRange(2, 2)
     await new Promise((resume) => setImmediate(resume))
     expect(deleted, `after ${turns} turns`).toEqual([1, 2])
   }
