@@ -1,5 +1,5 @@
 /**
- * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [choice]`.
+ * Measures routing against its targets: `npm run bench:routing -- [balance] [failover] [kill] [update] [choice] [scale] [sleep]`.
  * Options: --servers N, --calls N, --seconds N (load after the kill) and --stdio (a process for each replica in
  * `kill`, instead of a connection to one HTTP server). For the cost per call, run `bench:calls -- --released`.
  * Exits with 1 if an unmarked call ran twice.
@@ -9,6 +9,8 @@ import { parseArgs } from 'node:util'
 import { balancingStrategies } from '../src/model/configured-server.ts'
 import { waitFor } from '../test/wait.ts'
 import { startLocalCluster, type LocalCluster, type LocalClusterOptions } from './lib/local-cluster.ts'
+import { openAlerts, register, timeRegistration, untilServers } from './lib/many-servers.ts'
+import { descendantsOf } from './lib/processes.ts'
 import { choiceTimer } from './lib/routing-cost.ts'
 import { median, printTable, quantile } from './lib/table.ts'
 import { callTool, replicasOf, UnreliableServers, untilHealthy } from './lib/unreliable-servers.ts'
@@ -25,7 +27,15 @@ const { values, positionals } = parseArgs({
 })
 type Row = [measure: string, result: string, target: string]
 const clients = 16
-const parts: Record<string, () => Row[] | Promise<Row[]>> = { balance, failover, kill, update, choice }
+const parts: Record<string, () => Row[] | Promise<Row[]>> = {
+  balance,
+  failover,
+  kill,
+  update,
+  choice,
+  scale,
+  sleep: sleeping,
+}
 const unknown = positionals.find((name) => !(name in parts))
 if (unknown !== undefined) throw new Error(`unknown part "${unknown}": expected ${Object.keys(parts).join(', ')}`)
 const fixtures = new UnreliableServers()
@@ -166,4 +176,44 @@ function choice(): Row[] {
       '1x',
     ],
   ]
+}
+
+/** One client registers the servers one after the other, as a script would. Each size gets a new cluster. */
+async function scale(): Promise<Row[]> {
+  const entry = { url: (await fixtures.http()).url }
+  const measure = (count: number): Promise<{ ms: number; alerts: number }> =>
+    withCluster({ nodes: 3 }, async (cluster) => ({
+      ms: await timeRegistration(cluster, { entry, count, clients: 1 }),
+      alerts: await openAlerts(cluster.node('n1')),
+    }))
+  const [few, many] = [await measure(100), await measure(1000)]
+  const times = `${Math.round(many.ms)} / ${Math.round(few.ms)} ms = ${(many.ms / few.ms).toFixed(1)}x`
+  return [
+    ['registering and listing 1,000 servers / 100', times, '<= 12x'],
+    ['  open alerts', String(many.alerts), '0'],
+  ]
+}
+
+function sleeping(): Promise<Row[]> {
+  const count = 100
+  const entry = { ...fixtures.stdio(), placement: { replicas: 1, idleMs: 2000 } }
+  return withCluster({ nodes: 3, config: { registry: { allowCommands: true } } }, async (cluster) => {
+    const node = cluster.node('n1')
+    const processes = (): number => cluster.nodes.flatMap(({ pid }) => descendantsOf(pid)).length
+    await register(node, { entry, count, clients: 1 })
+    await untilServers(node, count, ({ status, tools }) => status === 'sleeping' && tools > 0)
+    await sleep(3000)
+    const rows: Row[] = [
+      [`processes of ${count} sleeping stdio servers`, String(processes()), '0'],
+      ['  open alerts', String(await openAlerts(node)), '0'],
+    ]
+    const durations: number[] = []
+    for (let at = 0; at < 20; at += 1) {
+      const startedAt = performance.now()
+      const { status } = await callTool(node, `s${at}__read`)
+      if (status !== 200) throw new Error(`a call to a sleeping server got status ${status}`)
+      durations.push(performance.now() - startedAt)
+    }
+    return [...rows, ['  call that wakes one, median', `${Math.round(median(durations))} ms`, '']]
+  })
 }

@@ -1,3 +1,4 @@
+/** Decides when an unused server sleeps. */
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { isBound } from '../../calls/affinity.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
