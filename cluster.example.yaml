@@ -177,6 +177,12 @@ alerts:
       ignore: [] # default: []
       thresholdPercent: 90 # default: 90; unit: percent
       diskFreeBytesMin: 1073741824 # default: 1073741824; unit: bytes
+    # A server's volume is nearly full, or cannot store writes because it is.
+    volume_full:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
+      thresholdPercent: 90 # default: 90; unit: percent
     # A run has made no progress for thresholdMs, or is paused on a step of unknown outcome.
     run_stuck:
       enabled: true # default: true
@@ -323,6 +329,8 @@ mcpServers:
     # Confines the command with bubblewrap: true, or a map such as
     # { read: [./notes], write: [./scratch], allowHosts: [api.example.org], memory: 512MiB }. See docs/sandbox.md.
     sandbox: # default: none
+    # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or { bytesMax: 256MiB }. See docs/volumes.md.
+    volume: # default: none
     # A disabled server is not started, and its variables may be unset.
     disabled: false # default: false
     # Resolves conflicts between servers over a resource URI, entity or name (see orchestration.priorityOrder).
@@ -396,11 +404,12 @@ mcpServers:
     healthCheck: {} # default: {}
     circuitBreaker: {} # default: {}
     retry: {} # default: {}
-  # SQL over an embedded database with example data.
+  # SQL over an embedded database with example data. The volume keeps its rows when its node is lost.
   sql:
     command: node
-    args: [dist/demo/sql.js]
-    placement: { replicas: 1 }
+    args: [dist/demo/sql.js, '${QUORATE_VOLUME}/shop.db']
+    volume: true
+    placement: { leaseMs: 3000 }
   # An HTTP server, disabled in this example.
   remote:
     type: http

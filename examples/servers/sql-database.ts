@@ -3,6 +3,8 @@
  * its signal aborts. A statement that does not end is stopped with its thread; the next request finds a new thread with
  * the last committed content. No change that was answered is lost by that, and none that was not answered stays.
  */
+import { existsSync, readFileSync } from 'node:fs'
+import { rename, writeFile } from 'node:fs/promises'
 import { Worker } from 'node:worker_threads'
 import type { Rows, SqlParams, SqlReply, SqlRequest } from './sql-worker.ts'
 
@@ -15,12 +17,18 @@ const waitingMax = 64
 const startMs = 10_000
 
 export class SqlDatabase {
+  readonly #file: string | null
   #thread: Promise<Worker> | null = null
   /** What a new thread starts from; null is the example. */
-  #image: Uint8Array | null = null
+  #image: Uint8Array | null
   /** Settles when the last of the queue is done; never rejects. */
   #tail: Promise<unknown> = Promise.resolve()
   #waiting = 0
+
+  constructor(file: string | null) {
+    this.#file = file
+    this.#image = file !== null && existsSync(file) ? readFileSync(file) : null
+  }
 
   async query(
     request: { sql: string; params: SqlParams; rowsMax: number; bytesMax: number },
@@ -65,7 +73,7 @@ export class SqlDatabase {
       const answered = nextReply(thread, AbortSignal.any([limits.signal, timeout]))
       thread.postMessage(request, [])
       const reply = await answered
-      if (reply.kind === 'executed') this.#image = reply.image
+      if (reply.kind === 'executed') await this.#save(reply.image)
       if (reply.kind === 'refused') throw new SqlError(reply.reason)
       return reply
     } catch (cause) {
@@ -76,6 +84,15 @@ export class SqlDatabase {
       if (timeout.aborted) throw new SqlError(`the statement was stopped after ${limits.timeMs} ms`, { cause })
       throw cause
     }
+  }
+
+  /** The rename replaces the file in one step, so a crash never leaves half a database. */
+  async #save(image: Uint8Array): Promise<void> {
+    if (this.#file !== null) {
+      await writeFile(`${this.#file}.new`, image)
+      await rename(`${this.#file}.new`, this.#file)
+    }
+    this.#image = image
   }
 }
 

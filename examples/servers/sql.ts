@@ -1,7 +1,7 @@
 /**
  * Demo server: SQL over an embedded SQLite database with the data of an example shop, over stdio.
  * `query` reads only, `execute` changes in a transaction; `sales_report` is the long one, with progress and cancellation.
- * The data lives in memory and is the example again after a restart.
+ * `sql.js [FILE]` keeps the database in that file. Without one, the data is the example again after a restart.
  */
 import { setTimeout as wait } from 'node:timers/promises'
 import { McpServer, ResourceTemplate } from '@modelcontextprotocol/sdk/server/mcp.js'
@@ -317,4 +317,4 @@ function reportText(months: readonly Slice[], revenue: number): string {
   return [...lines, `total revenue ${revenue.toFixed(2)}`].join('\n')
 }
 
-await serveStdio(createServer(new SqlDatabase()))
+await serveStdio(createServer(new SqlDatabase(process.argv[2] ?? null)))

@@ -4,6 +4,7 @@ import { groupsMax } from '../model/group-limits.ts'
 import { isServerName, reservedServerNames } from '../model/ids.ts'
 import { legalServerName } from './dialects/normalize.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
+import { checkVolume } from './sections/volume.ts'
 import type { ServerConfig } from './server-schema.ts'
 import type { Source } from './source.ts'
 import { valueAt } from './values.ts'
@@ -26,6 +27,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   if (defaults.priorityOrder === 'lowest-first' && valueAt(source.values, [...path, 'priority']) === undefined)
     server.priority = lastPriority
   checkTransport(path, server, source)
+  checkVolume(path, server, source)
 }
 
 function checkTransport(path: readonly string[], server: ServerConfig, source: Source): void {

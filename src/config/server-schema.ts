@@ -24,6 +24,7 @@ import { policies } from './sections/orchestration.ts'
 import { rolloutKey } from './sections/rollout.ts'
 import { rateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
+import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
 
 /** How `mcpServers.x.type` may be written. */
@@ -83,6 +84,7 @@ export const serverSchema = z.strictObject({
   envFile: optionalText({ about: 'dotenv file with further variables for command', ...filled }),
   cwd: optionalText({ about: 'working directory of command', ...filled }),
   sandbox: sandboxKey,
+  volume: volumeKey,
   url: optionalText({
     about: 'URL of an HTTP server',
     ...httpUrl,

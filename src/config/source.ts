@@ -7,6 +7,7 @@ import { noteOf } from './keys.ts'
 import { literalWarning } from './literals.ts'
 import { fromText } from './override.ts'
 import { namesUnder, schemaAt } from './schema.ts'
+import { mayReferToVolume } from './sections/volume.ts'
 import { expand, type VariableScope } from './variables.ts'
 
 /** Where a value came from, or where a problem is. */
@@ -140,7 +141,7 @@ export class Source {
   #expand(template: string, path: Path): unknown {
     const warning = literalWarning(template, path)
     if (warning !== undefined) this.warn(path, warning)
-    const { text, names, errors } = expand(template, this.#scope)
+    const { text, names, errors } = expand(template, { ...this.#scope, allowsVolume: mayReferToVolume(path) })
     for (const error of errors) this.rejectUnresolved(path, error)
     if (names.length === 0) return text
     this.variables.set(keyText(path), names)

@@ -1,5 +1,6 @@
 /** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
 import { inputPrefix } from '../model/secrets.ts'
+import { volumeReference, volumeVariable } from '../model/volume.ts'
 import { homedir } from 'node:os'
 import path from 'node:path'
 
@@ -9,6 +10,8 @@ export type VariableScope = {
   readonly env: Environment
   /** If set, only these variables can be used, and nothing else about the host is revealed. */
   readonly allowed?: readonly string[]
+  /** Whether the text may refer to the server's volume. Such a reference stays unexpanded. */
+  readonly allowsVolume?: boolean
 }
 
 export type Expansion = {
@@ -28,7 +31,7 @@ const editorVariables = new Map<string, () => string>([
   ['/', () => path.sep],
 ])
 
-export function expand(template: string, { env, allowed }: VariableScope): Expansion {
+export function expand(template: string, { env, allowed, allowsVolume }: VariableScope): Expansion {
   const names: string[] = []
   const errors: string[] = []
   const text = template.replaceAll(/\$?\$\{[^}]*\}?/g, (reference) => {
@@ -43,6 +46,8 @@ export function expand(template: string, { env, allowed }: VariableScope): Expan
     // The reference is not quoted, because it may be part of a password.
     if (name === undefined)
       return fail('unsupported variable reference; write ${NAME} or ${NAME:-default}, or $${ for a literal ${')
+    if (name === volumeVariable)
+      return allowsVolume ? volumeReference : fail(`${name} works only in the args, env and cwd of a server`)
     if (allowed?.includes(name) === false)
       return fail(`environment variable ${name} is not listed in registry.allowEnv`)
     names.push(name)

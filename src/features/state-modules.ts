@@ -9,11 +9,13 @@ import { sessionSettingsState } from './clients/sessions/state/settings.ts'
 import { auditState } from './security/audit/state.ts'
 import { credentialsState } from './security/credentials/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
+import { volumesState } from './servers/volumes/state.ts'
 
 /** The state modules of all features. Nodes, `snapshot restore` and `raft recover` all use this list. */
 export const stateModules: readonly StateModule[] = [
   // The order has no meaning.
   workflowState,
+  volumesState,
   accessState,
   affinityState,
   auditState,

@@ -3,6 +3,7 @@ import type { RateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
+import type { VolumeSettings } from './volume.ts'
 
 /** A validated `mcpServers` entry with its variables expanded and every default applied. */
 export type ConfiguredServer = {
@@ -31,6 +32,7 @@ export type ConfiguredServer = {
   readonly whenUnavailable: 'keep' | 'hide'
   readonly pinning?: 'off' | 'report' | 'withhold'
   readonly sandbox?: SandboxSettings | null
+  readonly volume?: VolumeSettings | null
   readonly startTimeoutMs: number
   readonly concurrencyMax: number
   readonly queueMax: number

@@ -6,6 +6,7 @@ import { isObject } from '../std/is-object.ts'
  */
 const level3Keys: readonly string[] = [
   'sandbox',
+  'volume',
   'rollout',
   // Routing and sleep
   'affinity',

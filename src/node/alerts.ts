@@ -16,6 +16,9 @@ import type { Condition } from '../features/observability/alerts/core/tracker.ts
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
 import { serverViews } from '../features/servers/registry/views.ts'
+import { volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
+import { volumesState } from '../features/servers/volumes/state.ts'
+import { volumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeId } from '../model/ids.ts'
 import { memberIds } from './history.ts'
@@ -51,6 +54,11 @@ export function startAlerts(
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
   const views = serverViewParts(parts)
+  const { volumes } = cluster.module(volumesState).tables
+  const volumeViews = (): Parameters<typeof volumesFull>[0] =>
+    volumes
+      .entries()
+      .map(([name, record]) => [name, volumeView(record, views.registry.entries.get(name)?.policy.volume)])
   const limits = machineLimits()
   const isOtherSender = (id: NodeId): boolean =>
     peers.reachable(id) && peers.gossip.said(id).state.get(senderKey) === 'true'
@@ -75,6 +83,7 @@ export function startAlerts(
       return [
         ...membershipConditions(parts),
         ...serversDown(serverViews(views), (server) => down.has(server)),
+        ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...shared.exchange(own, others, intervalMs),
         ...own,

@@ -26,6 +26,7 @@ type StageProviders = {
   readonly limiter: RateLimiter
   readonly keyed: KeyedCalls
   readonly serveBuiltinTools: Stage<Receive>
+  readonly storeVolumeChanges: Stage<Execute>
 }
 
 type PipelineParts = Parts<
@@ -47,7 +48,7 @@ type PipelineParts = Parts<
 export function declarePipelines(parts: PipelineParts, providers: StageProviders): void {
   const { node, access, calls, catchUp, draining, metrics, operations, servers, sessionSettings, traffic, waiting } =
     parts
-  const { audit, limiter, keyed, serveBuiltinTools } = providers
+  const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges } = providers
   const countCall = addCallMetrics(metrics)
   const recordMetrics = (end: CallEnd): void => {
     countCall(end)
@@ -81,6 +82,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     servers.suspended.suspendForInput,
     servers.admission.admit,
     batchOutcomes(),
+    // After admission, so that a queued call does not count as writing and delay a checkpoint.
+    storeVolumeChanges,
     // After admission, so that time in the queue is not attributed to the server.
     servers.measurements.measure,
     traceAttempts(parts),

@@ -11,6 +11,7 @@ import { handleServerChanges, handleServers } from '../features/servers/registry
 import { ServerQueries } from '../features/servers/registry/queries.ts'
 import { reportServers } from '../features/servers/registry/reporting.ts'
 import type { ServerViewParts } from '../features/servers/registry/views.ts'
+import { volumesState } from '../features/servers/volumes/state.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
@@ -143,6 +144,7 @@ function serveOperations(
   const { nodes, reachable } = views
   const queries = new ServerQueries({
     ...views,
+    volumes: parts.cluster.module(volumesState).tables.volumes,
     catchUp: () => ignoreRefusal(sessions.catchUp()),
     diagnostics: new Diagnostics({ generation, rpc: peers.rpc, reachable, registry, upstreams, supervisor, reloader }),
     clock,

@@ -30,6 +30,7 @@ import { startTracing } from './tracing.ts'
 import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
+import { wireVolumes } from './volumes.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { startHistory } from './history.ts'
 
@@ -182,7 +183,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const { limiter, authentication } = startAccess(parts, audit, authenticate)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin
-  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools })
+  declarePipelines(parts, { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges: wireVolumes(parts) })
   attach?.(parts, http)
   await startFeatures(parts)
   builtin.publish()

@@ -72,8 +72,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly query?: readonly string[]
   /** Fields that travel in headers, as field name to header name. */
   readonly headers?: Readonly<Record<string, string>>
-  /** The field that is the whole body. `text` passes it as an unparsed string, for example YAML. */
-  readonly body?: { readonly field: string; readonly format: 'json' | 'text' }
+  /** The field that is the whole body. `text` passes it as an unparsed string, for example YAML; `bytes` as a `byteUpload`. */
+  readonly body?: { readonly field: string; readonly format: 'json' | 'text' | 'bytes' }
   /** Body fields, declared with `rawJson`, that reach the handler byte for byte. */
   readonly rawFields?: readonly string[]
   /** Refuses an empty body, which otherwise counts as `{}`. */

@@ -4,6 +4,11 @@ import { z } from 'zod'
 export const eventStream = z.custom<EventStream>()
 export const byteStream = z.custom<ByteStream>()
 
+/** An input field that is a stream of bytes. A client iterates over it once for each node that it tries. */
+export const byteUpload = z.custom<AsyncIterable<Uint8Array>>(
+  (value) => typeof value === 'object' && value !== null && Symbol.asyncIterator in value,
+)
+
 /** `data` is a JSON value and may contain RawJson. */
 export type StreamEvent = { readonly event: string; readonly id?: number | string; readonly data: unknown }
 

@@ -10,7 +10,7 @@ export type EncodedRequest = {
   /** Percent-encoded, with the query. */
   readonly path: string
   readonly headers: Readonly<Record<string, string>>
-  readonly body: string | null
+  readonly body: string | AsyncIterable<Uint8Array> | null
 }
 
 export function encodeRequest(operation: Operation, input: unknown): EncodedRequest {
@@ -36,6 +36,10 @@ export function encodeRequest(operation: Operation, input: unknown): EncodedRequ
   if (!hasBody(operation)) return { ...target, body: null }
   const content = operation.body === undefined ? Object.fromEntries(fieldsIn('body')) : values[operation.body.field]
   if (content === undefined) throw new OperatingError('bad-request', `missing field "${operation.body?.field}"`)
+  if (operation.body?.format === 'bytes') {
+    headers['content-type'] = 'application/octet-stream'
+    return { ...target, body: content as AsyncIterable<Uint8Array> }
+  }
   const isText = operation.body?.format === 'text'
   headers['content-type'] = isText ? 'text/plain; charset=utf-8' : 'application/json'
   return { ...target, body: isText ? textOf(content) : stringifyJson(content) }

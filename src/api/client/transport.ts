@@ -1,3 +1,4 @@
+import { Readable } from 'node:stream'
 import { Agent, buildConnector } from 'undici'
 import { OperatingError } from '../../model/operating-error.ts'
 import { parseError, unexpectedResponse } from './errors.ts'
@@ -100,13 +101,14 @@ export class Transport {
       return noResponse(url, request, cause)
     }
     const { origin } = new URL(url)
+    const { body } = request
     try {
       // The path is passed separately, because a URL would resolve a key named "..".
       const response = await this.#agent.request({
         origin,
         path: `${url.slice(origin.length)}${request.path}`,
         method: request.method,
-        body: request.body,
+        body: body === null || typeof body === 'string' ? body : Readable.from(body, { objectMode: false }),
         headers: { ...(apiKey === '' ? {} : { authorization: `Bearer ${apiKey}` }), ...headers, ...request.headers },
         signal: signal ?? null,
         headersTimeout: request.waitMs,

@@ -141,6 +141,8 @@ function parametersOf(operation: Operation, { properties = {}, required = [] }: 
 
 function requestBodyOf(operation: Operation, input: JsonSchema): object {
   const { body, bodyRequired = false } = operation
+  if (body?.format === 'bytes')
+    return { required: true, content: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } } }
   if (body?.format === 'text') return { required: true, content: { 'text/plain': { schema: { type: 'string' } } } }
   if (body !== undefined)
     return { required: true, content: { 'application/json': { schema: input.properties?.[body.field] } } }

@@ -7,7 +7,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { quoted } from '../../operations/validation.ts'
 import { hasBody, locationOf } from './field-location.ts'
 import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
-import { checkedJson, readTextBody } from './request-body.ts'
+import { checkedJson, readTextBody, streamBody } from './request-body.ts'
 import { badRequest, ifMatchOf, queryOf, searchParamsOf } from './request-input.ts'
 
 /** Collects the input of one operation from the path, query, headers and body of a request. The registry validates it. */
@@ -32,6 +32,8 @@ export class InputReader {
       if (text !== undefined) fields.push([name, fromText(String(text), this.#fields.get(name))])
     }
     if (!hasBody(operation)) return Object.fromEntries(fields)
+    if (operation.body?.format === 'bytes')
+      return Object.fromEntries([[operation.body.field, streamBody(incoming)], ...fields])
     const text = await readTextBody(incoming, operation.bodyBytesMax ?? bodyBytesDefault, allowance)
     return Object.fromEntries([...(await this.#bodyFields(text, params, allowance)), ...fields])
   }

@@ -26,6 +26,17 @@ export function parseBody(text: string): unknown {
   return refusingOverBudget('the request body', () => parseJson(json))
 }
 
+/** Leaves the connection open when the reader stops early, so that the client receives the reason. */
+export async function* streamBody(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+  try {
+    yield* incoming.iterator({ destroyOnReturn: false })
+  } catch (cause) {
+    throw new OperatingError('cancelled', 'the request body was cut off: the client disconnected', { cause })
+  } finally {
+    incoming.resume()
+  }
+}
+
 export function checkedJson(text: string): JsonText {
   if (isJson(text)) return asJsonText(text)
   throw new OperatingError('bad-request', `the request body is ${text === '' ? 'empty; expected' : 'not valid'} JSON`)

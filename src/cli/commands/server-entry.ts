@@ -14,7 +14,7 @@ export type EntryOptions = Readonly<
     Record<'file' | 'replicas' | 'spread', string> & Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
   >
 > &
-  SandboxOptions & { readonly exclusive?: boolean }
+  SandboxOptions & { readonly exclusive?: boolean; readonly volume?: boolean }
 
 type Entry = Record<string, unknown>
 
@@ -29,6 +29,7 @@ export function takesEntry(command: Command): Command {
     .option('--where <label=value>', 'label that a node must have (repeatable)', collect)
     .option('--spread <label>', 'node label to spread the replicas over')
     .option('--exclusive', 'stop a replica before starting its replacement')
+    .option('--volume', 'keep the files in ${QUORATE_VOLUME} when the server moves to another node')
     .option('--domain <name>', 'subject area, for discovery (repeatable)', collect)
     .option('--set <key=value>', 'any other key, such as timeoutMs=5000; null removes it (repeatable)', collect)
 }
@@ -49,6 +50,7 @@ export async function entryFrom(
   if (given.replicas !== undefined) set(['placement', 'replicas'], replicasOption(given.replicas, given))
   set(['placement', 'spread'], given.spread)
   set(['placement', 'exclusive'], given.exclusive)
+  if (given.volume && !entry['volume']) set(['volume'], true)
   set(['domains'], given.domain)
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))

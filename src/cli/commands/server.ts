@@ -41,6 +41,7 @@ import {
 } from '../printers/server-printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 import { addLoginVerbs } from './server-login.ts'
+import { addVolumeVerbs } from './server-volume.ts'
 import { addPinVerbs } from './server-pins.ts'
 import { addRolloutVerbs, followRollout } from './server-rollout.ts'
 import { printPlan } from '../printers/rollout-printers.ts'
@@ -86,6 +87,7 @@ export function addServer(program: Command, context: CommandContext): void {
   verb('headroom', 'tell whether the replicas still fit after losing each node', headroom)
   addLoginVerbs(verb)
   addPinVerbs(verb)
+  addVolumeVerbs(server, context)
 }
 
 export type Verb = (usage: string, description: string, work: (invocation: Invocation) => Promise<void>) => Command

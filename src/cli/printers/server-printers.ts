@@ -37,6 +37,7 @@ export function printServer(terminal: Terminal, server: Row): void {
         ...stderrOf(replica).map((line): Pair => [`${key}.stderr`, line]),
       ]
     }),
+    ...volumePairs(objectOf(server['volume'])),
     ...pendingText(server).map((text): Pair => ['pending', text]),
     ...warningsOf(server).map((text): Pair => ['warning', oneLine(text)]),
     ...listOf(server, 'problems').map((each): Pair => [
@@ -94,6 +95,10 @@ function rolloutPairs(rollout: Row): Pair[] {
     ...flatten('rollout.reason', rollout['reason']),
     ...stderrOf(rollout).map((line): Pair => ['rollout.stderr', line]),
   ]
+}
+
+function volumePairs({ checkpointAt, ...volume }: Row): Pair[] {
+  return flatten('volume', { ...volume, checkpointAt: checkpointAt ? timeText(checkpointAt) : null })
 }
 
 function pendingText(server: Row): string[] {

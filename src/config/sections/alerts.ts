@@ -62,6 +62,18 @@ const rules = z.strictObject({
   server_down: z.strictObject(commonKeys(10_000)).prefault({}),
   high_latency: highLatency.prefault({}),
   resource_exhaustion: resourceExhaustion.prefault({}),
+  volume_full: z
+    .strictObject({
+      ...commonKeys(0),
+      thresholdPercent: wholeNumber({
+        default: 90,
+        unit: 'percent',
+        min: 1,
+        max: 100,
+        about: 'use at which a volume counts as full',
+      }),
+    })
+    .prefault({}),
   run_stuck: z
     .strictObject({
       ...commonKeys(0),

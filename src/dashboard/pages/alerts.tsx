@@ -58,6 +58,7 @@ function subjectLink({ rule, subject }: Alert): string {
     server_down: link('servers', subject),
     high_latency: link('servers', subject),
     resource_exhaustion: link('nodes', subject.split('/')[0]),
+    volume_full: link('servers', subject),
     run_stuck: link('runs', subject),
   }[rule]
 }

@@ -34,10 +34,11 @@ export function isShortenedTimeout({ timeoutMs }: Call, durationMs: number, conf
   return timeoutMs !== null && timeoutMs < configuredMs && durationMs >= timeoutMs - timerSlackMs
 }
 
-/** The response was too large or the session ended. The replica is not at fault, and a retry would not help. */
+/** The response was too large, the session ended or a checkpoint failed. The replica is not at fault, and a retry would not help. */
 export function isCausedByCaller({ error }: { readonly error: OperatingError }): boolean {
   // `sessionEndedError` is recognized by its message, because it may have come from another node or release.
-  return error.details?.['limit'] === 'messageBytesMax' || error.message.startsWith('the session has ended')
+  const { limit, volume } = error.details ?? {}
+  return limit === 'messageBytesMax' || volume !== undefined || error.message.startsWith('the session has ended')
 }
 
 const internalError = -32_603

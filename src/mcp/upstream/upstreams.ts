@@ -23,6 +23,7 @@ import { ServerInstance, type InstanceRole } from './server/server-instance.ts'
 import { ServerSlot, type DrainTimes } from './server/server-slot.ts'
 import { StderrTail, type StderrLine } from './stdio/stderr-tail.ts'
 import { StartQueue } from './server/start-queue.ts'
+import { withVolume, type VolumeProvider } from './stdio/volume-link.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
 import type { ClientSessions, UpstreamStatus } from './server/upstream.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
@@ -101,6 +102,7 @@ export type RunningUpstreams = Upstreams &
     provideRoots(lookup: RootsLookup): void
     provideTokens(lookup: TokensLookup): void
     providePins(pins: ToolPins): void
+    provideVolumes(volumes: VolumeProvider): void
     /** Also passes the listener the clients' responses and notifications that reach this node. */
     onClientMessage(listener: ControlSink['sendControl']): void
     /** Sets where resource updates for stateless clients go. */
@@ -174,6 +176,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   const messageListeners: ControlSink['sendControl'][] = []
   let tokensOf: TokensLookup | undefined
   let pins: ToolPins | undefined
+  let volumes: VolumeProvider | undefined
   let rootsOf: RootsLookup | undefined
   let streamListener: StreamListener | undefined
   let phase: 'created' | 'started' | 'stopped' = 'created'
@@ -231,7 +234,9 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     }
     let { links } = given
     if (link.kind === 'stdio')
-      links = stdioLinks({ ...common, link, records, startQueue, onStderr, sandboxHost: options.sandboxHost })
+      links = withVolume({ ...server, link }, volumes, (filled) =>
+        stdioLinks({ ...common, link: filled, records, startQueue, onStderr, sandboxHost: options.sandboxHost }),
+      )
     if (link.kind === 'http') links = httpLinks({ ...common, link })
     assert(links !== undefined, 'an in-process server comes with its links')
     const slot = slotOf(name)
@@ -368,6 +373,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     },
     onEndpoint: (listener) => void endpointListeners.push(listener),
     provideTokens: (lookup) => void (tokensOf = lookup),
+    provideVolumes: (given) => void (volumes = given),
     providePins: (given) => void (pins = given),
     provideRoots: (lookup) => void (rootsOf = lookup),
     onClientMessage: (listener) => void messageListeners.push(listener),

@@ -12,6 +12,7 @@ import type { Server } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { ServerLogs } from './logs.tsx'
+import { VolumeCard } from './volume.tsx'
 import { RolloutNotice, Versions } from './versions.tsx'
 import { withoutEmpty } from '../../core/json.ts'
 
@@ -43,6 +44,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
             )}
             <Replicas server={server} />
             {server.source === 'api' && <Versions name={name} />}
+            {server.volume && <VolumeCard volume={server.volume} />}
             <MetricCharts charts={['throughput', 'latency', 'errors']} scope={{ server: name }} />
             <div class="split">
               <ServerLogs name={name} />

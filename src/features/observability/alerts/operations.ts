@@ -3,7 +3,15 @@ import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 
-const rule = z.enum(['no_quorum', 'node_down', 'server_down', 'resource_exhaustion', 'high_latency', 'run_stuck'])
+const rule = z.enum([
+  'no_quorum',
+  'node_down',
+  'server_down',
+  'resource_exhaustion',
+  'high_latency',
+  'run_stuck',
+  'volume_full',
+])
 
 export const alertSchema = z.object({
   rule,

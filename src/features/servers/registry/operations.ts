@@ -5,6 +5,7 @@ import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
 import { rolloutView, updatePlan } from '../rollout/operations.ts'
+import { volumeSummary } from '../volumes/operations.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
 
@@ -87,6 +88,7 @@ export const serverShow = defineOperation({
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
     updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
+    volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
   }),
   permission: 'read',

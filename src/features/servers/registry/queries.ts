@@ -6,6 +6,8 @@ import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { StreamEvent } from '../../../operations/streams.ts'
 import { stuckReplicas, withReplacements } from '../rollout/views.ts'
+import type { VolumeRecord } from '../volumes/state.ts'
+import { volumeView } from '../volumes/views.ts'
 import { notFound } from './changes.ts'
 import { lastDistinctLines, lastLinesMax, type Diagnostics, type StderrCursor } from './diagnostics.ts'
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
@@ -60,12 +62,14 @@ export class ServerQueries {
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
     const warnings = entry === undefined ? [] : serverWarnings(entry, [...(replicas().get(name)?.values() ?? [])])
+    const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')
     const updating = isRestarting || isReplacing || rollout.status === 'running'
     return {
       ...shown,
       rollout,
+      volume: record || settings ? volumeView(record, settings) : null,
       definition,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
@@ -130,6 +134,7 @@ export class ServerQueries {
 
 export type QueryParts = ServerViewParts & {
   readonly diagnostics: Diagnostics
+  readonly volumes: { get(server: string): VolumeRecord | undefined }
   /** Never rejects. */
   readonly catchUp: () => Promise<unknown>
   readonly clock: Clock

@@ -159,6 +159,9 @@ export class Registry implements RegistrationContext {
     const agreed = (tables.declared.get(name) ?? [])
       .filter(({ declaration }) => !(override ?? declaration.disabled))
       .map(({ declaration }) => declaration.policy.placement)
+    const hasVolume = variants.some(
+      ({ declaration }) => declaration.policy.volume && !(override ?? declaration.disabled),
+    )
     const exclusive = [policy.placement, ...agreed].findLast((placement) => placement.exclusive)
     return {
       name,
@@ -174,6 +177,7 @@ export class Registry implements RegistrationContext {
         const declaration = byNode.get(id)
         if (declaration === undefined) return 'does not define the server'
         if (override ?? declaration.disabled) return 'disabled'
+        if (hasVolume && !declaration.policy.volume) return 'defines the server without its volume'
         return (
           labelMismatch(declaration.policy, labels) ??
           this.awaitedUpgrade(declaration.policy) ??

@@ -1,0 +1,121 @@
+/** `quorate server volume`. */
+import { createReadStream, createWriteStream } from 'node:fs'
+import { rename, rm, stat } from 'node:fs/promises'
+import { pipeline } from 'node:stream/promises'
+import type { Command } from 'commander'
+import type { ApiClient } from '../../api/client/client.ts'
+import { mebibytes } from '../../features/servers/volumes/core/image.ts'
+import { volumeDelete, volumeExport, volumeImport, volumeList } from '../../features/servers/volumes/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { printJson, printRows, timeText } from '../printers/printers.ts'
+import { withProgressLine } from '../printers/progress-line.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
+
+type Options = NodeOptions & { readonly force?: boolean }
+type Invocation = { terminal: Terminal; client: ApiClient; options: Options; name: string; file: string }
+
+/** A node may have to fetch the volume from others first, and to replicate an import afterwards. */
+const transfer = { waitMs: 0, silenceMs: 60_000 }
+
+export function addVolumeVerbs(server: Command, context: CommandContext): void {
+  const volume = server.command('volume').description('manage the volumes of servers')
+  const verb = (usage: string, description: string, work: (invocation: Invocation) => Promise<void>): Command => {
+    const command = talksToNode(volume.command(usage).description(description))
+    return command.action(() => {
+      const options = command.opts<Options>()
+      const [name = '', file = '-'] = command.args
+      const { terminal } = context
+      context.run(() => withClient(context, options, (client) => work({ terminal, client, options, name, file })))
+    })
+  }
+  verb('list', 'list volumes, including those of removed servers', list)
+  verb('export <name> [file]', 'save a volume as a tar file (default: stdout)', exportTo).option(
+    '--force',
+    'overwrite an existing file',
+  )
+  verb('import <name> [file]', 'replace a volume with a tar or tar.gz file (default: stdin)', importFrom)
+  verb('delete <name>', 'delete the volume of a removed or disabled server', remove)
+}
+
+async function list({ terminal, client, options }: Invocation): Promise<void> {
+  let page = await client.call(volumeList, {})
+  const volumes = [...page.volumes]
+  while (page.next !== undefined) {
+    page = await client.call(volumeList, { after: page.next })
+    volumes.push(...page.volumes)
+  }
+  if (options.json) return printJson(terminal, { volumes })
+  printRows(terminal, volumes, [
+    { title: 'SERVER', text: ({ name }) => name },
+    { title: 'SIZE', text: ({ bytes }) => mebibytes(bytes) },
+    { title: 'LIMIT', text: ({ bytesMax }) => (bytesMax === null ? 'unused' : mebibytes(bytesMax)) },
+    { title: 'ENTRIES', text: ({ entries }) => String(entries) },
+    { title: 'CHECKPOINT', text: ({ checkpointAt }) => timeText(checkpointAt) },
+    { title: 'PROBLEM', text: ({ problem }) => problem ?? '-', max: 80 },
+  ])
+  if (volumes.length === 0) say(terminal, 'no volumes: set "volume: true" for a server with a command')
+}
+
+async function exportTo({ terminal, client, options, name, file }: Invocation): Promise<void> {
+  const parts = client.download(volumeExport, { name }, transfer)
+  if (file === '-') {
+    if (terminal.stdout.isTTY === true || options.json)
+      throw new OperatingError('bad-request', 'name a file for the archive, or redirect stdout and omit --json')
+    for await (const part of parts) terminal.stdout.write(part)
+    return
+  }
+  const existing = await stat(file).catch(() => null)
+  if (existing?.isFile() === false) throw new OperatingError('bad-request', `${file} is not a regular file`)
+  if (existing !== null && options.force !== true)
+    throw new OperatingError('bad-request', `${file} already exists: choose another name, or replace it with --force`)
+  const temporary = `${file}.${process.pid}.tmp`
+  try {
+    await withProgressLine(terminal, (show) =>
+      pipeline(counted(parts, show), createWriteStream(temporary, { flags: 'wx', mode: 0o600, flush: true })),
+    )
+    await rename(temporary, file)
+  } catch (cause) {
+    await rm(temporary, { force: true }).catch(() => undefined)
+    if (cause instanceof OperatingError) throw cause
+    throw new OperatingError('storage-failed', `cannot write ${file}; check its directory and free space`, { cause })
+  }
+  if (options.json) printJson(terminal, { name, file, bytes: (await stat(file)).size })
+  else say(terminal, `saved the volume of server ${name} to ${file}`)
+}
+
+async function importFrom({ terminal, client, options, name, file }: Invocation): Promise<void> {
+  if (file !== '-' && (await stat(file).catch(() => null))?.isDirectory() !== false)
+    throw new OperatingError(
+      'bad-request',
+      `${file} is not a file; to import a directory, pipe in: tar -C DIRECTORY -c .`,
+    )
+  let wasRead = false
+  // The client starts over when it tries another node.
+  async function* read(): AsyncGenerator<Uint8Array> {
+    if (file === '-' && wasRead) throw new OperatingError('bad-request', 'stdin cannot be sent twice; import a file')
+    wasRead = true
+    for await (const part of file === '-' ? terminal.stdin : createReadStream(file))
+      yield Buffer.from(part as Uint8Array)
+  }
+  const volume = await withProgressLine(terminal, (show) =>
+    client.call(volumeImport, { name, archive: { [Symbol.asyncIterator]: () => counted(read(), show) } }, transfer),
+  )
+  if (options.json) printJson(terminal, volume)
+  else say(terminal, `the volume of server ${name} now holds ${mebibytes(volume.bytes)} in ${volume.entries} entries`)
+}
+
+async function remove({ terminal, client, options, name }: Invocation): Promise<void> {
+  const body = await client.call(volumeDelete, { name })
+  if (options.json) printJson(terminal, body)
+  else say(terminal, `deleted the volume of server ${name}`)
+}
+
+async function* counted(parts: AsyncIterable<Uint8Array>, show: (text: string) => void): AsyncGenerator<Uint8Array> {
+  let [bytes, shown] = [0, 0]
+  for await (const part of parts) {
+    bytes += part.length
+    if (bytes - shown >= 2 ** 20) show(mebibytes((shown = bytes)))
+    yield part
+  }
+}

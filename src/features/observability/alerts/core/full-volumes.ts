@@ -1,0 +1,21 @@
+/** The `volume_full` alert rule. */
+import type { Condition } from './tracker.ts'
+import type { VolumeView } from '../../../servers/volumes/operations.ts'
+import { limits, mebibytes } from '../../../servers/volumes/core/image.ts'
+
+export function volumesFull(
+  volumes: readonly (readonly [string, VolumeView])[],
+  thresholdPercent: number,
+): Condition[] {
+  return volumes.flatMap(([server, { bytes, bytesMax, entries, full, problem }]): Condition[] => {
+    const alert = (text: string): Condition[] => [
+      { rule: 'volume_full', subject: server, message: `server ${server} ${text}` },
+    ]
+    if (bytesMax === null) return []
+    if (full) return alert(`cannot store writes: ${problem}`)
+    if (bytes * 100 >= bytesMax * thresholdPercent)
+      return alert(`uses ${mebibytes(bytes)} of the ${mebibytes(bytesMax)} of its volume`)
+    if (entries * 100 < limits.entries * thresholdPercent) return []
+    return alert(`has ${entries} of at most ${limits.entries} files in its volume`)
+  })
+}

@@ -1,0 +1,149 @@
+/**
+ * The content of a volume at one checkpoint. Files are cut into chunks that are named by their hash. Each layer is one blob: the
+ * chunks that older layers lack, followed by a JSON index with the entries that changed.
+ */
+import { sameValue } from '../../../../std/same-value.ts'
+
+export const chunkBytes = 64 * 1024
+
+export const limits = {
+  /** Files, directories and links. */
+  entries: 100_000,
+  pathBytes: 2048,
+  nameBytes: 255,
+  depth: 128,
+} as const
+
+/** Paths are relative and use `/`. */
+export type Entry = FileEntry | { kind: 'directory'; mode: number } | { kind: 'link'; target: string }
+export type FileEntry = { kind: 'file'; mode: number; mtimeMs: number; bytes: number; chunks: readonly string[] }
+
+export type Usage = { readonly bytes: number; readonly entries: number }
+export type Layer = { readonly key: string; readonly bytes: number; readonly indexBytes: number }
+
+export type LayerIndex = {
+  /** In the order of their data. */
+  readonly chunks: readonly (readonly [hash: string, bytes: number])[]
+  /** Null deletes the path. */
+  readonly changes: readonly (readonly [path: string, entry: Entry | null])[]
+}
+
+export type ChunkPlace = { readonly layer: Layer; readonly offset: number; readonly bytes: number }
+
+type Stacked = { readonly layer: Layer; readonly paths: readonly string[]; readonly chunks: Map<string, ChunkPlace> }
+
+const layersMax = 16
+/** Obsolete data below this size is not worth a rewrite. */
+const slackBytes = 8 * 1024 * 1024
+
+export class Image {
+  readonly #entries = new Map<string, Entry>()
+  readonly #stack: Stacked[] = []
+
+  get entries(): ReadonlyMap<string, Entry> {
+    return this.#entries
+  }
+
+  get layers(): Layer[] {
+    return this.#stack.map(({ layer }) => layer)
+  }
+
+  /** Puts a layer on top of the `keep` oldest ones. */
+  push(layer: Layer, index: LayerIndex, keep = this.#stack.length): void {
+    const chunks = new Map<string, ChunkPlace>()
+    let offset = 0
+    for (const [hash, bytes] of index.chunks) {
+      chunks.set(hash, { layer, offset, bytes })
+      offset += bytes
+    }
+    for (const [path, entry] of index.changes) {
+      if (entry === null) this.#entries.delete(path)
+      else this.#entries.set(path, entry)
+    }
+    this.#stack.splice(keep, Infinity, { layer, chunks, paths: index.changes.map(([path]) => path) })
+  }
+
+  locate(hash: string, among = this.#stack.length): ChunkPlace | undefined {
+    return this.#stack.find(({ chunks }, at) => at < among && chunks.has(hash))?.chunks.get(hash)
+  }
+
+  /** A directory precedes what it contains. */
+  sorted(): [path: string, entry: Entry][] {
+    return [...this.#entries].sort(([left], [right]) => (left < right ? -1 : 1))
+  }
+
+  /** What turns this image into `next`. */
+  changesTo(next: ReadonlyMap<string, Entry>): LayerIndex['changes'] {
+    const deleted = [...this.#entries.keys()].filter((path) => !next.has(path))
+    const isChanged = ([path, entry]: [string, Entry]): boolean => {
+      const before = this.#entries.get(path)
+      return before !== entry && !sameValue(before, entry)
+    }
+    return [...deleted.map((path) => [path, null] as const), ...[...next].filter(isChanged)]
+  }
+
+  /**
+   * The layer that should replace all but the `keep` oldest ones, or null. Small layers merge with those of a similar size, and
+   * everything is rewritten once half of the stored data is obsolete. A byte is therefore copied only a few times.
+   */
+  planMerge(): {
+    readonly keep: number
+    readonly hashes: readonly string[]
+    readonly changes: LayerIndex['changes']
+  } | null {
+    const sizes = this.layers.map(({ bytes }) => bytes)
+    const sumFrom = (start: number): number => sizes.slice(start).reduce((sum, bytes) => sum + bytes, 0)
+    const isWasteful = sumFrom(0) > slackBytes && sumFrom(0) > slackBytes + 2 * this.#neededBytes()
+    if (!isWasteful && sizes.length < layersMax) return null
+    let keep = isWasteful ? 0 : layersMax / 2
+    while (keep > 0 && (sizes[keep - 1] ?? 0) <= 2 * sumFrom(keep)) keep -= 1
+    const paths = [...new Set(this.#stack.slice(keep).flatMap((stacked) => stacked.paths))].sort()
+    const changes = paths
+      .map((path) => [path, this.#entries.get(path) ?? null] as const)
+      .filter(([, entry]) => entry !== null || keep > 0)
+    const used = new Set(changes.flatMap(([, entry]) => (entry?.kind === 'file' ? entry.chunks : [])))
+    return { keep, changes, hashes: [...used].filter((hash) => this.locate(hash, keep) === undefined) }
+  }
+
+  /** An upper estimate of the size of one layer that holds everything. */
+  #neededBytes(): number {
+    let bytes = 0
+    for (const [path, entry] of this.#entries)
+      bytes += 200 + 3 * path.length + (entry.kind === 'file' ? entry.bytes + 110 * entry.chunks.length : 0)
+    return bytes
+  }
+}
+
+export function usageOf(entries: Iterable<{ readonly kind: string; readonly bytes?: number }>): Usage {
+  const usage = { bytes: 0, entries: 0 }
+  for (const { bytes = 0 } of entries) {
+    usage.bytes += bytes
+    usage.entries += 1
+  }
+  return usage
+}
+
+export const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
+
+/** Why a path cannot be part of a volume, or null. */
+export function pathProblem(path: string): string | null {
+  const names = path.split('/')
+  if (path.includes('\0') || names.some((name) => name === '' || name === '.' || name === '..'))
+    return 'is not a relative path inside the volume'
+  if (Buffer.byteLength(path) > limits.pathBytes) return `is longer than ${limits.pathBytes} bytes`
+  if (names.some((name) => Buffer.byteLength(name) > limits.nameBytes))
+    return `has a name of more than ${limits.nameBytes} bytes`
+  return names.length > limits.depth ? `is more than ${limits.depth} levels deep` : null
+}
+
+/** File names come from servers and archives. */
+export const quotedPath = (path: string): string =>
+  JSON.stringify(path.length > 200 ? `${path.slice(0, 200)}...` : path)
+
+export const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(2))} MiB`
+
+/** Why the usage does not fit, or null. */
+export function overflowOf({ bytes, entries }: Usage, bytesMax: number): string | null {
+  if (entries > limits.entries) return `it has more than ${limits.entries} files, directories and links`
+  return bytes > bytesMax ? `its files take ${mebibytes(bytes)}, and volume.bytesMax is ${mebibytes(bytesMax)}` : null
+}

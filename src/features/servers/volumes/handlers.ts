@@ -1,0 +1,95 @@
+/** Handles the operations on volumes. */
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import { pageOf } from '../../../operations/paging.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { ByteStream } from '../../../operations/streams.ts'
+import { quoted } from '../../../operations/validation.ts'
+import { notFound } from '../registry/changes.ts'
+import type { Registry } from '../registry/registry.ts'
+import { volumeDelete, volumeExport, volumeImport, volumeList, type VolumeView } from './operations.ts'
+import { volumeView } from './views.ts'
+import type { CopyOptions } from './working-copy.ts'
+
+type HandlerParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'> & {
+  readonly registry: Pick<Registry, 'entries'>
+  readonly rpc: Rpc
+  readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void
+}
+
+/** Answers once the node has applied everything that was committed before. */
+const catchUp: RpcMethod<null, null> = { name: 'volumes.catch-up' }
+
+export function handleVolumes(operations: OperationRegistry, parts: HandlerParts): void {
+  const { state, registry, rpc } = parts
+  const { volumes } = state.tables
+  const viewOf = (name: string): VolumeView & { name: string } => ({
+    name,
+    ...volumeView(volumes.get(name), registry.entries.get(name)?.policy.volume),
+  })
+  const noVolume = (name: string): OperatingError =>
+    new OperatingError(
+      'not-found',
+      `server ${quoted(name)} has no stored volume; "server volume list" shows those that do`,
+    )
+  rpc.handle(catchUp, () => state.barrier().then(() => null))
+
+  operations.register(volumeList, async (page, { timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const { items, next } = pageOf(volumes.keys(), page, { key: (name) => name })
+    return { volumes: items.map(viewOf), next }
+  })
+
+  operations.register(volumeExport, async ({ name }, { timeoutMs }) => {
+    const { exportVolume } = await import('./transfers.ts')
+    await state.barrier(timeoutMs)
+    const record = volumes.get(name)
+    if (record === undefined) throw noVolume(name)
+    return new ByteStream(await exportVolume(parts, record))
+  })
+
+  operations.register(volumeImport, async ({ name, archive }, { timeoutMs }) => {
+    const { importVolume } = await import('./transfers.ts')
+    await state.barrier(timeoutMs)
+    const policy = registry.entries.get(name)?.policy
+    if (policy === undefined) throw notFound(name)
+    if (!policy.volume) throw new OperatingError('conflict', `server "${name}" has no volume; set "volume: true" first`)
+    await importVolume(parts, { name, archive, bytesMax: policy.volume.bytesMax })
+    // The old process must stop serving before the caller reads what it has imported.
+    const holder = volumes.get(name)?.node ?? null
+    if (holder !== null) await rpc.request(holder as NodeId, catchUp, null).catch(() => null)
+    return viewOf(name)
+  })
+
+  operations.register(volumeDelete, async ({ name }, { timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const entry = registry.entries.get(name)
+    if (entry?.policy.volume && !entry.disabled)
+      throw new OperatingError('conflict', `server "${name}" is using its volume; disable or remove the server first`)
+    if (!volumes.has(name) || !(await state.propose('delete', { name }, { timeoutMs }))) throw noVolume(name)
+    return { name, deleted: true }
+  })
+
+  publishVolumeEvents(parts)
+}
+
+/** Checkpoints are too frequent to be events. */
+function publishVolumeEvents({ state, publish }: HandlerParts): void {
+  const { volumes } = state.tables
+  const known = new Map(volumes.entries())
+  state.watch(({ keys, restored }) => {
+    for (const server of keys.volumes) {
+      const [before, after] = [known.get(server), volumes.get(server)]
+      if (after === undefined) known.delete(server)
+      else known.set(server, after)
+      if (restored) continue
+      const changed = (change: string, more = {}): void => publish('volume-changed', { server, change, ...more })
+      if (after === undefined) changed('deleted')
+      else if (after.writer === 0 && after.sequence > (before?.sequence ?? 0)) changed('imported')
+      else if (after.epoch > (before?.epoch ?? 0)) changed('attached', { node: after.node })
+      else if (after.problem !== null && !before?.problem) changed('failing', { reason: after.problem.message })
+      else if (after.problem === null && before?.problem) changed('recovered')
+    }
+  })
+}

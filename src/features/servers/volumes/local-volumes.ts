@@ -1,0 +1,125 @@
+/** The volumes of the servers that run on this node. Their code is loaded when the first one is needed. */
+import { readdirSync } from 'node:fs'
+import path from 'node:path'
+import type { AttachedVolume, VolumeProvider } from '../../../mcp/upstream/stdio/volume-link.ts'
+import { isServerName, type ServerName } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { VolumeSettings } from '../../../model/volume.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { placementState } from '../placement/state.ts'
+import { mayBeCommitted, volumeOfGroup } from './state.ts'
+import type { Volume, VolumeOptions } from './volume.ts'
+
+export type LocalVolumesOptions = Pick<VolumeOptions, 'node' | 'state' | 'blobs' | 'clock' | 'random' | 'log'> & {
+  readonly dataDir: string
+  readonly placement: ModuleHandle<typeof placementState>
+  readonly restart: (server: ServerName) => void
+}
+
+export class LocalVolumes implements VolumeProvider {
+  readonly #options: LocalVolumesOptions
+  readonly #root: string
+  readonly #volumes = new Map<string, Promise<Volume>>()
+  /** The servers that have a directory here. */
+  readonly #present = new Set<ServerName>()
+
+  constructor(options: LocalVolumesOptions) {
+    const { state, blobs, dataDir } = options
+    this.#options = options
+    this.#root = path.resolve(dataDir, 'volumes')
+    const changed = registerVolumeBlobs(blobs, state)
+    state.watch(({ keys }) => {
+      changed(keys.blobs)
+      for (const name of keys.volumes) void this.#volumes.get(name)?.then((volume) => volume.recordChanged())
+    })
+  }
+
+  /** From now on, deletes the directories of servers that are not placed here. Call it once the stored state is loaded. */
+  start(): void {
+    for (const folder of foldersIn(this.#root)) {
+      const name = folder.replaceAll(/\+([a-z])/g, (_, letter: string) => letter.toUpperCase())
+      if (isServerName(name)) this.#present.add(name)
+    }
+    this.#options.placement.watch(() => this.#removeUnused())
+    this.#removeUnused()
+  }
+
+  /** Names that differ only in case must not share a directory on any file system. */
+  directoryOf(server: ServerName): string {
+    return path.join(
+      this.#root,
+      server.replaceAll(/[A-Z]/g, (letter) => `+${letter.toLowerCase()}`),
+    )
+  }
+
+  async attach(server: ServerName, { bytesMax }: VolumeSettings): Promise<AttachedVolume> {
+    this.#present.add(server)
+    try {
+      return await (await this.of(server)).attach(bytesMax)
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code !== 'not-found') throw error
+      throw new OperatingError(
+        error.code,
+        `${error.message}; restore a backup, or use "server volume import" or "delete"`,
+      )
+    }
+  }
+
+  of(name: ServerName): Promise<Volume> {
+    const volume = this.#volumes.get(name) ?? this.#load(name)
+    this.#volumes.set(name, volume)
+    return volume
+  }
+
+  async #load(name: ServerName): Promise<Volume> {
+    const [{ Volume }, { VolumeDirectory }] = await Promise.all([import('./volume.ts'), import('./directory.ts')])
+    const { restart, log } = this.#options
+    return new Volume({
+      ...this.#options,
+      name,
+      directory: new VolumeDirectory(this.directoryOf(name)),
+      epoch: () => this.#epochOf(name),
+      restart: () => restart(name),
+      log: log.child({ server: name }),
+    })
+  }
+
+  #epochOf(name: ServerName): number | null {
+    const { placement, node } = this.#options
+    const assignment = placement.tables.placements.get(name)?.assignments.find((each) => each.node === node)
+    const isLeased = assignment !== undefined && assignment.leaseMs > 0 && assignment.state !== 'stopping'
+    return isLeased ? assignment.epoch : null
+  }
+
+  #removeUnused(): void {
+    for (const server of this.#present) {
+      if (this.#epochOf(server) !== null) continue
+      this.#present.delete(server)
+      this.of(server)
+        .then((volume) => volume.removeDirectory())
+        .catch((error: unknown) => this.#options.log.warn('volume-directory-not-removed', { server, error }))
+    }
+  }
+}
+
+/** Returns the function that reports changed keys of the `blobs` table. */
+export function registerVolumeBlobs(
+  blobs: VolumeOptions['blobs'],
+  { tables }: VolumeOptions['state'],
+): (changed: Iterable<string>) => void {
+  return blobs.register({
+    referenced: tables.blobs,
+    ownsGroup: (group) => volumeOfGroup(tables, group) !== undefined,
+    mayBeCommitted: (key) => mayBeCommitted(tables, key),
+    // Short, because a busy volume replaces layers many times a second. Long reads pin what they need.
+    graceMs: 5000,
+  })
+}
+
+function foldersIn(root: string): string[] {
+  try {
+    return readdirSync(root)
+  } catch {
+    return []
+  }
+}

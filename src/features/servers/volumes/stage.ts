@@ -1,0 +1,42 @@
+/** The executing stage that holds the result of a writing call until the server's volume is stored. */
+import type { Call } from '../../../mcp/calls/call.ts'
+import type { Execute } from '../../../mcp/calls/stages.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { toolNameOf } from '../../../mcp/routing/demand.ts'
+import { timeOf } from '../../../mcp/upstream/server/supervised-upstream.ts'
+import type { PolicyLookup, ServerPolicy } from '../../../model/server-policy.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import type { Stage } from '../../../std/stage.ts'
+import type { LocalVolumes } from './local-volumes.ts'
+
+type StageParts = {
+  readonly volumes: Pick<LocalVolumes, 'of'>
+  /** The definition of the running process, which differs from the policy during an update. */
+  readonly runningOf: (server: Call['server']) => Settings | undefined
+  readonly policyOf: PolicyLookup
+  readonly catalog: () => Catalog
+}
+
+type Settings = Pick<ServerPolicy, 'volume' | 'tools' | 'timeoutMs' | 'timeoutMaxMs'>
+
+/** A task writes after its call has returned, so these requests acknowledge its work. */
+const taskResults = new Set(['tasks/get', 'tasks/result'])
+
+export function storeVolumeChanges({ volumes, runningOf, policyOf, catalog }: StageParts): Stage<Execute> {
+  function isReadOnly(call: Call, { tools }: Settings): boolean {
+    const name = toolNameOf(call) ?? ''
+    if (Object.hasOwn(tools, name) && tools[name]?.readOnly === true) return true
+    const listed = catalog().servers.get(call.server)?.tools.find(name)
+    return listed !== undefined && jsonScalarAt(listed.text, 'annotations', 'readOnlyHint') === true
+  }
+
+  return (next) => (call, listener, cancelled) => {
+    const running = runningOf(call.server)
+    const server = running?.volume ? running : policyOf(call.server)
+    if (!server?.volume) return next(call, listener, cancelled)
+    const writes = call.method === 'tools/call' && !isReadOnly(call, server)
+    if (!writes && !taskResults.has(call.method)) return next(call, listener, cancelled)
+    const gated = { run: () => next(call, listener, cancelled), writes, timeoutMs: timeOf(call, server), cancelled }
+    return volumes.of(call.server).then((volume) => volume.call(gated))
+  }
+}

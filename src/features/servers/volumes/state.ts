@@ -1,0 +1,123 @@
+/**
+ * The replicated record of each volume. Its content is a stack of layers in the blob store. A process claims the volume before
+ * it starts, and from then on no earlier process can commit.
+ */
+import { groupOf, tagOf, type BlobKey } from '../../../blobs/keys.ts'
+import { defineModule, table, type ReadonlyTables, type Tables } from '../../../state/machine/module.ts'
+import type { Layer, Usage } from './core/image.ts'
+
+export type VolumeRecord = Usage & {
+  /** The log index of its creation. A volume that is deleted and created again shares nothing with the first. */
+  readonly id: number
+  /** The node and placement epoch of the latest claim. */
+  readonly node: string | null
+  readonly epoch: number
+  /** The log index of the claim that may commit, or 0. */
+  readonly writer: number
+  /** Counts the changes of `layers`. */
+  readonly sequence: number
+  /** Oldest first. */
+  readonly layers: readonly Layer[]
+  /** Log time of the last change of the content. */
+  readonly changedAt: number | null
+  /** Why the writer cannot take checkpoints. */
+  readonly problem: VolumeProblem | null
+}
+
+export type VolumeProblem = { readonly isFull: boolean; readonly message: string }
+
+type Named = { readonly name: string }
+type Written = Named & { readonly writer: number }
+export type Commit = Written & {
+  readonly sequence: number
+  /** How many of the oldest layers stay. */
+  readonly keep: number
+  readonly layer: Layer
+  /** Null for a merge of layers, which leaves the content as it is. */
+  readonly usage: Usage | null
+}
+type Replacement = Named & { readonly id: number; readonly layer: Layer; readonly usage: Usage }
+
+const specs = {
+  volumes: table<VolumeRecord>(),
+  /** The sizes of all layers, by blob key. */
+  blobs: table<number>(),
+}
+
+export const volumesState = defineModule({
+  name: 'volumes',
+  level: 3,
+  tables: specs,
+  commands: {
+    /** Returns the id of the volume. */
+    create({ tables, index }, { name }: Named): number {
+      if (!tables.volumes.has(name)) tables.volumes.set(name, emptyVolume(index))
+      return tables.volumes.get(name)?.id ?? index
+    },
+    /** Returns the writer's token. */
+    claim({ tables, index }, { name, node, epoch }: Named & { node: string; epoch: number }): number | 'fenced' {
+      const record = tables.volumes.get(name) ?? emptyVolume(index)
+      if (epoch < record.epoch) return 'fenced'
+      tables.volumes.set(name, { ...record, node, epoch, writer: index, problem: null })
+      return index
+    },
+    /** May be repeated after an unknown outcome. */
+    commit({ tables, time }, { name, writer, sequence, keep, layer, usage }: Commit): 'done' | 'fenced' {
+      const record = tables.volumes.get(name)
+      if (record?.writer !== writer) return 'fenced'
+      if (record.sequence !== sequence) return record.layers.at(-1)?.key === layer.key ? 'done' : 'fenced'
+      const changed = usage && { ...usage, changedAt: time, problem: null }
+      setLayers(tables, name, { ...record, ...changed }, [...record.layers.slice(0, keep), layer])
+      return 'done'
+    },
+    /** Replaces the content with an import, and fences the running process. */
+    replace({ tables, time }, { name, id, layer, usage }: Replacement): 'done' | 'not-found' {
+      const record = tables.volumes.get(name)
+      if (record?.id !== id) return 'not-found'
+      setLayers(tables, name, { ...record, ...usage, writer: 0, changedAt: time, problem: null }, [layer])
+      return 'done'
+    },
+    report({ tables }, { name, writer, problem }: Written & { problem: VolumeProblem | null }): null {
+      const record = tables.volumes.get(name)
+      if (record?.writer === writer) tables.volumes.set(name, { ...record, problem })
+      return null
+    },
+    delete({ tables }, { name }: Named): boolean {
+      for (const { key } of tables.volumes.get(name)?.layers ?? []) tables.blobs.delete(key)
+      return tables.volumes.delete(name)
+    },
+  },
+  onRestore({ tables }) {
+    for (const [name, record] of tables.volumes.entries())
+      tables.volumes.set(name, { ...record, node: null, writer: 0, problem: null })
+  },
+})
+
+function emptyVolume(id: number): VolumeRecord {
+  const unclaimed = { node: null, epoch: 0, writer: 0, problem: null }
+  return { id, ...unclaimed, sequence: 0, layers: [], bytes: 0, entries: 0, changedAt: null }
+}
+
+function setLayers(tables: Tables<typeof specs>, name: string, record: VolumeRecord, layers: readonly Layer[]): void {
+  for (const old of record.layers) if (!layers.includes(old)) tables.blobs.delete(old.key)
+  for (const { key, bytes } of layers) if (!tables.blobs.has(key)) tables.blobs.set(key, bytes)
+  tables.volumes.set(name, { ...record, layers, sequence: record.sequence + 1 })
+}
+
+/** The start of a new layer's blob key. Its tag names the only sequence at which the layer can be committed. */
+export function layerPrefix(name: string, { id, sequence }: { id: number; sequence: number }, nonce: number): string {
+  return `volume-${name}-${id}/${sequence.toString(16).padStart(10, '0')}${nonce.toString(16).padStart(6, '0')}-`
+}
+
+export const nonceLimit = 2 ** 24
+
+export function volumeOfGroup({ volumes }: ReadonlyTables<typeof specs>, group: string): VolumeRecord | undefined {
+  const [, name = '', id] = /^volume-(.+)-(\d+)$/.exec(group) ?? []
+  const record = volumes.get(name)
+  return record?.id === Number(id) ? record : undefined
+}
+
+export function mayBeCommitted(tables: ReadonlyTables<typeof specs>, key: BlobKey): boolean {
+  const sequence = Number.parseInt(tagOf(key)?.slice(0, 10) ?? '', 16)
+  return sequence >= (volumeOfGroup(tables, groupOf(key))?.sequence ?? Infinity)
+}

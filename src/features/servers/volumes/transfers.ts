@@ -1,0 +1,42 @@
+/** Exports and imports volumes. Both work on the replicated checkpoint, so any node serves them, also for a stopped server. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ByteSource } from '../../../operations/streams.ts'
+import { fromArchive, toArchive } from './archive.ts'
+import { usageOf } from './core/image.ts'
+import { ChunkReader, loadImage, replicateLayer, writeLayer } from './layers.ts'
+import { layerPrefix, nonceLimit, type VolumeRecord } from './state.ts'
+import type { CopyOptions } from './working-copy.ts'
+
+type TransferParts = Pick<CopyOptions, 'state' | 'blobs' | 'random'>
+
+export async function exportVolume({ blobs }: TransferParts, { layers, changedAt }: VolumeRecord): Promise<ByteSource> {
+  const close = blobs.pin(layers.map(({ key }) => key))
+  try {
+    const image = await loadImage(blobs, layers)
+    const reader = new ChunkReader(blobs, image)
+    return { ...toArchive(image.sorted(), (file) => reader.contentOf(file), changedAt ?? 0), close }
+  } catch (error) {
+    close()
+    throw error
+  }
+}
+
+/** Replaces the whole content in one command, after the archive was read to its end. */
+export async function importVolume(
+  { state, blobs, random }: TransferParts,
+  { name, archive, bytesMax }: { name: string; archive: AsyncIterable<Uint8Array>; bytesMax: number },
+): Promise<void> {
+  const id = await state.propose('create', { name })
+  // An import can be committed at any sequence, so its layer relies on the time for which the store keeps a new blob.
+  const prefix = layerPrefix(name, { id, sequence: 0 }, random.below(nonceLimit))
+  const { layer, index } = await writeLayer(blobs, prefix, fromArchive(archive, bytesMax))
+  const unpin = blobs.pin([layer.key])
+  try {
+    await replicateLayer(blobs, layer)
+    const usage = usageOf(index.changes.flatMap(([, entry]) => entry ?? []))
+    if ((await state.propose('replace', { name, id, layer, usage })) === 'not-found')
+      throw new OperatingError('conflict', `the volume of server "${name}" was deleted during the import; try again`)
+  } finally {
+    unpin()
+  }
+}

@@ -1,0 +1,17 @@
+/** A volume as the API shows it. */
+import type { VolumeSettings } from '../../../model/volume.ts'
+import type { VolumeView } from './operations.ts'
+import type { VolumeRecord } from './state.ts'
+
+/** The record is missing until the server first starts, and the settings after it was removed. */
+export function volumeView(record: VolumeRecord | undefined, settings: VolumeSettings | null | undefined): VolumeView {
+  return {
+    bytes: record?.bytes ?? 0,
+    bytesMax: settings?.bytesMax ?? null,
+    entries: record?.entries ?? 0,
+    checkpointAt: record?.changedAt ?? null,
+    node: record?.node ?? null,
+    full: record?.problem?.isFull ?? false,
+    problem: record?.problem?.message ?? null,
+  }
+}

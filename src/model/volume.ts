@@ -1,0 +1,7 @@
+/** A server's volume: a directory that follows it from node to node. */
+export type VolumeSettings = { readonly bytesMax: number }
+
+export const volumeVariable = 'QUORATE_VOLUME'
+
+/** Stays unexpanded in a definition, because only the node that runs the server knows the directory. */
+export const volumeReference = `\${${volumeVariable}}`

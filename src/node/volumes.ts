@@ -1,0 +1,45 @@
+/** Wires server volumes. Must run before any server starts. */
+import { handleVolumes } from '../features/servers/volumes/handlers.ts'
+import { LocalVolumes } from '../features/servers/volumes/local-volumes.ts'
+import { storeVolumeChanges } from '../features/servers/volumes/stage.ts'
+import { volumesState } from '../features/servers/volumes/state.ts'
+import type { Execute } from '../mcp/calls/stages.ts'
+import type { Stage } from '../std/stage.ts'
+import type { Parts } from './parts.ts'
+
+/** Returns the stage of the call pipeline. */
+export function wireVolumes(
+  parts: Parts<'blobs' | 'catalog' | 'cluster' | 'consensus' | 'events' | 'operations' | 'peers' | 'servers'>,
+): Stage<Execute> {
+  const { node, config, blobs, catalog, cluster, consensus, events, operations, peers, stops, clock, random, log } =
+    parts
+  const { upstreams, registry, placement, policyOf } = parts.servers
+  const state = cluster.module(volumesState)
+  const volumes = new LocalVolumes({
+    node,
+    dataDir: config.node.dataDir,
+    state,
+    blobs,
+    placement,
+    restart: (server) => upstreams.restart(server),
+    clock,
+    random,
+    log,
+  })
+  upstreams.provideVolumes(volumes)
+  void consensus.regained.then(() => stops.isRunning || volumes.start())
+  handleVolumes(operations, {
+    state,
+    blobs,
+    random,
+    registry,
+    rpc: peers.rpc,
+    publish: (kind, data) => events.publish(kind, data),
+  })
+  return storeVolumeChanges({
+    volumes,
+    runningOf: (server) => upstreams.definition(server),
+    policyOf,
+    catalog: () => catalog.current(),
+  })
+}
