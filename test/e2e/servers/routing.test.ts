@@ -24,6 +24,7 @@ beforeAll(async () => {
     busy: { ...servers.stdio(), healthCheck, placement },
     own: { ...servers.stdio(), healthCheck, placement, isolation: 'session' },
     lone: { url: a.url, placement, tools: { huge: { timeoutMs: 50 } } },
+    personal: { endpoints: pair, affinity: 'principal', placement },
     sticky: { endpoints: pair, placement, isolation: 'session' },
     tiered: {
       endpoints: [{ url: a.url, weight: 2 }, { url: b.url }, { url: spare.url, tier: 'secondary' }],
@@ -182,6 +183,13 @@ describe('balancing', () => {
     expect(await shares('tiered__read', 12, { clients: 6 })).toEqual({ [spare.pid]: 12 })
     for (const { pid } of [a, b]) servers.override(pid, {})
     expect(await endpointStates('breaker')).toBe('open,open,closed')
+  })
+
+  it('keeps a principal on one endpoint', async () => {
+    await untilHealthy(n1, 'personal', 1)
+    const pids = new Set()
+    for (let at = 0; at < 6; at += 1) pids.add((await callTool(n1, 'personal__write')).pid)
+    expect([[a.pid], [b.pid]]).toContainEqual([...pids])
   })
 
   it('keeps a session on its endpoint until that endpoint is gone', async () => {

@@ -237,6 +237,8 @@ const liveSettings = {
 }
 
 export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
+  // A replica applies `affinity` to its endpoints by itself.
+  if (a.endpoints.length > 1 && a.affinity !== b.affinity) return false
   return a === b || sameValue({ ...a, ...liveSettings }, { ...b, ...liveSettings })
 }
 

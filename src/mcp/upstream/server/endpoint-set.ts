@@ -1,5 +1,5 @@
 import { endpointTiers, type EndpointTier, type ServerEndpoint } from '../../../model/configured-server.ts'
-import type { CallId, SessionId } from '../../../model/ids.ts'
+import type { CallId, NodeId, SessionId } from '../../../model/ids.ts'
 import { isIsolated } from '../../../model/isolation.ts'
 import type { Offer } from '../../../model/offer.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -12,6 +12,7 @@ import { verdictOf } from '../../calls/verdict.ts'
 import type { BreakerState } from '../../routing/breaker.ts'
 import { breakerOpenError } from '../../routing/choose.ts'
 import { healthOf, healthStates, type Health } from '../../routing/health.ts'
+import { preferredNode } from '../../routing/choose.ts'
 import { Pool, Target } from '../../routing/pool.ts'
 import { refreshListMethod } from '../listings/listings.ts'
 import { httpLinks } from '../http/http-links.ts'
@@ -97,10 +98,12 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     const refused: Endpoint[] = []
     const session = this.#stickySession(call)
     const holder = session === null ? this.#issuerOf(call) : this.#holderOf(session, call)
+    const principal = server.affinity === 'principal' ? (call.context?.principal?.id ?? '') : null
     let attempt = call
     let outcome: Outcome | undefined
     while (refused.length < server.retry.maxAttempts) {
-      const endpoint = (outcome === undefined ? holder : undefined) ?? this.#choose(session, [...avoided, ...refused])
+      const endpoint =
+        (outcome === undefined ? holder : undefined) ?? this.#choose(session, [...avoided, ...refused], principal)
       if (endpoint === undefined || refused.includes(endpoint)) break
       if (session !== null) this.#pin(session, endpoint)
       const ticket = this.#pool.begin(endpoint, endpoint !== holder)
@@ -192,7 +195,11 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     return this.#endpoints.filter(({ isReady }) => isReady)
   }
 
-  #choose(session: SessionId | null, failed: readonly Endpoint[]): Endpoint | undefined {
+  #choose(
+    session: SessionId | null,
+    failed: readonly Endpoint[],
+    principal: string | null = null,
+  ): Endpoint | undefined {
     const { server, clock } = this.#options
     const pinned = session === null ? undefined : this.#pins.get(session)
     const rankOf = (each: Endpoint): number =>
@@ -204,6 +211,11 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
     // Endpoints gossip no gauges, so calls in flight are the only measure of their load.
     const usable = strategy === 'resource_aware' ? 'least_connections' : strategy
     const admitted = this.#pool.admitted(this.#ready(), server.circuitBreaker, clock.monotonic())
+    if (principal !== null) {
+      // Hashing by position gives every node the same choice.
+      const named = admitted.map((endpoint) => ({ endpoint, node: String(endpoint.index) as NodeId }))
+      return preferredNode(named, { key: principal, pin: undefined }, ({ endpoint }) => rankOf(endpoint))?.endpoint
+    }
     return this.#pool.pick(admitted, rankOf, failed.length === 0 ? usable : null)
   }
 
