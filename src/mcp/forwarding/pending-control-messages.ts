@@ -1,5 +1,5 @@
 import type { Clock } from '../../std/clock.ts'
-import { FadingMap } from '../../std/fading-map.ts'
+import { ExpiringMap } from '../../std/expiring-map.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
 
@@ -10,14 +10,14 @@ import type { EncodedFrame } from '../../net/peers/lane-sender.ts'
 export class PendingControlMessages {
   readonly #options: PendingControlMessagesOptions
   /** Recently disconnected peers and their generations. */
-  readonly #lost: FadingMap<NodeId, number>
+  readonly #lost: ExpiringMap<NodeId, number>
   /** In arrival order. */
   #pending: PendingMessage[] = []
   #bytes = 0
 
   constructor(options: PendingControlMessagesOptions) {
     this.#options = options
-    this.#lost = new FadingMap({ clock: options.clock, max: nodesMax, keptMs })
+    this.#lost = new ExpiringMap({ clock: options.clock, max: nodesMax, keptMs })
   }
 
   /** The peers that may reconnect. */

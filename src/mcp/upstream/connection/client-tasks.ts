@@ -1,6 +1,6 @@
 import { isOfTask } from '../../calls/affinity.ts'
 import type { ServerRequestId, SessionId } from '../../../model/ids.ts'
-import { FadingMap, type FadingMapOptions } from '../../../std/fading-map.ts'
+import { ExpiringMap, type ExpiringMapOptions } from '../../../std/expiring-map.ts'
 import { detachJson, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { paramOf, type ServerRequest } from '../../protocol/server-messages.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
@@ -14,10 +14,10 @@ import { withTasks } from './task-list.ts'
  * anyway.
  */
 export class ClientTasks {
-  readonly #byRequest: FadingMap<ServerRequestId, ClientTask>
+  readonly #byRequest: ExpiringMap<ServerRequestId, ClientTask>
 
-  constructor(options: FadingMapOptions) {
-    this.#byRequest = new FadingMap(options)
+  constructor(options: ExpiringMapOptions) {
+    this.#byRequest = new ExpiringMap(options)
   }
 
   /** Records the task if the client's result created one. */

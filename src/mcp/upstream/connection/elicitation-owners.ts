@@ -1,5 +1,5 @@
 import type { SessionId } from '../../../model/ids.ts'
-import { FadingMap, type FadingMapOptions } from '../../../std/fading-map.ts'
+import { ExpiringMap, type ExpiringMapOptions } from '../../../std/expiring-map.ts'
 import { jsonAt, jsonElements, jsonMember, jsonScalar, jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { paramOf, type ServerNotification, type ServerRequest } from '../../protocol/server-messages.ts'
 
@@ -9,10 +9,10 @@ import { paramOf, type ServerNotification, type ServerRequest } from '../../prot
  */
 export class ElicitationOwners {
   /** Keyed by the server's elicitation id. */
-  readonly #byId: FadingMap<string, SessionId>
+  readonly #byId: ExpiringMap<string, SessionId>
 
-  constructor(options: FadingMapOptions) {
-    this.#byId = new FadingMap(options)
+  constructor(options: ExpiringMapOptions) {
+    this.#byId = new ExpiringMap(options)
   }
 
   asked(request: ServerRequest, session: SessionId): void {

@@ -1,12 +1,12 @@
 import type { Clock } from './clock.ts'
 
 /** A bounded Map whose entries expire `keptMs` after they were set. Beyond `max` entries, the oldest is evicted. */
-export class FadingMap<Key, Value> {
-  readonly #options: FadingMapOptions
+export class ExpiringMap<Key, Value> {
+  readonly #options: ExpiringMapOptions
   /** Ordered by the time of the last `set`, oldest first. */
   readonly #entries = new Map<Key, { readonly value: Value; readonly untilMs: number }>()
 
-  constructor(options: FadingMapOptions) {
+  constructor(options: ExpiringMapOptions) {
     this.#options = options
   }
 
@@ -41,7 +41,7 @@ export class FadingMap<Key, Value> {
   }
 }
 
-export type FadingMapOptions = {
+export type ExpiringMapOptions = {
   readonly clock: Pick<Clock, 'monotonic'>
   readonly max: number
   readonly keptMs: number

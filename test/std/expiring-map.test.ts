@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { FadingMap } from '../../src/std/fading-map.ts'
+import { ExpiringMap } from '../../src/std/expiring-map.ts'
 
 it('evicts the oldest entry at the size limit, and entries that have expired', () => {
   let now = 0
-  const map = new FadingMap<string, number>({ clock: { monotonic: () => now }, max: 2, keptMs: 100 })
+  const map = new ExpiringMap<string, number>({ clock: { monotonic: () => now }, max: 2, keptMs: 100 })
   map.set('a', 1)
   map.set('b', 2)
   now = 50
