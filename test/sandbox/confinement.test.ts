@@ -232,6 +232,17 @@ describe('registered entries', () => {
     expect(await read('implicit', path.join(node.dataDir, 'decoy'))).toBe('ENOENT')
   })
 
+  it('gives a server its volume, also as cwd, and no other directory under that name', async () => {
+    await register('stateful', { volume: true, cwd: '${QUORATE_VOLUME}', env: { QUORATE_VOLUME: node.dataDir } })
+    await hostsOf(node, 'stateful')
+    expect(await write('stateful', 'state')).toBe('done')
+    await restarted('stateful', () => api(node, 'POST /servers/stateful/restart', {}))
+    const { QUORATE_VOLUME } = await ask('stateful__env')
+    expect(await read('stateful', `${QUORATE_VOLUME}/state`)).toBe('written')
+    expect(await read('stateful', path.join(node.dataDir, 'decoy'))).toBe('ENOENT')
+    expect(await read('wide', `${QUORATE_VOLUME}/state`)).toBe('ENOENT')
+  })
+
   it('grants a path under registry.allowPaths', async () => {
     await register('bounded', { sandbox: { read: [at('shared')] } })
     await hostsOf(node, 'bounded')

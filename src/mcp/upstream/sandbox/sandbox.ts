@@ -4,6 +4,7 @@ import { Server } from 'node:net'
 import path from 'node:path'
 import type { SandboxSettings } from '../../../model/sandbox.ts'
 import { stepsDirectory } from '../../../model/step-directory.ts'
+import { volumeVariable } from '../../../model/volume.ts'
 import { processTree } from '../../../std/process-tree.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
 import type { ChildOptions, Confinement } from '../stdio/child-process.ts'
@@ -115,7 +116,7 @@ export class Sandbox implements Confinement {
     const { link, server } = this.#options
     const dataDir = path.resolve(this.#host.dataDir)
     const nodeSearchPath = process.env['PATH'] ?? ''
-    const volume = 'volume' in server && server.volume ? link.env['QUORATE_VOLUME'] : undefined
+    const volume = server.volume ? link.env[volumeVariable] : undefined
     const view = fileViewOf({
       ...link,
       settings: this.#settings,
