@@ -18,7 +18,7 @@ export function advanceChild(draft: Draft, ref: TaskRef<ChildWorkflowAction>): v
   if (!(draft.isStopping || draft.isDue(key, wakeAt)) || draft.hold(key)) return
   draft.abandoned.delete(key)
   const kind = draft.isStopping && draft.progress.stop === 'failed' ? 'abort' : 'cancel'
-  draft.addChild({ run: child, request: { kind } })
+  draft.addChild({ run: child, request: { kind, isOverdue: draft.hasTimedOut || undefined } })
   draft.update(ref, { isChildStopped: true })
 }
 

@@ -160,7 +160,13 @@ export class Draft {
   fail(ref: TaskRef, { code, message }: Failure, changes?: Partial<Task>): void {
     const error = { code, message: message.slice(0, limits.errorLength) }
     this.finish(ref, 'failed', { error, ...changes })
-    this.stop('failed', { ...error, step: ref.key })
+    if (ref.isCompensation || !toleratesError(ref.step, error)) this.stop('failed', { ...error, step: ref.key })
+  }
+
+  /** The deadline of the run, or of an ancestor, has stopped it. */
+  get hasTimedOut(): boolean {
+    const { error } = this.progress
+    return error?.code === 'timeout' && error.step === undefined
   }
 
   /** The first error is the run's. A failure during cleanup stops nothing. */
@@ -195,6 +201,11 @@ export class Draft {
     else if (isCompensation && status === 'succeeded') counts.compensated += change
     else if (isCompensation && status === 'failed') counts.failedCompensations += change
   }
+}
+
+/** A child's incomplete rollback needs an operator, who can reach it only through a parent that failed. */
+export function toleratesError({ continueOnError }: Step, error: Failure | undefined): boolean {
+  return continueOnError && error?.code !== 'child-compensation-failed'
 }
 
 /** A blob takes no room in the update, but its text stays in memory until the turn is committed. */

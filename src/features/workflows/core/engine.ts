@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
-import type { Control, Progress, Run, RunStatus, RunUpdate } from '../state/records.ts'
+import type { Control, Progress, Run, RunStatus, RunUpdate, Task } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'
 import { Draft, weightOf, type RunSetup } from './draft.ts'
 import { evaluate } from './evaluate.ts'
@@ -18,10 +18,12 @@ export type Turn = { readonly update: RunUpdate | null; readonly weight: number;
 /** The timer of the run's own `timeoutMs`. No step can have this name. */
 const runTimer = ''
 
+const parentFailed = { code: 'parent-failed', message: 'the parent run failed' }
+const parentTimedOut = { code: 'timeout', message: 'the parent run timed out' }
 const resolvedAsFailed = { code: 'resolved-failed', message: 'an operator resolved the unknown outcome as failed' }
 
-function pausedMsOf({ progress: { status, pausedMs = 0 }, updatedAt }: Run, now: number): number {
-  return status === 'paused' ? pausedMs + Math.max(0, now - updatedAt) : pausedMs
+function pausedMsOf({ progress: { isPaused, pausedMs = 0 }, updatedAt }: Run, now: number): number {
+  return isPaused ? pausedMs + Math.max(0, now - updatedAt) : pausedMs
 }
 
 export class RunEngine {
@@ -151,10 +153,19 @@ export class RunEngine {
   #checkTimeout(): void {
     const draft = this.#draft
     const { timeoutMs } = draft.workflow.definition
-    if (timeoutMs === undefined || draft.progress.phase !== 'steps' || draft.isStopping || draft.isPaused) return
-    const startedAt = draft.run.retriedAt ?? draft.spec.createdAt
-    if (draft.isDue(runTimer, startedAt + pausedMsOf(draft.run, draft.now) + timeoutMs))
+    if (draft.progress.phase !== 'steps' || draft.progress.isPaused) return
+    const startedAt = (draft.run.retriedAt ?? draft.spec.createdAt) + pausedMsOf(draft.run, draft.now)
+    const isOverdue = timeoutMs !== undefined && draft.isDue(runTimer, startedAt + timeoutMs)
+    if (isOverdue && !draft.isStopping)
       draft.stop('failed', { code: 'timeout', message: `the run timed out after ${timeoutMs} ms` })
+    if ((isOverdue || draft.hasTimedOut) && draft.counts.unknown > 0)
+      this.#abandon(({ status }) => status === 'unknown')
+  }
+
+  #abandon(isGivenUp: (task: Task) => boolean): void {
+    const draft = this.#draft
+    for (const [key, task] of draft.tasks) if (isGivenUp(task)) draft.abandoned.add(key)
+    for (const key of draft.abandoned) this.#walk.revisit(key)
   }
 
   #record(event: RunEvent): void {
@@ -175,13 +186,11 @@ export class RunEngine {
     if ('task' in control) return this.#decide(control)
     draft.progress = { ...draft.progress, isPaused: control.kind === 'pause' || undefined }
     if (draft.progress.phase !== 'steps') return
-    if (control.kind === 'abort') draft.stop('failed', { code: 'parent-failed', message: 'the parent run failed' })
-    if (control.kind !== 'cancel') return
-    draft.stop('cancelled')
-    // Whoever cancels gives up on the outcomes that are unknown at this point.
-    for (const [key, { status, isChildStopped }] of draft.tasks)
-      if (status === 'unknown' || isChildStopped) draft.abandoned.add(key)
-    for (const key of draft.abandoned) this.#walk.revisit(key)
+    if (control.kind === 'abort') draft.stop('failed', control.isOverdue ? parentTimedOut : parentFailed)
+    if (control.kind === 'cancel') draft.stop('cancelled')
+    // A cancellation or a deadline gives up on the outcomes that are unknown at this point.
+    if (control.kind === 'cancel' || control.isOverdue)
+      this.#abandon(({ status, isChildStopped }) => status === 'unknown' || isChildStopped === true)
   }
 
   #decide(control: Extract<Control, { task: string }>): void {

@@ -1,5 +1,6 @@
 /** Evaluates a template in a run. Only the values that it mentions are read. */
 import { Budget, ValueError } from '../../../expressions/budget.ts'
+import type { Variables } from '../../../expressions/expression.ts'
 import { withinBudget } from '../../../expressions/value.ts'
 import { checkValue } from '../../../std/json-budget.ts'
 import type { Template } from '../definition/template.ts'
@@ -8,10 +9,10 @@ import type { Draft, TaskRef } from './draft.ts'
 import { publicStatus, valueOf } from './values.ts'
 
 /** Throws ValueError. */
-export function evaluate(draft: Draft, template: Template, ref: TaskRef | null): unknown {
+export function evaluate(draft: Draft, template: Template, ref: TaskRef | null, given: Variables = {}): unknown {
   draft.weight += draft.ports.takeWork()
   const variables: Record<string, unknown> = {}
-  for (const name of template.variables) variables[name] = variable(draft, name, ref)
+  for (const name of template.variables) variables[name] = name in given ? given[name] : variable(draft, name, ref)
   const steps = new Map<string, unknown>()
   // Within an item's `until` or `compensate`, the step's own name means that item.
   for (const name of template.steps)
@@ -28,8 +29,8 @@ export function evaluate(draft: Draft, template: Template, ref: TaskRef | null):
   }
 }
 
-export function evaluateCondition(draft: Draft, template: Template, ref: TaskRef): boolean {
-  const value = evaluate(draft, template, ref)
+export function evaluateCondition(draft: Draft, template: Template, ref: TaskRef, given?: Variables): boolean {
+  const value = evaluate(draft, template, ref, given)
   if (typeof value === 'boolean') return value
   throw unexpected('a condition', 'true or false', value)
 }
@@ -53,6 +54,17 @@ function variable(draft: Draft, name: string, ref: TaskRef | null): unknown {
   return (draft.read(draft.get(ref.step.name).input ?? '[]') as unknown[])[ref.item ?? 0]
 }
 
+function itemsVariable(draft: Draft, step: string): unknown[] {
+  const { items, input = '[]' } = draft.get(step)
+  if (items === undefined) return []
+  draft.weight += items
+  return (draft.read(input) as unknown[]).map((item, index) => {
+    const task = draft.get(taskKey(step, index))
+    const status = publicStatus(task, draft.tasks.get(taskKey(step, index, true)))
+    return { index, item, status, error: task.error ?? null }
+  })
+}
+
 function stepVariable(draft: Draft, name: string, item: number | null): unknown {
   const { key, step } = draft.ref(taskKey(name, item))
   const task = draft.get(key)
@@ -60,7 +72,7 @@ function stepVariable(draft: Draft, name: string, item: number | null): unknown 
     task.items === undefined
       ? valueOf(field, draft, step, item)
       : draft.ports.cached(`${key}.${field}`, (source) => valueOf(field, { ...source, tasks: draft.tasks }, step, item))
-  const values: { output?: unknown; result?: unknown } = {}
+  const values: { output?: unknown; result?: unknown; items?: unknown } = {}
   return {
     status: publicStatus(task, draft.tasks.get(taskKey(name, item, true))),
     error: task.error ?? null,
@@ -69,6 +81,9 @@ function stepVariable(draft: Draft, name: string, item: number | null): unknown 
     },
     get result() {
       return (values.result ??= read('result'))
+    },
+    get items() {
+      return (values.items ??= itemsVariable(draft, key))
     },
   }
 }

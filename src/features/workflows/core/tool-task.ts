@@ -1,4 +1,5 @@
 /** Tasks that call a tool: attempts, retries, polls and unknown outcomes. */
+import { ValueError } from '../../../expressions/budget.ts'
 import type { RetryPolicy, ToolAction } from '../definition/compile-step.ts'
 import { sizeOf, type Failure, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
@@ -131,8 +132,20 @@ function finishOrPoll(draft: Draft, ref: ToolRef): void {
 
 export function retryOrFail(draft: Draft, ref: TaskRef, error: Failure, maxAttempts: number): void {
   const failures = (draft.get(ref.key).failures ?? 0) + 1
-  if (failures >= maxAttempts) draft.fail(ref, error)
+  const final = failures >= maxAttempts ? error : finalError(draft, ref, error, failures)
+  if (final !== null) draft.fail(ref, final)
   else delay(draft, ref, backoffMs(ref.action.retry, failures), { failures, error })
+}
+
+/** Null: `retry.when` allows another attempt. A condition that cannot be evaluated must not hide the call's error. */
+function finalError(draft: Draft, ref: TaskRef, error: Failure, attempt: number): Failure | null {
+  const { when } = ref.action.retry
+  try {
+    return when === null || evaluateCondition(draft, when, ref, { error, attempt: BigInt(attempt) }) ? null : error
+  } catch (cause) {
+    if (!(cause instanceof ValueError)) throw cause
+    return { ...error, message: `${error.message.slice(0, 1000)} (not retried; retry.when: ${cause.message})` }
+  }
 }
 
 function backoffMs({ delayMs, factor, delayMaxMs }: RetryPolicy, failures: number): number {

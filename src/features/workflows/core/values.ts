@@ -34,6 +34,8 @@ export function valueOf(field: 'output' | 'result', source: TaskSource, step: St
   if (task?.items !== undefined)
     return Array.from({ length: task.items }, (_, index) => valueOf(field, source, step, index))
   if (task?.result === undefined) return null
+  // Later steps must not take the text of an error for the step's output. A polled step holds its last good result.
+  if (field === 'output' && step.continueOnError && task.status === 'failed' && task.polls === undefined) return null
   return field === 'output' && step.action.kind === 'tool' ? source.output(task.result) : source.read(task.result)
 }
 

@@ -67,13 +67,16 @@ export class Walk {
 
   #close({ key, step, item, isCompensation }: TaskRef, verdict: Verdict): void {
     this.open.delete(key)
+    const continues = step.continueOnError && !isCompensation
     const fanOut = item === null ? undefined : this.#fanOuts.get(step.name)
     if (fanOut !== undefined) {
       fanOut.open--
       if (verdict === 'failed') fanOut.failedItem ??= key
-      if (verdict !== 'succeeded' && fanOut.verdict !== 'failed') fanOut.verdict = verdict
+      // A step that continues on errors counts as finished when it has failed, which it is not if items were cancelled.
+      const worst = continues ? 'cancelled' : 'failed'
+      if (verdict !== 'succeeded' && fanOut.verdict !== worst) fanOut.verdict = verdict
       this.revisit(taskKey(step.name, null, isCompensation))
-    } else if (verdict === 'succeeded' || this.#phase === 'finally') {
+    } else if (verdict === 'succeeded' || (continues && verdict === 'failed') || this.#phase === 'finally') {
       for (const next of this.#successors.get(step.name) ?? []) this.#setUnmet(next, (this.#unmet.get(next) ?? 0) - 1)
     }
   }

@@ -16,6 +16,7 @@ export type Step = {
   readonly whenItem: Template | null
   readonly forEach: Template | null
   readonly concurrencyMax: number
+  readonly continueOnError: boolean
 }
 
 export type RetryPolicy = {
@@ -24,6 +25,7 @@ export type RetryPolicy = {
   readonly delayMs: number
   readonly factor: number
   readonly delayMaxMs: number
+  readonly when: Template | null
 }
 
 type Common = { readonly input: Template; readonly timeoutMs: number | null; readonly retry: RetryPolicy }
@@ -40,7 +42,16 @@ export type ToolAction = Common & {
 export type ChildWorkflowAction = Common & { readonly kind: 'workflow'; readonly workflow: string }
 export type Action = ToolAction | ChildWorkflowAction | (Common & { readonly kind: 'approval' | 'sleep' })
 
-const commonOptions = ['description', 'dependsOn', 'when', 'forEach', 'concurrencyMax', 'compensate', 'timeoutMs']
+const commonOptions = [
+  'description',
+  'dependsOn',
+  'when',
+  'forEach',
+  'concurrencyMax',
+  'compensate',
+  'timeoutMs',
+  'continueOnError',
+]
 const optionsByKind = {
   tool: ['arguments', 'retry', 'resources', 'idempotent', 'onUnknown', 'until'],
   approval: [],
@@ -73,13 +84,21 @@ export function compileStep(
   const compile = templateCompiler(visible, reportHere, context.level3Uses)
   function template(value: unknown, path: Path): Template {
     const hasItem = source.forEach !== undefined && path[0] !== 'forEach'
-    const hasResult = path[0] === 'compensate' || path[0] === 'until'
+    const hasResult = path[0] === 'compensate' || path[0] === 'until' || path[0] === 'retry'
     const compiled = compile(value, path, [
       ...(hasItem ? ['item', 'index'] : []),
       ...(hasResult ? ['output', 'result'] : []),
+      ...(path.at(-2) === 'retry' ? ['error', 'attempt'] : []),
     ])
     for (const other of compiled.steps) if (other !== name || !hasResult) dependencies.add(other)
     return compiled
+  }
+
+  function common({ retry, timeoutMs }: StepDefinition, input: Template, path: Path = []): Common {
+    const { maxAttempts = 3, delayMs = 200, factor = 2, delayMaxMs = Math.max(30_000, delayMs) } = retry ?? {}
+    const when = retry?.when === undefined ? null : template(retry.when, [...path, 'retry', 'when'])
+    const policy = { maxAttempts: retry === undefined ? null : maxAttempts, delayMs, factor, delayMaxMs, when }
+    return { input, timeoutMs: timeoutMs ?? null, retry: policy }
   }
 
   function toolAction(call: StepDefinition, path: Path): ToolAction {
@@ -89,7 +108,7 @@ export function compileStep(
     return {
       kind: 'tool',
       tool: call.tool ?? '',
-      ...common(call, template(call.arguments ?? {}, [...path, 'arguments'])),
+      ...common(call, template(call.arguments ?? {}, [...path, 'arguments']), path),
       resources: call.resources && parseResources(call.resources, [...path, 'resources'], reportHere),
       idempotent: call.idempotent,
       onUnknown: call.onUnknown ?? 'pause',
@@ -124,6 +143,7 @@ export function compileStep(
     whenItem: isPerItem ? when : null,
     forEach: source.forEach === undefined ? null : template(source.forEach, ['forEach']),
     concurrencyMax: source.concurrencyMax ?? 256,
+    continueOnError: source.continueOnError === true,
   }
   return { step, dependencies: [...dependencies] }
 }
@@ -140,7 +160,8 @@ export function templateCompiler(
     return compileTemplate(source, path, {
       stepNames: visible,
       report,
-      check({ steps, variables, calls }) {
+      check({ steps, variables, calls, readsItems }) {
+        if (readsItems) level3Uses.add('the step field "items"')
         for (const call of calls) if (level3Calls.has(call)) level3Uses.add(`the function "${call}"`)
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))
         for (const variable of variables)
@@ -166,12 +187,6 @@ function checkOptions(source: StepDefinition, isFinally: boolean, report: Report
   if ('concurrencyMax' in source && !('forEach' in source)) report(['concurrencyMax'], 'needs "forEach"')
   if (isFinally && 'compensate' in source)
     report(['compensate'], '"finally" steps run after the rollback and cannot be undone')
-}
-
-function common({ retry, timeoutMs }: StepDefinition, input: Template): Common {
-  const { maxAttempts = 3, delayMs = 200, factor = 2, delayMaxMs = Math.max(30_000, delayMs) } = retry ?? {}
-  const policy = { maxAttempts: retry === undefined ? null : maxAttempts, delayMs, factor, delayMaxMs }
-  return { input, timeoutMs: timeoutMs ?? null, retry: policy }
 }
 
 const amountSchema = amount('a resource of a step')

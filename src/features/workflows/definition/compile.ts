@@ -4,6 +4,7 @@ import { describeError } from '../../../model/operating-error.ts'
 import { limits } from '../limits.ts'
 import { compileStep, templateCompiler, type Step } from './compile-step.ts'
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
+import { level3KeysOf } from './level-3-keys.ts'
 import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
 import { nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
@@ -43,7 +44,7 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       { path: ['steps'], message: `expected 1 to ${limits.steps} steps, found ${allNames.size}` },
     ])
 
-  const level3Uses = new Set<string>()
+  const level3Uses = new Set(level3KeysOf(definition))
   const steps = new Map<string, Step>()
   const edges = { steps: new Map<string, string[]>(), finally: new Map<string, string[]>() }
   for (const section of sections)

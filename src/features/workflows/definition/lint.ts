@@ -52,6 +52,8 @@ export function* lint(definition: Definition, sourceLine: SourceLine): Generator
 function* lintStep(step: StepDefinition, base: Path, sourceLine: SourceLine): Generator<Problem> {
   const neverText: [Path, unknown][] = [
     [['when'], step.when],
+    [['retry', 'when'], step.retry?.when],
+    [['compensate', 'retry', 'when'], step.compensate?.retry?.when],
     [['forEach'], step.forEach],
     [['sleepMs'], step.sleepMs],
     typeof step.until === 'object' ? [['until', 'condition'], step.until.condition] : [['until'], step.until],

@@ -18,6 +18,7 @@ const retry = z.strictObject({
   delayMs: duration.optional().describe('Delay before the second attempt. Default: 200.'),
   factor: z.number().min(1).max(100).optional().describe('Growth of the delay. Default: 2.'),
   delayMaxMs: duration.optional().describe('Default: the larger of 30000 and delayMs.'),
+  when: expression.optional().describe('Retries only if this is true. It sees `error` and `attempt`.'),
 })
 
 const call = z.strictObject({
@@ -47,6 +48,7 @@ const step = call.partial().extend({
   forEach: z.union([z.array(z.unknown()).max(limits.items), expression], 'expected a list or an expression').optional(),
   concurrencyMax: z.int().min(1).max(limits.items).optional().describe('Items in progress at once. Default: 256.'),
   until: z.union([expression, poll], 'expected an expression or {condition, intervalMs, maxPolls}').optional(),
+  continueOnError: z.boolean().optional().describe('A failure of the step, or of an item, does not fail the run.'),
   compensate: call.optional().describe('The call that undoes this step.'),
 })
 

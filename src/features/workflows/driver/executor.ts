@@ -11,6 +11,7 @@ import type { AttemptOutcome } from '../core/ports.ts'
 import type { AttemptRequest } from './messages.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
 import { failure, lost, notSent, toAttemptOutcome } from './outcomes.ts'
+import { StateLease } from './state-lease.ts'
 
 type Execution = {
   readonly id: string
@@ -27,6 +28,7 @@ const collectMs = 5000
 export class Executor {
   readonly #options: RuntimeOptions
   readonly #blobs: RunBlobs
+  readonly #lease: StateLease
   /** By `RUN/TASK`. A node whose state lags may hold several attempts of a task. */
   readonly #executions = new ChurningMap<string, Execution[]>()
   readonly #reservations = new Map<string, Reservation>()
@@ -34,6 +36,7 @@ export class Executor {
   constructor(options: RuntimeOptions, blobs: RunBlobs) {
     this.#options = options
     this.#blobs = blobs
+    this.#lease = new StateLease(options)
   }
 
   get size(): number {
@@ -103,7 +106,7 @@ export class Executor {
   }
 
   async #execute(
-    { run, task, id }: AttemptRequest,
+    { run, task, id, index }: AttemptRequest,
     call: ToolCall,
     owner: NodeId,
     cancelled: LightSignal,
@@ -121,12 +124,22 @@ export class Executor {
         else this.#reservations.set(key, reservation)
       }
       const tag = call.isPolled ? pollTag(task, id) : undefined
+      // Nothing may wait between this check and the call.
+      if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
+      if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
       const startedAt = clock.monotonic()
       const outcome = await tools.call(call, text, cancelled)
       return await toAttemptOutcome(outcome, Math.round(clock.monotonic() - startedAt), { run, tag }, this.#blobs)
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }
+  }
+
+  #renewLease(): Promise<boolean> {
+    return this.#lease.renew().then(
+      () => true,
+      () => false,
+    )
   }
 
   #releaseIfDone(key: string): void {

@@ -108,7 +108,7 @@ export type Progress = {
   readonly status: RunStatus
   readonly phase: Phase
   readonly isPaused?: true | undefined
-  /** Time spent paused up to the run's `updatedAt`. It does not count toward the run's timeout. */
+  /** Time spent paused by a person, up to the run's `updatedAt`. It does not count toward the run's timeout. */
   readonly pausedMs?: number | undefined
   /** Nothing is running, and a step waits for approval. */
   readonly needsApproval?: true | undefined
@@ -147,8 +147,8 @@ export type Probe = Incarnation & {
 }
 
 export type Control =
-  /** A failed parent sends `abort` to its unfinished children. */
-  | { readonly kind: 'pause' | 'resume' | 'cancel' | 'abort' }
+  /** A failed parent sends `abort` to its unfinished children, with `isOverdue` if its deadline has passed. */
+  | { readonly kind: 'pause' | 'resume' | 'cancel' | 'abort'; readonly isOverdue?: true | undefined }
   | { readonly kind: 'approve'; readonly task: string; readonly result: Payload }
   | { readonly kind: 'reject'; readonly task: string; readonly message: string }
   | {
