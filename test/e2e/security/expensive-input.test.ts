@@ -1,0 +1,240 @@
+/** One node with a 384 MiB heap. Every test ends by checking that it still serves, and records its slowest /healthz. */
+import { request } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { recordDuration } from '../../durations.ts'
+import { expensiveExpressions, expensiveVariables } from '../../expressions/expensive.ts'
+import { shapes } from '../../fixtures/json-shapes.mjs'
+import { bySuite } from '../../suite.ts'
+import { waitFor } from '../../wait.ts'
+import { fixture } from '../server-api.ts'
+
+const keyOf = (role) => `expensive-${role}-0123456789`
+const repeat = (count, make, separator = '') => Array.from({ length: count }, (_, index) => make(index)).join(separator)
+let cluster, node, probing
+
+async function send(route, body?, { role = 'admin', headers = {} } = {}) {
+  const [method, path] = route.split(' ')
+  const response = await fetch(node.url + path, {
+    method,
+    body: typeof body === 'string' ? body : JSON.stringify(body),
+    headers: {
+      authorization: `Bearer ${keyOf(role)}`,
+      'content-type': 'application/json',
+      accept: 'application/json, text/event-stream',
+      'x-request-timeout-ms': '60000',
+      ...headers,
+    },
+  })
+  return { status: response.status, headers: response.headers, text: await response.text() }
+}
+
+/** The start and the end of the response. Parsing all of it here would delay the probe. */
+const brief = ({ status, text }) => `${status} ${text.slice(0, 1500)} ${text.slice(-1500)}`
+
+async function run(definition, inputs = '{}', headers = {}) {
+  expect(brief(await send('PUT /v1/workflows/w', definition))).toMatch(/^200/)
+  return brief(await send('POST /v1/workflows/w/runs?wait=true', `{"inputs":${inputs}}`, { headers }))
+}
+
+const computing = (source) => ({ steps: { a: { sleepMs: 0 } }, outputs: { value: `\${{ ${source} }}` } })
+const reading = (args) => ({
+  steps: { a: { tool: 'shaped__make', arguments: args } },
+  outputs: { size: '${{ size(steps.a.output) }}' },
+})
+
+async function callTool(era, name, args, meta = '') {
+  const message = (extra) =>
+    `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"${name}","arguments":${args},"_meta":{${[extra, meta].filter(Boolean).join()}}}}`
+  if (era === 'modern') {
+    const headers = { 'mcp-protocol-version': '2026-07-28', 'mcp-method': 'tools/call', 'mcp-name': name }
+    const prefix = 'io.modelcontextprotocol'
+    const envelope = `"${prefix}/protocolVersion":"2026-07-28","${prefix}/clientCapabilities":{}`
+    return brief(await send('POST /mcp', message(envelope), { headers }))
+  }
+  const params = { protocolVersion: '2025-03-26', capabilities: {}, clientInfo: { name: 'test', version: '1' } }
+  const { headers } = await send('POST /mcp', { jsonrpc: '2.0', id: 0, method: 'initialize', params })
+  return brief(await send('POST /mcp', message(''), { headers: { 'mcp-session-id': headers.get('mcp-session-id') } }))
+}
+
+beforeAll(async () => {
+  const server = fixture('shaped')
+  const apiKeys = ['admin', 'viewer'].map((name) => ({ name, key: keyOf(name), roles: [name] }))
+  cluster = await startLocalCluster({
+    nodes: 1,
+    servers: { shaped: { ...server, args: [...server.args, 'stdio'] } },
+    config: { auth: { apiKeys }, mcp: { builtinTools: 'all' } },
+    nodeArgs: ['--max-old-space-size=384'],
+  })
+  ;[node] = cluster.nodes
+  await waitFor('the tool', async () => (await send('GET /v1/tools')).text.includes('shaped__make'), 60_000)
+}, 120_000)
+
+afterAll(() => cluster?.stop())
+
+beforeEach(() => {
+  const state = { isOver: false, slowestMs: 0, failures: 0 }
+  const done = (async () => {
+    for (let isLast = false; !isLast; await sleep(20)) {
+      isLast = state.isOver
+      const startedAt = performance.now()
+      const isUp = await fetch(`${node.url}/healthz`).then(
+        async (response) => (await response.text(), response.ok),
+        () => false,
+      )
+      state.failures += Number(!isUp)
+      state.slowestMs = Math.max(state.slowestMs, performance.now() - startedAt)
+    }
+  })()
+  probing = { state, done }
+})
+
+afterEach(async () => {
+  probing.state.isOver = true
+  await probing.done
+  recordDuration(probing.state.slowestMs, 1000)
+  if (probing.state.failures > 0) throw new Error('the node did not answer /healthz')
+})
+
+describe('input over a limit', { timeout: 120_000 }, () => {
+  it('fails a duration of 6,000 digits, and JSON text of too many values', async () => {
+    expect(await run(computing('duration(inputs)'), `"${'1'.repeat(6000)}"`)).toMatch(/"failed".*limit of 64 characters/)
+    const text = JSON.stringify(shapes['empty objects'](7_000_000))
+    expect(await run(computing('fromJson(inputs)'), text)).toMatch(/"failed".*limit of 1000000 values/)
+  })
+
+  it.each(['text', 'structured'])('fails the step that reads too many values from a tool, as %s', async (as) => {
+    const outcome = await run(reading({ shape: 'empty objects', values: 5_000_000, as }))
+    expect(outcome).toMatch(/^200.*"failed".*limit of 1000000 values.*"valuesOmitted":true/)
+  })
+
+  it('refuses a caller without the right before it reads the body, and records the target', async () => {
+    for (const route of ['POST /v1/workflows/w/runs', 'PUT /v1/kv/key']) {
+      const [method, path] = route.split(' ')
+      const headers = { authorization: `Bearer ${keyOf('viewer')}`, 'content-length': 30_000_000 }
+      const pending = request(node.url + path, { method, headers }).on('error', () => null)
+      pending.flushHeaders()
+      const status = await new Promise((resolve) => pending.on('response', ({ statusCode }) => resolve(statusCode)))
+      pending.destroy()
+      expect(status).toBe(403)
+    }
+    const body = `{"inputs":${shapes['empty objects'](10_000_000)}}`
+    expect((await send('POST /v1/workflows/w/runs', body, { role: 'viewer' })).status).toBe(403)
+  })
+
+  it.each([
+    ['values', () => shapes['empty objects'](10_000_000), /^413.*inputs: exceeds the limit of 1000000 values/],
+    ['layouts', () => shapes['new layouts'](15_000_000), /^413.*limit of 1000000 values/],
+    ['depth', () => '['.repeat(8_000_000) + ']'.repeat(8_000_000), /^400.*limit of 128 levels/],
+    ['key length', () => `{"${'k'.repeat(20_000)}":1}`, /^413.*limit of 16000 characters in a key/],
+    ['fields', () => `1,${repeat(1_000_000, (index) => `"k${index}":1`, ',')}`, /^400.*limit of 200 fields/],
+  ])('refuses a body by its %s', async (_, inputs, message) => {
+    expect(await run(computing('1'), inputs())).toMatch(message)
+  })
+
+  it.each([
+    ['tokens', () => `l: [${'1,'.repeat(580_000)}1]`, /limit of 500000 tokens/],
+    ['JSON tokens', () => `{"l": [${'1,'.repeat(2_000_000)}1]}`, /limit of 500000 tokens/],
+    ['expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(100_000)}"}`, /limit of 250000 tokens/],
+    ['subschemas', () => JSON.stringify({ inputs: { allOf: Array(5000).fill({}) } }), /limit of 2000 subschemas/],
+  ])('refuses a definition by its %s', async (_, text, message) => {
+    const response = await send('PUT /v1/workflows/w', text())
+    expect([response.status, response.text]).toEqual([400, expect.stringMatching(message)])
+  })
+
+  it('refuses a value that is put together from parts within the limits', async () => {
+    const definition = { steps: { a: { sleepMs: 0 } }, outputs: { list: Array(4).fill('${{ inputs }}') } }
+    expect(await run(definition, `"${'a'.repeat(10_000_000)}"`)).toMatch(/"failed".*limit of 33554432 bytes/)
+  })
+
+  it('leaves out the tool that takes a list over the budget', async () => {
+    const { text } = await send('GET /v1/servers/shaped')
+    expect(text).toMatch(/tools\/list exceeds the limit of 500000 values/)
+    const tools = (await send('GET /v1/tools')).text
+    expect([tools.includes('shaped__large'), tools.includes('shaped__costly')]).toEqual([true, false])
+  })
+
+  describe.each(['legacy', 'modern'])('on /mcp in the %s era', (era) => {
+    it('is refused where the node would parse or walk it', async () => {
+      const inputs = `{"name":"w","inputs":${shapes['empty objects'](1_300_000)}}`
+      expect(await callTool(era, 'quorate__run_workflow', inputs)).toMatch(/limit of 1000000 values/)
+      await send('PUT /v1/workflows/shown', { expose: true, steps: { a: { sleepMs: 0 } } })
+      await waitFor('the tool', async () => (await callTool(era, 'workflows__shown', '{}')).includes('runId'))
+      expect(await callTool(era, 'workflows__shown', inputs)).toMatch(/limit of 1000000 values/)
+      const meta = repeat(300_000, (index) => `"k${index}":0`, ',')
+      expect(await callTool(era, 'shaped__make', '{}', meta)).toMatch(/^400.*limit of 10000 entries/)
+      const blocks = JSON.stringify({ shape: 'empty objects', values: 5_000_000, as: 'content' })
+      expect(await callTool(era, 'shaped__make', blocks)).toMatch(/limit of 100000 entries/)
+      const members = JSON.stringify({ shape: 'one wide object', values: 3_000_000, as: 'result' })
+      expect(await callTool(era, 'shaped__make', members)).toMatch(/limit of 10000 members/)
+    })
+
+    it('is relayed where the node only passes it on', async () => {
+      const args = `{"shape":"empty objects","values":5000000,"list":${shapes['empty objects'](1_300_000)}}`
+      expect(await callTool(era, 'shaped__make', args, `"quorate/idempotencyKey":"${era}"`)).toMatch(/^200.*\{\},\{\}/s)
+    })
+  })
+})
+
+describe('input just under the limits', { timeout: 300_000 }, () => {
+  const names = bySuite(['empty objects'], Object.keys(shapes))
+
+  it.each(names)('passes as inputs: %s', async (shape) => {
+    const definition = { inputs: { minItems: 1, properties: { a: { default: 1 } } }, ...computing('size(inputs)') }
+    const headers = { 'idempotency-key': shape.replaceAll(' ', '-') }
+    expect(await run(definition, shapes[shape](999_900), headers)).toMatch(/^200.*"status":"succeeded"/)
+  })
+
+  it.each(bySuite([], names).concat('new layouts'))('passes as the result of a tool: %s', async (shape) => {
+    const values = shape === 'numbers' ? 800_000 : 999_900
+    expect(await run(reading({ shape, values, as: 'text' }))).toMatch(/^200.*"status":"succeeded".*"size":\d+/)
+  })
+
+  it('checks uniqueItems over 10,000 objects', async () => {
+    const rows = repeat(10_000, (id) => `{"id":${id},"name":"n"}`, ',')
+    const definition = { inputs: { type: 'array', uniqueItems: true }, ...computing('1') }
+    expect(await run(definition, `[${rows}]`)).toMatch(/"succeeded"/)
+    expect(await run(definition, `[${rows},{"name":"n","id":7}]`)).toMatch(/^400.*items ## 7 and 10000 are identical/)
+  })
+
+  it('passes as 32 MiB of text, through a step', { tags: ['soak'] }, async () => {
+    expect(await run(computing('inputs'), `"€${'a'.repeat(33_500_000)}"`)).toMatch(/^200.*"succeeded"/)
+  })
+
+  it('is served or deferred when many requests come at once', { tags: ['soak'] }, async () => {
+    await send('PUT /v1/workflows/w', computing('size(inputs)'))
+    for (const inputs of [shapes['empty objects'](999_900), `"€${'a'.repeat(30_000_000)}"`]) {
+      const body = `{"inputs":${inputs}}`
+      const all = await Promise.all(Array.from({ length: 8 }, () => send('POST /v1/workflows/w/runs?wait=true', body)))
+      expect(all.map(({ status }) => status).filter((status) => status !== 503)).toContain(200)
+      expect(all.filter(({ status }) => status !== 503 && status !== 200).map(brief)).toEqual([])
+    }
+  })
+
+  it('passes in many runs at once', { tags: ['soak'] }, async () => {
+    await send('PUT /v1/workflows/w', reading({ shape: 'empty objects', values: 999_900, as: 'text' }))
+    const all = await Promise.all(Array.from({ length: 10 }, () => send('POST /v1/workflows/w/runs?wait=true', {})))
+    expect(all.map(brief).filter((text) => !text.includes('"status":"succeeded"'))).toEqual([])
+  })
+
+  it.each([
+    ['5,000 steps', () => `steps:\n${repeat(5000, (at) => `  s${at}:\n    tool: a__b\n    arguments:\n      x: \${{ inputs.x + 1 }}\n      y: hello\n    retry: { maxAttempts: 3 }\n`)}`],
+    ['tiny values', () => `steps: {a: {sleepMs: 1}}\noutputs: {l: [${'1,'.repeat(160_000)}1]}`],
+    ['tiny expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(22_000)}"}`],
+    ['long expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${`\${{[${'1+1+1+1,'.repeat(900)}1]}}`.repeat(34)}"}`],
+    ['subschemas', () => JSON.stringify({ steps: { a: { sleepMs: 1 } }, inputs: { properties: Object.fromEntries(Array.from({ length: 44 }, (_, at) => [`p${at}`, { anyOf: Array(44).fill({ minLength: 1, maximum: 2, pattern: 'a', uniqueItems: true }) }])) } })],
+  ])('passes as a definition of %s', { tags: ['soak'] }, async (_, text) => {
+    expect(brief(await send('PUT /v1/workflows/large', text()))).toMatch(/^200/)
+  })
+
+  it.each(['nested loops', 'empty maps', 'upperAscii', 'toJson of numbers', 'distinct numbers', 'matching', 'contains'])(
+    'ends at the cost limit in an expression: %s',
+    { tags: ['soak'] },
+    async (name) => {
+      const { controls: _, ...variables } = expensiveVariables()
+      const source = `cel.bind(x, inputs, ${expensiveExpressions[name]})`
+      expect(await run(computing(source), JSON.stringify(variables))).toMatch(/"failed".*cost limit/)
+    },
+  )
+})
