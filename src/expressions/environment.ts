@@ -8,11 +8,30 @@ import { Namespace, namespaces, overloads } from './functions/table.ts'
 type Type = { readonly name: string; readonly kind: string }
 type Scope = {
   forkWithVariable(name: string, type: Type): Scope
+  iterValue: unknown
+  accuValue: unknown
   reuse(parent: unknown): Scope
   setIterValue(value: unknown, evaluator: Evaluator): Scope
 }
 type Checker = Record<'dynType' | 'intType' | 'doubleType' | 'listType', Type> & {
   check(node: ASTNode, context: unknown): Type
+}
+
+/** The scopes of loops and bindings that the check in progress has met. */
+const scopesMet = new Set<Scope>()
+
+/**
+ * Type-checks a program. The library reuses its scopes, which would keep the variables of the last evaluation alive for as long
+ * as the program is. Call the returned function after each evaluation.
+ */
+export function checkProgram(program: ReturnType<Environment['parse']>): () => void {
+  const { error } = program.check()
+  const scopes = [...scopesMet]
+  scopesMet.clear()
+  if (error !== undefined) throw error
+  return () => {
+    for (const scope of scopes) scope.reuse(undefined).iterValue = scope.accuValue = undefined
+  }
 }
 
 const optionalMethods = new Set(['hasValue', 'value', 'or', 'orValue'])
@@ -24,6 +43,7 @@ function relaxTypes(checker: Checker): void {
   const check = checker.check.bind(checker)
   const branches = new WeakSet<ASTNode>()
   checker.check = (node, context) => {
+    if ('reuse' in (context as object)) scopesMet.add(context as Scope)
     const tested = testedField(node)
     if (node.op === '?:') branches.add(node.args[1]).add(node.args[2])
     if (node.op === '.?' || node.op === '[?]') usedAsOptional.add(node.args[0])

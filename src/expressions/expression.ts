@@ -2,7 +2,7 @@
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { Budget, ValueError } from './budget.ts'
-import { environment } from './environment.ts'
+import { checkProgram, environment } from './environment.ts'
 import { meter } from './evaluator.ts'
 import { namespaces } from './functions/table.ts'
 import { toJson } from './value.ts'
@@ -39,8 +39,7 @@ export function compileExpression(source: string, checkReference?: ReferenceChec
     })
     // The wrapper sends the root node through the metered `run` too.
     const program = environment.parse(`dyn(${source}\n)`)
-    const { error } = program.check()
-    if (error !== undefined) throw error
+    const releaseVariables = checkProgram(program)
     return {
       variables,
       calls: callsOf(program.ast, new Set()),
@@ -53,6 +52,7 @@ export function compileExpression(source: string, checkReference?: ReferenceChec
           throw new ValueError(`cannot evaluate ${quote(source)}: ${summaryOf(cause)}`)
         } finally {
           meter.budget = outer
+          releaseVariables()
         }
       },
     }

@@ -166,8 +166,8 @@ export function stringifyJson(value: unknown, budget: JsonBudget = jsonBudget): 
   return text
 }
 
-/** Throws JsonLimitError if the value's JSON text would certainly exceed the budget. It stops as soon as that is known. */
-export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): void {
+/** Counts the values. Throws JsonLimitError as soon as it is certain that their JSON text would exceed the budget. */
+export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): number {
   let values = 0
   let bytes = 0
   function visit(value: unknown, depth: number): void {
@@ -184,6 +184,7 @@ export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): void
       }
   }
   visit(root, 0)
+  return values
 }
 
 // oxlint-disable-next-line no-control-regex

@@ -1,3 +1,6 @@
+import { setImmediate } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { Budget, ValueError } from '../../src/expressions/budget.ts'
@@ -22,6 +25,16 @@ describe('the cost of expressions', () => {
 
   it.each(Object.entries(expensiveExpressions))('stops %s at a limit', (_, source) => {
     expect(() => compileExpression(source).evaluate({ x }, new Budget(bySuite(400_000, undefined)))).toThrow(/limit of/)
+  })
+
+  it('keeps no variable alive after an evaluation', async () => {
+    const expression = compileExpression('cel.bind(y, x, y.map(a, [a].sortBy(b, 1)).size())')
+    const reference = new WeakRef([{}])
+    expect(expression.evaluate({ x: reference.deref() })).toBe(1)
+    await setImmediate()
+    setFlagsFromString('--expose-gc')
+    runInNewContext('gc')()
+    expect([reference.deref(), expression.evaluate({ x: [] })]).toEqual([undefined, 0])
   })
 
   it('searches text that nearly matches', () => {

@@ -10,7 +10,10 @@ const check = (schema, value) => compileSchema(schema, 'inputs')(value)
 /** Each level refers twice to the next. */
 function doubling(keyword, last, place = '$defs') {
   const level = (at) => ({ [keyword]: times(2, () => ({ $ref: `#/${place}/d${at + 1}` })) })
-  return { [place]: Object.fromEntries(times(41, (at) => [`d${at}`, at < 40 ? level(at) : last])), $ref: `#/${place}/d0` }
+  return {
+    [place]: Object.fromEntries(times(41, (at) => [`d${at}`, at < 40 ? level(at) : last])),
+    $ref: `#/${place}/d0`,
+  }
 }
 
 describe('schema validation', () => {
@@ -20,9 +23,21 @@ describe('schema validation', () => {
     ['references under an unknown keyword', doubling('allOf', {}, 'x-parts'), () => 1],
     ['a pattern over long text', { pattern: '[ab]{200}c' }, () => 'a'.repeat(1_000_000)],
     ['a length that is counted again and again', doubling('allOf', { minLength: 1 }), () => 'a'.repeat(10_000_000)],
-    ['a large enum for each item', { items: { enum: times(5000, (at) => ({ at })) } }, () => times(9000, () => ({ at: 4999 }))],
-    ['a large default for each item', { items: { properties: { a: { default: times(9000, () => ({})) } } } }, () => times(9000, () => ({}))],
-    ['errors that pile up', { contains: { $ref: '#/$defs/a' }, $defs: { a: { type: 'string' } } }, () => times(200_000, () => 1)],
+    [
+      'a large enum for each item',
+      { items: { enum: times(5000, (at) => ({ at })) } },
+      () => times(9000, () => ({ at: 4999 })),
+    ],
+    [
+      'a large default for each item',
+      { items: { properties: { a: { default: times(9000, () => ({})) } } } },
+      () => times(9000, () => ({})),
+    ],
+    [
+      'errors that pile up',
+      { contains: { $ref: '#/$defs/a' }, $defs: { a: { type: 'string' } } },
+      () => times(200_000, () => 1),
+    ],
   ])('stops %s at the cost limit', (_, schema, value) => {
     expect(() => check(schema, value())).toThrow('validating the inputs exceeded the cost limit of 4000000 operations')
   })
@@ -40,7 +55,11 @@ describe('schema validation', () => {
   it('leaves room for a table of 30,000 rows', () => {
     const properties = { id: { type: 'integer' }, name: { pattern: '^n\\d+$' }, default: { default: 1 } }
     const rows = times(30_000, (id) => ({ id, name: `n${id}` }))
-    const schema = { uniqueItems: true, items: { $ref: '#/$defs/row' }, $defs: { row: { properties, additionalProperties: false } } }
+    const schema = {
+      uniqueItems: true,
+      items: { $ref: '#/$defs/row' },
+      $defs: { row: { properties, additionalProperties: false } },
+    }
     expect(check(schema, rows).at(-1)).toEqual({ id: 29_999, name: 'n29999', default: 1 })
     expect(rows[0]).toEqual({ id: 0, name: 'n0' })
   })
@@ -48,7 +67,12 @@ describe('schema validation', () => {
   it('decides as the unmetered validator does', () => {
     const key = fc.constantFrom('a', 'const', 'properties', 'enum')
     const { value, schema } = fc.letrec((tie) => ({
-      value: fc.oneof({ maxDepth: 2 }, fc.constantFrom(1, 2, 'a', 'ab', null), fc.array(tie('value'), { maxLength: 3 }), fc.dictionary(key, tie('value'), { noNullPrototype: true })),
+      value: fc.oneof(
+        { maxDepth: 2 },
+        fc.constantFrom(1, 2, 'a', 'ab', null),
+        fc.array(tie('value'), { maxLength: 3 }),
+        fc.dictionary(key, tie('value'), { noNullPrototype: true }),
+      ),
       schema: fc.oneof(
         { maxDepth: 3 },
         fc.constantFrom({}, { uniqueItems: true }, { type: 'array' }, { pattern: '^a$' }, { required: ['a'] }),

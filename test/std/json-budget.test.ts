@@ -49,15 +49,19 @@ describe('the JSON budget', () => {
     expect(() => checkValue('\0'.repeat(6_000_000))).toThrow('33554432 bytes')
   })
 
-  it.each(Object.keys(shapes).filter((name) => name !== 'long keys'))('weighs %s by what they cost to build', (name) => {
-    const budget = { ...jsonBudget, values: 50_000 }
-    expect(exceededLimit(shapes[name](50_000), budget)).toBeNull()
-    expect(exceededLimit(shapes[name](55_000), budget)?.limit).toBe('values')
-  })
+  it.each(Object.keys(shapes).filter((name) => name !== 'long keys'))(
+    'weighs %s by what they cost to build',
+    (name) => {
+      const budget = { ...jsonBudget, values: 50_000 }
+      expect(exceededLimit(shapes[name](50_000), budget)).toBeNull()
+      expect(exceededLimit(shapes[name](55_000), budget)?.limit).toBe('values')
+    },
+  )
 
   it('takes a table of 40,000 rows with optional columns', () => {
     const columns = Array.from({ length: 20 }, (_, at) => at)
-    const row = (id) => Object.fromEntries(columns.filter((at) => at >= 10 || (id >> at) & 1).map((at) => [`c${at}`, id]))
+    const row = (id) =>
+      Object.fromEntries(columns.filter((at) => at >= 10 || (id >> at) & 1).map((at) => [`c${at}`, id]))
     expect(exceededLimit(JSON.stringify(Array.from({ length: 40_000 }, (_, id) => row(id))))).toBeNull()
   })
 })
@@ -66,7 +70,11 @@ it('gives two values one identity exactly if they are equal', () => {
   const reversed = (value) =>
     Array.isArray(value) || partsOf(value) === null
       ? (partsOf(value)?.map(reversed) ?? value)
-      : Object.fromEntries(Object.entries(value).map(([key, part]) => [key, reversed(part)]).reverse())
+      : Object.fromEntries(
+          Object.entries(value)
+            .map(([key, part]) => [key, reversed(part)])
+            .reverse(),
+        )
   const identity = (value) => jsonIdentity(value, () => undefined)
   fc.assert(
     fc.property(json, fc.nat(2000), (value, length) => {

@@ -18,7 +18,18 @@ import { Random } from '../../src/std/random.ts'
 import { bySuite } from '../suite.ts'
 
 const rounds = bySuite(300, 20_000)
-const fragments = [...'{}[]()"\'\\,:.-+*?&!|#%0 \n\t\0é😀', '${{', '}}', '\\u00', 'null', '1e999', '{900}', '__proto__', '<<', '(?i)']
+const fragments = [
+  ...'{}[]()"\'\\,:.-+*?&!|#%0 \n\t\0é😀',
+  '${{',
+  '}}',
+  '\\u00',
+  'null',
+  '1e999',
+  '{900}',
+  '__proto__',
+  '<<',
+  '(?i)',
+]
 
 function* damaged(samples: string[]) {
   const random = new Random(32)
@@ -26,7 +37,11 @@ function* damaged(samples: string[]) {
     let text = samples[round % samples.length]
     for (let edits = 1 + random.below(4); edits > 0; edits--) {
       const [at, length] = [random.below(text.length + 1), random.below(8)]
-      const inserts = ['', fragments[random.below(fragments.length)], text.slice(at, at + length).repeat(random.below(200))]
+      const inserts = [
+        '',
+        fragments[random.below(fragments.length)],
+        text.slice(at, at + length).repeat(random.below(200)),
+      ]
       text = text.slice(0, at) + inserts[random.below(3)] + text.slice(at + (random.below(2) === 0 ? length : 0))
     }
     yield text
@@ -74,13 +89,24 @@ describe('damaged input', { timeout: 600_000 }, () => {
     ['client messages', messages, (text) => readBody(Buffer.from(text))],
     ['server messages', messages, readServerMessages],
     ['YAML', [workflow], parseDocument],
-    ['JSON with comments', ['{ // a\n"a": [1, 2,], /* b */ "b": {"c": "d"} }'], (text) => parseDocument(text, { format: 'json' })],
-    ['TOML', ['a = 1\n[b.c]\nd = ["e", { f = 1979-05-27 }]\n[[g]]\n'], (text) => parseDocument(text, { format: 'toml' })],
+    [
+      'JSON with comments',
+      ['{ // a\n"a": [1, 2,], /* b */ "b": {"c": "d"} }'],
+      (text) => parseDocument(text, { format: 'json' }),
+    ],
+    [
+      'TOML',
+      ['a = 1\n[b.c]\nd = ["e", { f = 1979-05-27 }]\n[[g]]\n'],
+      (text) => parseDocument(text, { format: 'toml' }),
+    ],
     ['workflows', [workflow], parseWorkflow, OperatingError],
     ['durations', ['-1.5h30m10.25s3ms'], parseDuration, ValueError],
     [
       'expressions',
-      ['x.map(a, {"k": a * 2}).sortBy(a, -a.k).first().?k.orValue(0)', '"%.2f".format([timestamp("2026-07-01T12:00:00+02:00").getHours("UTC")])'],
+      [
+        'x.map(a, {"k": a * 2}).sortBy(a, -a.k).first().?k.orValue(0)',
+        '"%.2f".format([timestamp("2026-07-01T12:00:00+02:00").getHours("UTC")])',
+      ],
       (text) => compileExpression(text).evaluate({ x: [1, 2] }),
       ValueError,
     ],
@@ -100,7 +126,14 @@ describe('damaged input', { timeout: 600_000 }, () => {
 it('reads any value back from YAML and JSON', () => {
   const text = fc.string().filter((each) => each !== '__proto__')
   const { value } = fc.letrec((tie) => ({
-    value: fc.oneof({ maxDepth: 3 }, text, fc.integer(), fc.boolean(), fc.array(tie('value')), fc.dictionary(text, tie('value'))),
+    value: fc.oneof(
+      { maxDepth: 3 },
+      text,
+      fc.integer(),
+      fc.boolean(),
+      fc.array(tie('value')),
+      fc.dictionary(text, tie('value')),
+    ),
   }))
   fc.assert(
     fc.property(value, (inner) => {

@@ -99,7 +99,9 @@ afterEach(async () => {
 
 describe('input over a limit', { timeout: 120_000 }, () => {
   it('fails a duration of 6,000 digits, and JSON text of too many values', async () => {
-    expect(await run(computing('duration(inputs)'), `"${'1'.repeat(6000)}"`)).toMatch(/"failed".*limit of 64 characters/)
+    expect(await run(computing('duration(inputs)'), `"${'1'.repeat(6000)}"`)).toMatch(
+      /"failed".*limit of 64 characters/,
+    )
     const text = JSON.stringify(shapes['empty objects'](7_000_000))
     expect(await run(computing('fromJson(inputs)'), text)).toMatch(/"failed".*limit of 1000000 values/)
   })
@@ -109,7 +111,7 @@ describe('input over a limit', { timeout: 120_000 }, () => {
     expect(outcome).toMatch(/^200.*"failed".*limit of 1000000 values.*"valuesOmitted":true/)
   })
 
-  it('refuses a caller without the right before it reads the body, and records the target', async () => {
+  it('refuses a caller without the right before it reads the body', async () => {
     for (const route of ['POST /v1/workflows/w/runs', 'PUT /v1/kv/key']) {
       const [method, path] = route.split(' ')
       const headers = { authorization: `Bearer ${keyOf('viewer')}`, 'content-length': 30_000_000 }
@@ -136,7 +138,11 @@ describe('input over a limit', { timeout: 120_000 }, () => {
   it.each([
     ['tokens', () => `l: [${'1,'.repeat(580_000)}1]`, /limit of 500000 tokens/],
     ['JSON tokens', () => `{"l": [${'1,'.repeat(2_000_000)}1]}`, /limit of 500000 tokens/],
-    ['expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(100_000)}"}`, /limit of 250000 tokens/],
+    [
+      'expressions',
+      () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(100_000)}"}`,
+      /limit of 250000 tokens/,
+    ],
     ['subschemas', () => JSON.stringify({ inputs: { allOf: Array(5000).fill({}) } }), /limit of 2000 subschemas/],
   ])('refuses a definition by its %s', async (_, text, message) => {
     const response = await send('PUT /v1/workflows/w', text())
@@ -186,7 +192,7 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
     expect(await run(definition, shapes[shape](999_900), headers)).toMatch(/^200.*"status":"succeeded"/)
   })
 
-  it.each(bySuite([], names).concat('new layouts'))('passes as the result of a tool: %s', async (shape) => {
+  it.each(bySuite(['new layouts'], names))('passes as the result of a tool: %s', async (shape) => {
     const values = shape === 'numbers' ? 800_000 : 999_900
     expect(await run(reading({ shape, values, as: 'text' }))).toMatch(/^200.*"status":"succeeded".*"size":\d+/)
   })
@@ -219,22 +225,47 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
   })
 
   it.each([
-    ['5,000 steps', () => `steps:\n${repeat(5000, (at) => `  s${at}:\n    tool: a__b\n    arguments:\n      x: \${{ inputs.x + 1 }}\n      y: hello\n    retry: { maxAttempts: 3 }\n`)}`],
+    [
+      '5,000 steps',
+      () =>
+        `steps:\n${repeat(5000, (at) => `  s${at}:\n    tool: a__b\n    arguments:\n      x: \${{ inputs.x + 1 }}\n      y: hello\n    retry: { maxAttempts: 3 }\n`)}`,
+    ],
     ['tiny values', () => `steps: {a: {sleepMs: 1}}\noutputs: {l: [${'1,'.repeat(160_000)}1]}`],
     ['tiny expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(22_000)}"}`],
-    ['long expressions', () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${`\${{[${'1+1+1+1,'.repeat(900)}1]}}`.repeat(34)}"}`],
-    ['subschemas', () => JSON.stringify({ steps: { a: { sleepMs: 1 } }, inputs: { properties: Object.fromEntries(Array.from({ length: 44 }, (_, at) => [`p${at}`, { anyOf: Array(44).fill({ minLength: 1, maximum: 2, pattern: 'a', uniqueItems: true }) }])) } })],
+    [
+      'long expressions',
+      () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${`\${{[${'1+1+1+1,'.repeat(900)}1]}}`.repeat(34)}"}`,
+    ],
+    [
+      'subschemas',
+      () =>
+        JSON.stringify({
+          steps: { a: { sleepMs: 1 } },
+          inputs: {
+            properties: Object.fromEntries(
+              Array.from({ length: 44 }, (_, at) => [
+                `p${at}`,
+                { anyOf: Array(44).fill({ minLength: 1, maximum: 2, pattern: 'a', uniqueItems: true }) },
+              ]),
+            ),
+          },
+        }),
+    ],
   ])('passes as a definition of %s', { tags: ['soak'] }, async (_, text) => {
     expect(brief(await send('PUT /v1/workflows/large', text()))).toMatch(/^200/)
   })
 
-  it.each(['nested loops', 'empty maps', 'upperAscii', 'toJson of numbers', 'distinct numbers', 'matching', 'contains'])(
-    'ends at the cost limit in an expression: %s',
-    { tags: ['soak'] },
-    async (name) => {
-      const { controls: _, ...variables } = expensiveVariables()
-      const source = `cel.bind(x, inputs, ${expensiveExpressions[name]})`
-      expect(await run(computing(source), JSON.stringify(variables))).toMatch(/"failed".*cost limit/)
-    },
-  )
+  it.each([
+    'nested loops',
+    'empty maps',
+    'upperAscii',
+    'toJson of numbers',
+    'distinct numbers',
+    'matching',
+    'contains',
+  ])('ends at the cost limit in an expression: %s', { tags: ['soak'] }, async (name) => {
+    const { controls: _, ...variables } = expensiveVariables()
+    const source = `cel.bind(x, inputs, ${expensiveExpressions[name]})`
+    expect(await run(computing(source), JSON.stringify(variables))).toMatch(/"failed".*cost limit/)
+  })
 })

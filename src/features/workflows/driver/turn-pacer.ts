@@ -13,6 +13,12 @@ export class TurnPacer {
     this.#options = options
   }
 
+  /** Does one costly piece of work when it is its turn. */
+  async run<Result>(work: () => Result): Promise<Result> {
+    while (this.resting !== undefined) await this.resting
+    return this.measure(work)
+  }
+
   measure<Result>(turn: () => Result): Result {
     const { clock } = this.#options
     const startedAt = clock.monotonic()

@@ -26,6 +26,9 @@ type RunFilter = {
   readonly limit: number
 }
 
+/** Sorting the members of larger inputs would block the node, so a repeat of them must keep their order. */
+const canonicalValuesMax = 200_000
+
 export class RunService {
   readonly #runtime: WorkflowRuntime
   readonly #access: RunAccess
@@ -37,7 +40,8 @@ export class RunService {
 
   /** Returns the id of the run. The usual case costs one commit and no read barrier. */
   async start(name: string, inputs: unknown, context: OperationContext): Promise<string> {
-    checkValue('inputs', inputs)
+    const { pacer } = this.#runtime
+    const values = await pacer.run(() => checkValue('inputs', inputs))
     const { request, idempotencyKey, timeoutMs } = context
     checkNesting(name, { context: request })
     const idempotency =
@@ -45,7 +49,9 @@ export class RunService {
         ? undefined
         : {
             key: hashOf(JSON.stringify([request.principal?.id, name, idempotencyKey])),
-            inputsHash: hashOf(canonicalize(inputs)),
+            inputsHash: await pacer.run(() =>
+              hashOf(values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs)),
+            ),
           }
     try {
       return await this.#start(name, inputs, idempotency, context)
@@ -68,9 +74,10 @@ export class RunService {
     idempotency: RunSpec['idempotency'],
     { request, timeoutMs }: OperationContext,
   ): Promise<string> {
-    const { definitions, blobs, liveness, options } = this.#runtime
-    const prepared = definitions.prepareRun(name, given)
-    const inputs = await blobs.put(prepared.spec.id, textWithinBudget('inputs', prepared.inputs))
+    const { definitions, blobs, liveness, options, pacer } = this.#runtime
+    const prepared = await pacer.run(() => definitions.prepareRun(name, given))
+    const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
+    const inputs = await blobs.put(prepared.spec.id, text)
     const spec = { ...prepared.spec, inputs, context: request, ...(idempotency && { idempotency }) }
     const result = await options.state.propose('start', { spec, owner: liveness.nextOwner() }, { timeoutMs })
     if ('id' in result) return result.id
@@ -189,8 +196,8 @@ export class RunService {
   }
 }
 
-export function checkValue(name: string, value: unknown): void {
-  refusingOverBudget(name, () => checkBudget(value))
+export function checkValue(name: string, value: unknown): number {
+  return refusingOverBudget(name, () => checkBudget(value))
 }
 
 /** Defaults can make a value larger than the request that it came in. */

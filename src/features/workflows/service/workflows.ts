@@ -29,7 +29,9 @@ export class WorkflowService {
   ): Promise<WorkflowView & { warnings: string[] }> {
     const { state, tools } = this.#runtime.options
     const document = await parseDocumentOffThread(source)
-    const compiled = parseWorkflow(source, { name, document, requires: (tool) => tools.requires(tool) })
+    const compiled = await this.#runtime.pacer.run(() =>
+      parseWorkflow(source, { name, document, requires: (tool) => tools.requires(tool) }),
+    )
     const [newest] = compiled.level3Uses
     if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition
