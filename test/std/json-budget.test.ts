@@ -73,7 +73,7 @@ it('gives two values one identity exactly if they are equal', () => {
       : Object.fromEntries(
           Object.entries(value)
             .map(([key, part]) => [key, reversed(part)])
-            .reverse(),
+            .toReversed(),
         )
   const identity = (value) => jsonIdentity(value, () => undefined)
   fc.assert(

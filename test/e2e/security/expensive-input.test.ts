@@ -143,7 +143,11 @@ describe('input over a limit', { timeout: 120_000 }, () => {
       () => `steps: {a: {sleepMs: 1}}\noutputs: {a: "${'${{1}}'.repeat(100_000)}"}`,
       /limit of 250000 tokens/,
     ],
-    ['subschemas', () => JSON.stringify({ inputs: { allOf: Array(5000).fill({}) } }), /limit of 2000 subschemas/],
+    [
+      'subschemas',
+      () => JSON.stringify({ inputs: { allOf: Array.from({ length: 5000 }, () => ({})) } }),
+      /limit of 2000 subschemas/,
+    ],
   ])('refuses a definition by its %s', async (_, text, message) => {
     const response = await send('PUT /v1/workflows/w', text())
     expect([response.status, response.text]).toEqual([400, expect.stringMatching(message)])
@@ -245,7 +249,14 @@ describe('input just under the limits', { timeout: 300_000 }, () => {
             properties: Object.fromEntries(
               Array.from({ length: 44 }, (_, at) => [
                 `p${at}`,
-                { anyOf: Array(44).fill({ minLength: 1, maximum: 2, pattern: 'a', uniqueItems: true }) },
+                {
+                  anyOf: Array.from({ length: 44 }, () => ({
+                    minLength: 1,
+                    maximum: 2,
+                    pattern: 'a',
+                    uniqueItems: true,
+                  })),
+                },
               ]),
             ),
           },
