@@ -9,13 +9,23 @@ export const costMax = 2_000_000
 export const costPerCharacter = 1 / 64
 export const costPerElement = 1 / 4
 
+/** What the feature that evaluates an expression provides. A function fails if its member is absent. */
+export type Host = {
+  /** Unix milliseconds. */
+  readonly now?: () => number
+  /** Throws ValueError. */
+  readonly signalUrl?: (step: string) => string
+}
+
 /** The work that one or several expressions may still do. */
 export class Budget {
+  readonly host: Host
   readonly #max: number
   #left: number
   #paid: Map<unknown, unknown> | undefined
 
-  constructor(max = costMax) {
+  constructor(max = costMax, host: Host = {}) {
+    this.host = host
     this.#max = max
     this.#left = max
   }

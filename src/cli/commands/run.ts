@@ -16,7 +16,7 @@ import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 
 type ListOptions = NodeOptions & { workflow?: string; status?: RunStatus; limit: string; after?: string }
-type DecideOptions = NodeOptions & { comment?: string }
+type DecideOptions = NodeOptions & { comment?: string; data?: string }
 type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string }
 
 export function addRun(program: Command, context: CommandContext): void {
@@ -94,12 +94,32 @@ export function addRun(program: Command, context: CommandContext): void {
     command(`${verb} <id>`, operation).action((id: string, options: NodeOptions) =>
       remote(options, (client) => client.call(operation, { id }), printChanged),
     )
-  for (const [verb, operation] of Object.entries({ approve: operations.runApprove, reject: operations.runReject }))
-    command(`${verb} <id> [step]`, operation)
-      .option('--comment <text>', 'recorded with the decision')
-      .action((id: string, step: string | undefined, { comment, ...options }: DecideOptions) =>
-        remote(options, (client) => client.call(operation, { id, step, comment }), printChanged),
-      )
+  const dataOf = async (data: string | undefined): Promise<unknown> =>
+    data === undefined ? undefined : jsonArgument(terminal, '--data', data)
+  command('approve <id> [step]', operations.runApprove)
+    .option('--comment <text>', 'recorded with the decision')
+    .option('--data <json>', 'what later steps see as output.data (- reads stdin)')
+    .action((id: string, step: string | undefined, { comment, data, ...options }: DecideOptions) =>
+      remote(
+        options,
+        async (client) => client.call(operations.runApprove, { id, step, comment, data: await dataOf(data) }),
+        printChanged,
+      ),
+    )
+  command('reject <id> [step]', operations.runReject)
+    .option('--comment <text>', 'recorded with the decision')
+    .action((id: string, step: string | undefined, { comment, ...options }: DecideOptions) =>
+      remote(options, (client) => client.call(operations.runReject, { id, step, comment }), printChanged),
+    )
+  command('signal <id> [step]', operations.runSignal)
+    .option('--data <json>', 'the output of the step (- reads stdin)')
+    .action((id: string, step: string | undefined, { data, ...options }: DecideOptions) =>
+      remote(
+        options,
+        async (client) => client.call(operations.runSignal, { id, step, data: await dataOf(data) }),
+        printChanged,
+      ),
+    )
   command('resolve <id> [step]', operations.runResolve)
     .addOption(
       new Option('--outcome <outcome>', 'what became of the call')

@@ -38,7 +38,9 @@ function decisions({ id, steps }: RunView): string[] {
       const { key, status, error } = task.compensation ?? task
       if (status === 'unknown') return [`run resolve ${id} ${shellWord(key)} --outcome succeeded|failed|retry`]
       if (error?.code === 'result-missing') return [`run resolve ${id} ${shellWord(key)} --outcome succeeded`]
-      return step.kind === 'approval' && task.status === 'waiting' ? [`run approve ${id} ${shellWord(key)}`] : []
+      if (task.status !== 'waiting') return []
+      if (step.kind === 'signal') return [`run signal ${id} ${shellWord(key)} --data JSON`]
+      return step.kind === 'approval' ? [`run approve ${id} ${shellWord(key)}${step.schema ? ' --data JSON' : ''}`] : []
     }),
   )
 }

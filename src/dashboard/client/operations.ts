@@ -42,6 +42,7 @@ export const operations = {
   'run.pause': route<typeof workflows.runPause>('POST', '/v1/runs/{id}/pause'),
   'run.reject': route<typeof workflows.runReject>('POST', '/v1/runs/{id}/reject'),
   'run.resolve': route<typeof workflows.runResolve>('POST', '/v1/runs/{id}/resolve'),
+  'run.signal': route<typeof workflows.runSignal>('POST', '/v1/runs/{id}/signal'),
   'run.resume': route<typeof workflows.runResume>('POST', '/v1/runs/{id}/resume'),
   'run.retry': route<typeof workflows.runRetry>('POST', '/v1/runs/{id}/retry'),
   'server.add': route<typeof servers.serverAdd>('POST', '/v1/servers'),

@@ -26,9 +26,13 @@ export function mostRelevant(tasks: readonly RunTask[]): RunTask | undefined {
   return urgent.find(Boolean) ?? tasks[0]
 }
 
-export function decisionOf(run: Run, { status, step, isGroup, isCompensation }: RunTask): 'approve' | 'resolve' | null {
+export function decisionOf(
+  run: Run,
+  { status, step, isGroup, isCompensation }: RunTask,
+): 'approve' | 'signal' | 'resolve' | null {
   if (isGroup) return null
   if (run.finishedAt !== undefined) return isCompensation && status === 'failed' ? 'resolve' : null
   if (status === 'unknown') return 'resolve'
-  return status === 'waiting' && step.kind === 'approval' && !isCompensation ? 'approve' : null
+  if (status !== 'waiting' || isCompensation) return null
+  return step.kind === 'approval' ? 'approve' : step.kind === 'signal' ? 'signal' : null
 }

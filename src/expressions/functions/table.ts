@@ -5,6 +5,7 @@ import { collectionFunctions } from './collections.ts'
 import type { CelFunction } from './definition.ts'
 import { encodingFunctions } from './encodings.ts'
 import { formatFunctions } from './format.ts'
+import { hostFunctions } from './host.ts'
 import { mathFunctions } from './math.ts'
 import { stringFunctions } from './strings.ts'
 import { timeFunctions } from './time.ts'
@@ -47,6 +48,7 @@ export const overloads: readonly Overload[] = [
   ...collectionFunctions,
   ...mathFunctions,
   ...timeFunctions,
+  ...hostFunctions,
 ].map((definition) => {
   const [, receiver, name = '', list = '', result = ''] =
     /^(?:(\w+)\.)?(\w+)\((.*)\): (\w+)$/.exec(definition.signature) ?? []

@@ -86,6 +86,10 @@ export function handleWorkflows(
   handle(declared.runResume, ({ controls }, { id }, context) => controls.resume(id, context))
   handle(declared.runRetry, ({ controls }, { id }, context) => controls.retry(id, context))
   handle(declared.runApprove, ({ controls }, input, context) => controls.decide('approve', input, context))
+  handle(declared.runSignal, async ({ signals, runs }, input, context) => {
+    await signals.send(input, context)
+    return runs.show(input.id, { values: false })
+  })
   handle(declared.runReject, ({ controls }, input, context) => controls.decide('reject', input, context))
   handle(declared.runResolve, ({ controls }, input, context) => controls.resolve(input, context))
   handle(declared.runDelete, ({ controls }, { id }, context) => controls.delete(id, context))

@@ -11,6 +11,7 @@ const id = z.string().max(256).describe('The id of the run.')
 const step = z.string().max(256).optional().describe('May be left out if only one step qualifies.')
 const comment = z.string().max(1000).optional()
 const output = z.unknown().optional()
+const data = z.unknown().optional().describe('Any JSON value that satisfies the `schema` of the step.')
 
 export const workflowApply = defineOperation({
   name: 'workflow.apply',
@@ -211,7 +212,7 @@ const byId = z.strictObject({ id })
 export const runPause = control('pause', 'Start no further steps of a run', byId)
 export const runResume = control('resume', 'Continue a paused run', byId)
 export const runRetry = control('retry', 'Retry a run from its failed step or failed compensation', byId)
-export const runApprove = control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment }))
+export const runApprove = control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data }))
 export const runReject = control(
   'reject',
   'Reject a waiting step, which fails the run',
@@ -229,4 +230,11 @@ export const runCancel = defineOperation({
   description: 'Without the `operate` permission, a principal may cancel only its own runs.',
   permission: 'use',
   tool: { name: 'cancel_run', tier: 'all' },
+})
+
+export const runSignal = defineOperation({
+  ...control('signal', 'Send data to a signal step', z.strictObject({ id, step, data })),
+  description:
+    'A step takes one signal, and keeps it if it arrives early. A repeat with the same data changes nothing. Without the `operate` permission, a principal may signal only its own runs.',
+  permission: 'use',
 })

@@ -5,7 +5,7 @@ import type { View } from '../../operations/operation.ts'
 import { runStatuses } from './state/records.ts'
 
 export const runStatus = z.enum(runStatuses)
-const stepKind = z.enum(['tool', 'approval', 'sleep', 'workflow'])
+const stepKind = z.enum(['tool', 'approval', 'sleep', 'workflow', 'signal', 'value'])
 const failure = z.object({ code: z.string(), message: z.string(), step: z.string().optional() })
 
 export const workflowSummary = z.object({
@@ -70,14 +70,22 @@ const task = z.object({
   startedAt: timestamp.optional(),
   finishedAt: timestamp.optional(),
   wakeAt: timestamp.optional(),
-  message: z.string().optional().describe('What an approval asks.'),
+  message: z.string().optional().describe('What an approval or a signal step asks.'),
+  signalled: z.boolean().optional().describe('A signal has arrived early, and waits for the step to start.'),
   input: z.unknown().optional(),
   output: z.unknown().optional(),
   valuesOmitted: z.boolean().optional().describe('The input or output is too large for this response, or unavailable.'),
   error: failure.optional(),
 })
 const undoableTask = task.extend({ compensation: task.optional() })
-const step = undoableTask.extend({ ...stepOutline.shape, items: z.array(undoableTask).optional() })
+const step = undoableTask.extend({
+  ...stepOutline.shape,
+  schema: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe('The JSON Schema for the data of a signal or an approval.'),
+  items: z.array(undoableTask).optional(),
+})
 export const taskDetail = task.extend({ result: z.unknown().optional() })
 
 export const runSummary = z.object({

@@ -1,6 +1,7 @@
 /** The buttons that control a run, and the decisions that it waits for. */
 import type { VNode } from 'preact'
 import { ActionButton, Field, type FormValues } from '../../components/forms.tsx'
+import { Code } from '../../components/layout.tsx'
 import { Notice } from '../../components/status.tsx'
 import { parseField } from '../../core/json.ts'
 import { decisionOf, type RunTask } from '../../core/tasks.ts'
@@ -52,13 +53,10 @@ export function Decisions({ run, tasks }: { run: Run; tasks: readonly RunTask[] 
   const shown = open.filter(({ key }, index) => index < decisionsShown || key === route.value.parameters.step)
   return (
     <>
-      {shown.map((task) =>
-        decisionOf(run, task) === 'approve' ? (
-          <Approval key={task.key} id={run.id} task={task} />
-        ) : (
-          <Resolution key={task.key} id={run.id} task={task} />
-        ),
-      )}
+      {shown.map((task) => {
+        const Decision = { approve: Approval, signal: Signal, resolve: Resolution }[decisionOf(run, task) ?? 'resolve']
+        return <Decision key={task.key} id={run.id} task={task} />
+      })}
       {open.length > shown.length && (
         <p class="muted">{open.length - shown.length} more to decide. Select a step to decide it first.</p>
       )}
@@ -66,8 +64,44 @@ export function Decisions({ run, tasks }: { run: Run; tasks: readonly RunTask[] 
   )
 }
 
-function Approval({ id, task: { key: step, message } }: { id: string; task: RunTask }): VNode {
-  const input = ({ comment }: FormValues): Input<'run.approve'> => ({ id, step, comment: comment || undefined })
+const dataOf = ({ data }: FormValues): unknown => (data ? parseField('The data', data) : undefined)
+
+function DataField({ task: { step } }: { task: RunTask }): VNode {
+  return (
+    <>
+      <Field label="Data" note={step.schema ? 'JSON' : 'JSON · optional'} hint="Later steps can read it.">
+        <textarea name="data" />
+      </Field>
+      {step.schema && <Code label="Schema" value={step.schema} />}
+    </>
+  )
+}
+
+function Signal({ id, task }: { id: string; task: RunTask }): VNode {
+  const { key: step, message } = task
+  const action = (
+    <ActionButton
+      operation="run.signal"
+      input={(values) => ({ id, step, data: dataOf(values) })}
+      label="Send signal"
+      subject={step}
+      variant="primary"
+      done="Signal sent"
+    >
+      <p>{message}</p>
+      <DataField task={task} />
+    </ActionButton>
+  )
+  return (
+    <Notice tone="warn" actions={action}>
+      <strong>Step {step} waits for a signal.</strong> {message}
+    </Notice>
+  )
+}
+
+function Approval({ id, task }: { id: string; task: RunTask }): VNode {
+  const { key: step, message } = task
+  const input = ({ comment }: FormValues): Input<'run.reject'> => ({ id, step, comment: comment || undefined })
   const comment = (): VNode => (
     <Field label="Comment" note="optional">
       <input name="comment" maxLength={1000} />
@@ -88,7 +122,7 @@ function Approval({ id, task: { key: step, message } }: { id: string; task: RunT
       </ActionButton>
       <ActionButton
         operation="run.approve"
-        input={input}
+        input={(values) => ({ ...input(values), data: dataOf(values) })}
         label="Approve"
         subject={step}
         variant="primary"
@@ -96,6 +130,7 @@ function Approval({ id, task: { key: step, message } }: { id: string; task: RunT
       >
         <p>{message}</p>
         {comment()}
+        <DataField task={task} />
       </ActionButton>
     </>
   )

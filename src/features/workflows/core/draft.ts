@@ -137,7 +137,8 @@ export class Draft {
     this.#count(ref, after, 1)
     this.tasks.set(ref.key, after)
     this.changed.set(ref.key, after)
-    this.weight += 200 + weightOf(after.input) + weightOf(after.result) + weightOf(after.error?.message)
+    this.weight +=
+      200 + weightOf(after.input) + weightOf(after.result) + weightOf(after.signal) + weightOf(after.error?.message)
   }
 
   addChild(action: ChildAction): void {

@@ -4,7 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
-import type { Control, Progress, Run, RunStatus, RunUpdate, Task } from '../state/records.ts'
+import type { Control, Progress, Run, RunStatus, RunUpdate, Signal, Task } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'
 import { Draft, weightOf, type RunSetup } from './draft.ts'
 import { evaluate } from './evaluate.ts'
@@ -183,6 +183,7 @@ export class RunEngine {
 
   #control(control: Control): void {
     const draft = this.#draft
+    if (control.kind === 'signal') return this.#signal(control)
     if ('task' in control) return this.#decide(control)
     draft.progress = { ...draft.progress, isPaused: control.kind === 'pause' || undefined }
     if (draft.progress.phase !== 'steps') return
@@ -193,7 +194,17 @@ export class RunEngine {
       this.#abandon(({ status, isChildStopped }) => status === 'unknown' || isChildStopped === true)
   }
 
-  #decide(control: Extract<Control, { task: string }>): void {
+  /** A step that has not started keeps the signal until it does. */
+  #signal({ task, result }: Signal): void {
+    const draft = this.#draft
+    const ref = draft.ref(task)
+    const { status } = draft.get(task)
+    if (status === 'pending') draft.update(ref, { signal: result })
+    else if (status === 'waiting') draft.finish(ref, 'succeeded', { result })
+    this.#walk.revisit(task)
+  }
+
+  #decide(control: Exclude<Extract<Control, { task: string }>, Signal>): void {
     const draft = this.#draft
     const ref = draft.ref(control.task)
     if (draft.get(ref.key).status !== (control.kind === 'resolve' ? 'unknown' : 'waiting')) return

@@ -1,4 +1,5 @@
 /** What the run engine asks of its driver, and what the two tell each other. All ports are synchronous. */
+import type { Host } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
 import type { Failure, Incarnation, NewRun, Payload, RunStatus, Task } from '../state/records.ts'
@@ -11,6 +12,7 @@ export type StoredValues = {
 }
 
 export type EnginePorts = StoredValues & {
+  readonly host: Host
   /** The driver makes a blob durable before it commits an update that refers to it. Throws ValueError. */
   store(value: unknown): Payload
   /** The work of reading and storing since the last call. What is read between two calls shares one limit. */

@@ -1,6 +1,7 @@
 /** Moves one task as far as it can go now. Calling this again without news changes nothing. */
 import { ValueError } from '../../../expressions/budget.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { durationHint, durationOfText } from '../definition/duration.ts'
 import { limits } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
@@ -83,12 +84,17 @@ function checkFinishedItems(draft: Draft, { key }: TaskRef, list: readonly unkno
 function startAction(draft: Draft, ref: TaskRef): void {
   const { now: startedAt } = draft
   const { kind, timeoutMs } = ref.action
-  const value = evaluate(draft, ref.action.input, ref)
+  const given = evaluate(draft, ref.action.input, ref)
+  const value = kind === 'sleep' && typeof given === 'string' ? (durationOfText(given) ?? given) : given
   if (kind === 'tool' && !isObject(value)) throw unexpected('arguments', 'a map', value)
   if (kind === 'sleep' && !(typeof value === 'number' && value >= 0 && value <= limits.durationMs))
-    throw unexpected('sleepMs', `a number from 0 to ${limits.durationMs}`, value)
+    throw unexpected('sleepMs', `${durationHint}, from 0 to ${limits.durationMs}`, value)
   const input = draft.ports.store(value)
-  if (kind === 'sleep' || kind === 'approval') {
+  if (kind === 'value') return draft.finish(ref, 'succeeded', { result: input, startedAt, attempts: 1 })
+  const { signal } = draft.get(ref.key)
+  if (kind === 'signal' && signal !== undefined)
+    return draft.finish(ref, 'succeeded', { input, result: signal, signal: undefined, startedAt, attempts: 1 })
+  if (kind === 'sleep' || kind === 'approval' || kind === 'signal') {
     const waitMs = Math.min(typeof value === 'number' ? value : Infinity, timeoutMs ?? Infinity)
     const wakeAt = waitMs === Infinity ? undefined : startedAt + Math.ceil(waitMs)
     return draft.update(ref, { status: 'waiting', input, startedAt, wakeAt, attempts: 1 })

@@ -1,5 +1,7 @@
 /** Checks one step, fills in its defaults and finds the steps that it depends on. */
 import { ValueError } from '../../../expressions/budget.ts'
+import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
+import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
 import { level3Calls } from './expression.ts'
 import { suggest, type Path, type Report } from './problems.ts'
@@ -40,7 +42,9 @@ export type ToolAction = Common & {
   readonly until: { readonly condition: Template; readonly intervalMs: number; readonly maxPolls: number } | null
 }
 export type ChildWorkflowAction = Common & { readonly kind: 'workflow'; readonly workflow: string }
-export type Action = ToolAction | ChildWorkflowAction | (Common & { readonly kind: 'approval' | 'sleep' })
+/** Waits for a person or another system. `checkData` is null without a `schema`. */
+export type InputAction = Common & { readonly kind: 'approval' | 'signal'; readonly checkData: SchemaCheck | null }
+export type Action = ToolAction | ChildWorkflowAction | InputAction | (Common & { readonly kind: 'sleep' | 'value' })
 
 const commonOptions = [
   'description',
@@ -55,7 +59,9 @@ const commonOptions = [
 const optionsByKind = {
   tool: ['arguments', 'retry', 'resources', 'idempotent', 'onUnknown', 'until'],
   approval: [],
+  signal: [],
   sleepMs: [],
+  value: [],
   workflow: ['inputs', 'arguments', 'retry'],
 }
 
@@ -123,9 +129,22 @@ export function compileStep(
     }
   }
 
+  function inputAction(kind: InputAction['kind']): InputAction {
+    const { schema, ...request } = source[kind] ?? {}
+    let checkData: SchemaCheck | null = null
+    try {
+      if (schema !== undefined) checkData = compileSchema(schema, 'data')
+    } catch (error) {
+      reportHere([kind, 'schema'], `invalid JSON Schema: ${describeError(error)}`)
+    }
+    return { kind, checkData, ...common(source, template(request, [kind])) }
+  }
+
   function action(): Action {
-    const { approval, sleepMs, workflow } = source
-    if (approval !== undefined) return { kind: 'approval', ...common(source, template(approval, ['approval'])) }
+    const { approval, signal, value, sleepMs, workflow } = source
+    if (approval !== undefined) return inputAction('approval')
+    if (signal !== undefined) return inputAction('signal')
+    if (value !== undefined) return { kind: 'value', ...common(source, template(value, ['value'])) }
     if (sleepMs !== undefined) return { kind: 'sleep', ...common(source, template(sleepMs, ['sleepMs'])) }
     if (workflow === undefined) return toolAction(source, [])
     const key = source.inputs === undefined ? 'arguments' : 'inputs'
@@ -155,8 +174,9 @@ export function templateCompiler(
 ): (value: unknown, path: Path, extraVariables: readonly string[]) => Template {
   return (value, path, extraVariables) => {
     const known = ['inputs', 'steps', 'run', ...extraVariables]
-    // No field takes plain text as a whole, so a string there is an expression even without the braces.
-    const source = typeof value === 'string' && !value.includes('${{') ? `\${{ ${value} }}` : value
+    // Only `value` takes plain text as a whole. Elsewhere a string is an expression even without the braces.
+    const isBare = typeof value === 'string' && !value.includes('${{') && path[0] !== 'value'
+    const source = isBare ? `\${{ ${value} }}` : value
     return compileTemplate(source, path, {
       stepNames: visible,
       report,
@@ -179,7 +199,7 @@ function unknownStep(name: string, visible: ReadonlySet<string>): string {
 function checkOptions(source: StepDefinition, isFinally: boolean, report: Report): void {
   const [first, second] = Object.entries(optionsByKind).filter(([kind]) => kind in source)
   if (first === undefined || second !== undefined)
-    return report([], 'a step needs exactly one of "tool", "approval", "sleepMs" and "workflow"')
+    return report([], 'a step needs exactly one of "tool", "approval", "signal", "sleepMs", "value" and "workflow"')
   const [kind, options] = first
   const allowed = [kind, ...options, ...commonOptions]
   for (const key of Object.keys(source)) if (!allowed.includes(key)) report([key], `cannot be combined with "${kind}"`)

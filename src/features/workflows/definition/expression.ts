@@ -12,7 +12,7 @@ export type Expression = CelExpression & {
 /** A node of feature level 2 cannot compile a definition that calls one of these. */
 export const level3Calls: ReadonlySet<string> = new Set([
   ...'sum min max sort sortBy reverse distinct flatten slice first last range merge format encode decode'.split(' '),
-  ...'round floor ceil trunc sqrt abs least greatest int(uint)'.split(' '),
+  ...'round floor ceil trunc sqrt abs least greatest now signalUrl int(uint)'.split(' '),
   ...['int', 'timestamp'].map((name) => `${name}(google.protobuf.Timestamp)`),
   ...['string', 'duration'].map((name) => `${name}(google.protobuf.Duration)`),
 ])

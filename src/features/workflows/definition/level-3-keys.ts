@@ -4,7 +4,14 @@ import type { Definition } from './schema.ts'
 
 /** A dot names a nested key. */
 const workflowKeys: readonly string[] = []
-const stepKeys: readonly string[] = ['continueOnError', 'retry.when', 'compensate.retry.when']
+const stepKeys: readonly string[] = [
+  'continueOnError',
+  'retry.when',
+  'compensate.retry.when',
+  'signal',
+  'value',
+  'approval.schema',
+]
 
 export function level3KeysOf(definition: Definition): string[] {
   const steps = [...Object.values(definition.steps), ...Object.values(definition.finally ?? {})]

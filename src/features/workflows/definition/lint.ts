@@ -19,14 +19,24 @@ export function checkSize(definition: Readonly<Record<string, unknown>>): void {
   const { inputs, ...rest } = definition
   if (expressionSize(rest) > limits.expressionTokens)
     refuse([], `the expressions exceed the limit of ${limits.expressionTokens} tokens in all; split the workflow`)
-  let size = 0
+  const dataSchemas = [rest.steps, rest.finally]
+    .flatMap((steps) => (isObject(steps) ? Object.values(steps) : []))
+    .flatMap((step) => (isObject(step) ? [step.signal, step.approval] : []))
+    .flatMap((request) => (isObject(request) && isObject(request.schema) ? [request.schema] : []))
+  let [size, dataSize] = [0, 0]
   try {
     size = schemaSize(inputs)
+    for (const schema of dataSchemas) dataSize += schemaSize(schema) + validatorSize
   } catch {
     // The compiler reports it.
   }
   if (size > schemaSizeMax) refuse(['inputs'], `the schema exceeds the limit of ${schemaSizeMax} subschemas`)
+  if (dataSize > schemaSizeMax)
+    refuse(['steps'], `the schemas of signals and approvals exceed the limit of ${schemaSizeMax} subschemas in all`)
 }
+
+/** Each schema has a validator of its own, which costs as much as this many subschemas. */
+const validatorSize = 5
 
 /** The fields whose text is an expression even without braces. */
 const bareFields = new Set('when forEach until condition sleepMs arguments inputs approval outputs'.split(' '))
@@ -50,6 +60,13 @@ export function* lint(definition: Definition, sourceLine: SourceLine): Generator
 }
 
 function* lintStep(step: StepDefinition, base: Path, sourceLine: SourceLine): Generator<Problem> {
+  for (const kind of ['signal', 'approval'] as const) yield* lintSchema(step[kind]?.schema, [...base, kind, 'schema'])
+  if (
+    typeof step.value === 'string' &&
+    /^(?:inputs\.\w|steps\.[\w-]+\.)/.test(step.value) &&
+    !step.value.includes('${{')
+  )
+    yield { path: [...base, 'value'], message: 'this is plain text; put an expression inside "${{ }}"' }
   const neverText: [Path, unknown][] = [
     [['when'], step.when],
     [['retry', 'when'], step.retry?.when],

@@ -1,6 +1,7 @@
 /** The workflow file format. The published JSON Schema is generated from it. */
 import { z } from 'zod'
 import { limits } from '../limits.ts'
+import { duration, durationHint, durationOfText } from './duration.ts'
 
 export const workflowName = z
   .string()
@@ -9,15 +10,14 @@ export const workflowName = z
     'expected 1 to 64 letters, digits, "_", "." or "-", starting with a letter or digit',
   )
 const stepName = z.string().regex(/^(?!__)\w[\w-]{0,63}$/, 'a step name has 1 to 64 letters, digits, "_" or "-"')
-const duration = z.int().min(0).max(limits.durationMs)
 const expression = z.string().min(1)
 const values = z.union([z.record(z.string(), z.unknown()), expression], 'expected a map or an expression')
 
 const retry = z.strictObject({
   maxAttempts: z.int().min(1).max(1000).optional().describe('Includes the first attempt. Default: 3.'),
-  delayMs: duration.optional().describe('Delay before the second attempt. Default: 200.'),
+  delayMs: duration(0).optional().describe('Delay before the second attempt. Default: 200.'),
   factor: z.number().min(1).max(100).optional().describe('Growth of the delay. Default: 2.'),
-  delayMaxMs: duration.optional().describe('Default: the larger of 30000 and delayMs.'),
+  delayMaxMs: duration(0).optional().describe('Default: the larger of 30000 and delayMs.'),
   when: expression.optional().describe('Retries only if this is true. It sees `error` and `attempt`.'),
 })
 
@@ -25,7 +25,7 @@ const call = z.strictObject({
   tool: z.string().min(1).max(256).describe('The public name of the tool, such as data__sql_query.'),
   arguments: values.optional(),
   retry: retry.optional(),
-  timeoutMs: duration.min(1).optional(),
+  timeoutMs: duration(1).optional(),
   resources: z.record(z.string(), z.union([z.number().min(0), z.string()])).optional(),
   idempotent: z.boolean().optional().describe('The call may be repeated after an unknown outcome.'),
   onUnknown: z.enum(['pause', 'fail']).optional(),
@@ -33,14 +33,28 @@ const call = z.strictObject({
 
 const poll = z.strictObject({
   condition: expression,
-  intervalMs: duration.optional().describe('Default: 1000.'),
+  intervalMs: duration(0).optional().describe('Default: 1000.'),
   maxPolls: z.int().min(1).optional(),
 })
 
+const dataSchema = z.record(z.string(), z.unknown()).optional().describe('A JSON Schema for the data.')
+const sleep = z
+  .union([z.number(), expression], `expected an expression, ${durationHint}`)
+  .transform((given) => (typeof given === 'string' ? (durationOfText(given) ?? given) : given))
+  .refine(
+    (ms) => typeof ms === 'string' || (Number.isInteger(ms) && ms >= 0 && ms <= limits.durationMs),
+    `expected a whole number of milliseconds from 0 to ${limits.durationMs} (366d)`,
+  )
+
 const step = call.partial().extend({
   description: z.string().optional(),
-  approval: z.strictObject({ message: z.string().optional() }).optional(),
-  sleepMs: z.union([duration, expression], 'expected milliseconds or an expression').optional(),
+  approval: z.strictObject({ message: z.string().optional(), schema: dataSchema }).optional(),
+  signal: z
+    .strictObject({ message: z.string().optional(), schema: dataSchema })
+    .optional()
+    .describe('Waits for data from a person or a webhook.'),
+  value: z.unknown().optional().describe('A named value, which becomes the output of the step.'),
+  sleepMs: sleep.optional(),
   workflow: workflowName.optional().describe('Runs another workflow and returns its outputs.'),
   inputs: values.optional().describe('The inputs of the other workflow.'),
   dependsOn: z.union([z.array(z.string()), z.string()], 'expected a list of step names').optional(),
@@ -68,7 +82,7 @@ export const definitionSchema = z.strictObject({
   finally: z.record(stepName, step).optional().describe('Steps that run last, however the run ends.'),
   outputs: values.optional(),
   schedule: z.union([z.string().max(256), schedule], 'expected a cron pattern or {cron, timezone, inputs}').optional(),
-  timeoutMs: duration.min(1).optional().describe('The run fails and rolls back after this time.'),
+  timeoutMs: duration(1).optional().describe('The run fails and rolls back after this time.'),
   concurrencyMax: z.int().min(1).max(limits.unfinishedRuns).optional().describe('Runs at once. Default: 1000.'),
   expose: z.boolean().optional().describe('Publishes the workflow as an MCP tool.'),
 })
@@ -78,5 +92,5 @@ export type StepDefinition = z.infer<typeof step>
 export type Schedule = z.infer<typeof schedule>
 
 export function definitionJsonSchema(): Record<string, unknown> {
-  return { title: 'Quorate workflow', ...z.toJSONSchema(definitionSchema) }
+  return { title: 'Quorate workflow', ...z.toJSONSchema(definitionSchema, { io: 'input' }) }
 }

@@ -19,6 +19,7 @@ import type { Liveness } from './liveness.ts'
 import type { RuntimeOptions } from './options.ts'
 import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
+import { RunClock } from './run-clock.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
 import type { TurnPacer } from './turn-pacer.ts'
@@ -46,6 +47,8 @@ export class OwnedRun {
   readonly #spec: RunSpec
   readonly #services: RunServices
   readonly #values: RunValues
+  readonly #clock: RunClock
+  #turnTime = 0
   readonly #stopped = new LightSignal()
   readonly #timers = new Map<string, Timer>()
   #engine: RunEngine | undefined
@@ -58,6 +61,7 @@ export class OwnedRun {
     this.#probationTurns = epoch > 1 && services.options.state.supports('probe') ? probationTurns : 0
     this.#spec = spec
     this.#services = services
+    this.#clock = new RunClock(services.options)
     this.#values = new RunValues(spec.id, services)
   }
 
@@ -92,6 +96,7 @@ export class OwnedRun {
       if (update !== null) {
         await this.#values.persist(update)
         if (!(await committer.commit(update, weight))) return
+        this.#clock.entryApplied()
         options.committed(this.#spec, update)
       }
       if (!this.#stopped.aborted) for (const effect of effects) this.#perform(effect)
@@ -119,6 +124,7 @@ export class OwnedRun {
   #turn(): Turn | undefined {
     const run = this.#current()
     const { pacer, options } = this.#services
+    this.#turnTime = this.#clock.now()
     return run && pacer.measure(() => (this.#engine ??= this.#load(run)).turn(options.clock.now(), run))
   }
 
@@ -127,6 +133,7 @@ export class OwnedRun {
     const spec = this.#spec
     const affinity = new RunAffinity(spec, tables)
     const ports: EnginePorts = {
+      host: { now: () => this.#turnTime },
       store: (value) => this.#values.store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),

@@ -1,16 +1,19 @@
 /** The operations that change a run. Each returns once the owner has acted on it. */
 import { OperatingError } from '../../../model/operating-error.ts'
+import { stringifyJson } from '../../../std/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
+import type { InputAction } from '../definition/compile-step.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import type { RunView } from '../schemas.ts'
 import { endsQuarantine, isQuarantined } from '../state/probation.ts'
 import { isFinished, type RunRequest } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
 import { checkValue, type RunService } from './runs.ts'
+import { checkedData } from './signals.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }
-type Decision = Target & { readonly comment?: string | undefined }
+type Decision = Target & { readonly comment?: string | undefined; readonly data?: unknown }
 type Resolution = Target & { readonly outcome: 'succeeded' | 'failed' | 'retry'; readonly output?: unknown }
 
 export class RunControls {
@@ -44,8 +47,12 @@ export class RunControls {
     )
     const task = pick(decision, waiting, 'waits for approval')
     const by = context.request.principal?.id ?? null
-    if (kind === 'approve')
-      return this.request(id, { kind, task, result: JSON.stringify({ approved: true, by, comment }) }, context)
+    if (kind === 'approve') {
+      const action = workflow.steps.get(parseTaskKey(task).step)?.action as InputAction
+      const output = { approved: true, by, comment, data: checkedData(action, task, decision.data) }
+      const result = await this.#runtime.blobs.put(id, stringifyJson(output))
+      return this.request(id, { kind, task, result }, context)
+    }
     const message = `rejected${by === null ? '' : ` by ${by}`}${comment === null ? '' : `: ${comment}`}`
     return this.request(id, { kind, task, message }, context)
   }

@@ -3,6 +3,7 @@ import type { RuntimeOptions } from '../driver/options.ts'
 import { WorkflowRuntime } from '../driver/runtime.ts'
 import { RunControls } from './controls.ts'
 import { RunService, type RunAccess } from './runs.ts'
+import { RunSignals } from './signals.ts'
 import { WorkflowService } from './workflows.ts'
 
 export type WorkflowServices = {
@@ -10,10 +11,17 @@ export type WorkflowServices = {
   readonly workflows: WorkflowService
   readonly runs: RunService
   readonly controls: RunControls
+  readonly signals: RunSignals
 }
 
 export function startServices(options: RuntimeOptions, access: RunAccess): WorkflowServices {
   const runtime = new WorkflowRuntime(options)
   const runs = new RunService(runtime, access)
-  return { runtime, workflows: new WorkflowService(runtime), runs, controls: new RunControls(runtime, runs) }
+  return {
+    runtime,
+    workflows: new WorkflowService(runtime),
+    runs,
+    controls: new RunControls(runtime, runs),
+    signals: new RunSignals(runtime, runs),
+  }
 }

@@ -8,6 +8,7 @@ import type { Context, Incarnation, NewRun, RunUpdate, Workflow } from './record
 import { probeRuns } from './probation.ts'
 import { requestRun } from './requests.ts'
 import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, saveTask, startRun } from './runs.ts'
+import { signalRun } from './signals.ts'
 
 export const workflowState = defineModule({
   name: 'workflows',
@@ -23,9 +24,10 @@ export const workflowState = defineModule({
     update: (context: Context, updates: readonly RunUpdate[]) => updates.map((update) => updateRun(context, update)),
     assign,
     probe: probeRuns,
+    signal: signalRun,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
-  commandLevels: { probe: 3 },
+  commandLevels: { probe: 3, signal: 3 },
   onRestore: pauseEverything,
 })
 
@@ -131,7 +133,8 @@ function pauseEverything({ tables }: Context): void {
       owner: null,
       epoch: run.epoch + 1,
       hasSlot: false,
-      controls: [],
+      // The sender of an acknowledged signal does not repeat it.
+      controls: run.controls.filter(({ kind }) => kind === 'signal'),
       quarantine,
     })
     // No process of the new cluster knows what became of these attempts.

@@ -146,7 +146,11 @@ export type Probe = Incarnation & {
   readonly isOpen: boolean
 }
 
+/** Level 3. The data for a `signal` step. */
+export type Signal = { readonly kind: 'signal'; readonly task: string; readonly result: Payload }
+
 export type Control =
+  | Signal
   /** A failed parent sends `abort` to its unfinished children, with `isOverdue` if its deadline has passed. */
   | { readonly kind: 'pause' | 'resume' | 'cancel' | 'abort'; readonly isOverdue?: true | undefined }
   | { readonly kind: 'approve'; readonly task: string; readonly result: Payload }
@@ -182,6 +186,8 @@ export type Task = { readonly status: TaskStatus } & {
 type TaskFields = {
   input: Payload
   result: Payload
+  /** Level 3. A signal that arrived before its step started. */
+  signal: Payload
   error: Failure
   startedAt: number
   finishedAt: number

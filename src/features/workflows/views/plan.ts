@@ -43,7 +43,8 @@ function estimate({ definition }: CompiledWorkflow, step: Step, { latencyOf, las
   const { name, action, forEach, isFinally } = step
   const sleepMs = definition[isFinally ? 'finally' : 'steps']?.[name]?.sleepMs
   if (typeof sleepMs === 'number' && forEach === null) return sleepMs
-  if (action.kind === 'approval') return null
+  if (action.kind === 'approval' || action.kind === 'signal') return null
+  if (action.kind === 'value') return 0
   // The step's own history is the better guide: a tool's latency depends on its arguments.
   const { startedAt, finishedAt, callMs, attempts } = lastRun.get(name) ?? {}
   if (attempts === 1 && callMs !== undefined) return callMs

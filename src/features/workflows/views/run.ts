@@ -110,7 +110,9 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
 
 function stepView(snapshot: RunSnapshot, step: Step, read: ReadValue | undefined): StepView {
   const task = taskView(snapshot, { step, item: null, isCompensation: false }, read)
-  const view = Object.assign(task, outlineOf(snapshot.workflow, step))
+  const source = snapshot.workflow.definition[step.isFinally ? 'finally' : 'steps']?.[step.name]
+  const { schema } = source?.signal ?? source?.approval ?? {}
+  const view = Object.assign(task, outlineOf(snapshot.workflow, step), { schema })
   const length = snapshot.tasks.get(step.name)?.items
   if (length === undefined) return view
   const items = Array.from({ length }, (_, item) => taskView(snapshot, { step, item, isCompensation: false }, read))
@@ -133,7 +135,8 @@ export function taskView(
     read?.(task.input ?? 'null'),
     read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined),
   ]
-  const request: unknown = kind !== 'approval' ? null : typeof task.input === 'string' ? JSON.parse(task.input) : input
+  const request: unknown =
+    kind !== 'approval' && kind !== 'signal' ? null : typeof task.input === 'string' ? JSON.parse(task.input) : input
   const { message } = (request ?? {}) as { message?: unknown }
   return {
     key,
@@ -147,6 +150,7 @@ export function taskView(
     finishedAt,
     wakeAt,
     message: message === undefined ? undefined : toText(message),
+    signalled: task.signal === undefined ? undefined : true,
     input,
     output: result,
     valuesOmitted: (read !== undefined && (input === undefined || result === undefined)) || undefined,

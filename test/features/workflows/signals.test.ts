@@ -1,0 +1,102 @@
+import { beforeEach, describe, expect, it } from 'vitest'
+import { SimulatedCluster } from './simulated-cluster.ts'
+
+let cluster
+beforeEach(() => {
+  cluster = new SimulatedCluster()
+})
+
+const schema = { type: 'object', required: ['amount'], properties: { amount: { type: 'number' } } }
+const payment = {
+  steps: {
+    order: { tool: 't', arguments: { ms: 5000 } },
+    paid: { signal: { schema }, dependsOn: 'order' },
+    ship: { tool: 't', arguments: { amount: '${{ steps.paid.output.amount }}' } },
+  },
+  outputs: '${{ steps.ship.output }}',
+}
+const signal = (id, data, step = 'paid', options = {}) => cluster.call('run.signal', { id, step, data }, options)
+
+describe('a signal step', () => {
+  it('waits, refuses data that fails the schema, and then takes valid data', async () => {
+    const id = await cluster.start(payment)
+    await cluster.reach(id, 'waiting')
+    await expect(signal(id, { amount: 'ten' })).rejects.toMatchObject({
+      code: 'bad-request',
+      message: expect.stringMatching(/still waits.*amount.*must be number/),
+    })
+    await signal(id, { amount: 10 })
+    expect((await cluster.reach(id)).outputs).toEqual({ amount: 10 })
+  })
+
+  it('keeps a large early signal across the loss of the owner', async () => {
+    const id = await cluster.start({ ...payment, steps: { ...payment.steps, order: { sleepMs: '1m' } } })
+    const data = { amount: 3, note: 'x'.repeat(50_000) }
+    expect((await signal(id, data)).steps.paid).toMatchObject({ status: 'pending', signalled: true })
+    cluster.kill(cluster.tables.runs.get(id).owner.node)
+    expect((await cluster.reach(id)).steps.paid.output).toEqual(data)
+  })
+
+  it('acknowledges a repeat and refuses other data, before and after the step', async () => {
+    const id = await cluster.start(payment)
+    await signal(id, { amount: 1 })
+    for (const isLate of [false, true]) {
+      if (isLate) await cluster.reach(id)
+      await signal(id, { amount: 1 })
+      await expect(signal(id, { amount: 2 })).rejects.toThrow('already received a signal with other data')
+    }
+    expect(cluster.keys()).toEqual(['order', 'ship'])
+  })
+
+  it('refuses a signal after its timeout', async () => {
+    const { id, error } = await cluster.run({ steps: { paid: { signal: {}, timeoutMs: '2m' } } })
+    expect(error).toMatchObject({ code: 'timeout', message: 'the signal timed out after 120000 ms' })
+    await expect(signal(id, 1)).rejects.toMatchObject({ code: 'conflict' })
+  })
+
+  it('takes one signal per item, in any order', async () => {
+    const id = await cluster.start({
+      steps: { paid: { signal: {}, forEach: ['a', 'b'], concurrencyMax: 1 } },
+      outputs: '${{ steps.paid.output }}',
+    })
+    await cluster.reach(id, 'waiting')
+    await expect(signal(id, 0)).rejects.toThrow('name the item, as in "paid[0]"')
+    await expect(signal(id, 0, 'paid[2]')).rejects.toMatchObject({ code: 'conflict' })
+    await expect(signal(id, 0, 'payed')).rejects.toThrow('not a signal step; use one of paid')
+    await signal(id, false, 'paid[1]')
+    await signal(id, 'first', 'paid[0]')
+    expect((await cluster.reach(id)).outputs).toEqual(['first', false])
+  })
+
+  it.each([1, 2, 3, 4, 5, 6, 7, 8])('uses the one acknowledged signal despite faults (seed %i)', async (seed) => {
+    cluster = new SimulatedCluster(seed)
+    const id = await cluster.start({
+      steps: { nap: { sleepMs: cluster.random.below(3000) }, paid: { signal: {}, dependsOn: 'nap' } },
+    })
+    cluster.lossPercent = 15
+    const acknowledged = new Set()
+    for (let round = 0; round < 6 || acknowledged.size === 0; round++) {
+      for (const node of cluster.nodes)
+        cluster.invoke('run.signal', { id, data: node.id }, { node }).then(
+          () => acknowledged.add(node.id),
+          () => undefined,
+        )
+      await cluster.advance(cluster.random.below(1500))
+      if (round < 3) cluster.restart(cluster.tables.runs.get(id).owner.node)
+    }
+    cluster.lossPercent = 0
+    expect([(await cluster.reach(id)).steps.paid.output]).toEqual([...acknowledged])
+  })
+})
+
+describe('an approval', () => {
+  it('passes validated data on, with its defaults', async () => {
+    const withDefault = { ...schema, properties: { ...schema.properties, currency: { default: 'EUR' } } }
+    const id = await cluster.start({ steps: { review: { approval: { schema: withDefault } } } })
+    await cluster.reach(id, 'waiting')
+    await expect(cluster.call('run.approve', { id })).rejects.toThrow(/still waits.*amount/)
+    await cluster.call('run.approve', { id, data: { amount: 5 } })
+    const { output } = (await cluster.reach(id)).steps.review
+    expect(output).toEqual({ approved: true, by: null, comment: null, data: { amount: 5, currency: 'EUR' } })
+  })
+})
