@@ -183,6 +183,11 @@ alerts:
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
       thresholdPercent: 90 # default: 90; unit: percent
+    # The rollback of a run is incomplete, and nobody has retried, resolved, terminated or deleted the run.
+    compensation_failed:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
     # A run has made no progress for thresholdMs, or is paused on a step of unknown outcome.
     run_stuck:
       enabled: true # default: true

@@ -85,6 +85,7 @@ export function startAlerts(
         ...serversDown(serverViews(views), (server) => down.has(server)),
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
+        ...stuckRuns.failedCompensations(),
         ...shared.exchange(own, others, intervalMs),
         ...own,
       ]

@@ -57,7 +57,7 @@ export function startWorkflowEngine(
     rpc: peers.rpc,
     blobs: parts.blobs,
     turnMarks: turnMarkFiles(config.node.dataDir),
-    retention: config.workflows,
+    retention: { ...config.workflows, idempotencyTtlMs: config.orchestration.idempotencyTtlMs },
     contextOf: (spec, task) => spans.contextOf(spec, task),
     committed(spec, update) {
       given.committed(spec, update)

@@ -54,7 +54,7 @@ groups:
           summary: 'A server has no healthy replica; run quorate alert list'
 
       - alert: QuorateWarning
-        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|volume_full"}) > 0
+        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|compensation_failed|volume_full"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

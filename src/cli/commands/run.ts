@@ -11,11 +11,12 @@ import type { CommandContext, NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { nextCommands } from '../printers/run-hints.ts'
-import { printReport, printRun, printRuns } from '../printers/run-printers.ts'
+import { leftUndoneLines, printReport, printRun, printRuns } from '../printers/run-printers.ts'
 import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 
 type ListOptions = NodeOptions & { workflow?: string; status?: RunStatus; limit: string; after?: string }
+type RetryOptions = NodeOptions & { latest?: true; keep?: string[]; dryRun?: true }
 type DecideOptions = NodeOptions & { comment?: string; data?: string }
 type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string }
 
@@ -32,7 +33,11 @@ export function addRun(program: Command, context: CommandContext): void {
     const show = options.json === true ? (body: Body): void => printJson(terminal, body) : print
     context.run(() => withClient(context, options, (client) => request(client).then(show)))
   }
-  const printChanged = (changed: RunView): void => printRuns(terminal, [changed])
+  function printChanged(changed: RunView & { notice?: string | undefined }): void {
+    printRuns(terminal, [changed])
+    for (const line of leftUndoneLines(changed)) say(terminal, line)
+    if (changed.notice !== undefined) say(terminal, changed.notice)
+  }
 
   command('list', operations.runList)
     .option('--workflow <name>', 'only runs of this workflow')
@@ -57,6 +62,7 @@ export function addRun(program: Command, context: CommandContext): void {
         const shown = await client.call(operations.runShow, { id })
         if (options.json === true) return printJson(terminal, shown)
         printRun(terminal, shown)
+        for (const line of leftUndoneLines(shown)) say(terminal, line)
         for (const next of await nextCommands(client, shown, terminal.interrupted))
           say(terminal, `to continue: ${onward(terminal, options, next)}`)
       }),
@@ -89,10 +95,30 @@ export function addRun(program: Command, context: CommandContext): void {
     ),
   )
 
-  const { runPause: pause, runResume: resume, runCancel: cancel, runRetry: retry } = operations
-  for (const [verb, operation] of Object.entries({ pause, resume, cancel, retry }))
+  const { runPause: pause, runResume: resume, runTerminate: terminate } = operations
+  for (const [verb, operation] of Object.entries({ pause, resume, terminate }))
     command(`${verb} <id>`, operation).action((id: string, options: NodeOptions) =>
       remote(options, (client) => client.call(operation, { id }), printChanged),
+    )
+  command('cancel <id>', operations.runCancel).action((id: string, options: NodeOptions) =>
+    remote(options, (client) => client.call(operations.runCancel, { id }), printChanged),
+  )
+  command('retry <id>', operations.runRetry)
+    .option('--latest', 'continue on the latest definition; unchanged finished steps are kept')
+    .option('--keep <step>', 'do not run this finished step again; repeatable', (step, steps?: string[]) => [
+      ...(steps ?? []),
+      step,
+    ])
+    .option('--dry-run', 'only list the steps that would run again')
+    .action((id: string, { latest, keep, dryRun, ...options }: RetryOptions) =>
+      remote(
+        options,
+        (client) => client.call(operations.runRetry, { id, version: latest && 'latest', keep, dryRun }),
+        (retried) => {
+          printChanged(retried)
+          say(terminal, `${dryRun ? 'would run' : 'running'} again: ${retried.rerun.join(', ') || 'no step'}`)
+        },
+      ),
     )
   const dataOf = async (data: string | undefined): Promise<unknown> =>
     data === undefined ? undefined : jsonArgument(terminal, '--data', data)

@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
 import * as operations from '../../features/workflows/operations.ts'
 import type { PlanView, WorkflowView } from '../../features/workflows/schemas.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 import { onward, printsJson, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printRows, timeText } from '../printers/printers.ts'
@@ -98,6 +99,8 @@ async function apply(terminal: Terminal, client: ApiClient, file: string): Promi
   const { text, workflow } = await readWorkflowFile(terminal, file)
   const applied = await client.call(operations.workflowApply, { name: workflow.definition.name, definition: text })
   for (const warning of applied.warnings) warn(terminal, warning)
+  const upcoming = applied.schedule?.upcoming ?? []
+  if (upcoming.length > 0) say(terminal, `the schedule fires at ${upcoming.map(timeText).join(', ')}, ...`)
   return applied
 }
 
@@ -165,6 +168,11 @@ async function run(context: CommandContext, target: string, options: RunOptions)
       { name, inputs: await typedInputs(client, name, given) },
       { idempotencyKey: options.idempotencyKey },
     )
+    if (options.detach !== true && started.deleted === true)
+      throw new OperatingError(
+        'not-found',
+        `this key started run ${started.id}, which ended as ${started.status}; retention has deleted its outputs`,
+      )
     if (options.detach !== true) exit = await watchRun(terminal, client, started.id, options)
     else if (options.json === true) printJson(terminal, started)
     else terminal.stdout.write(`${started.id}\n`)

@@ -49,5 +49,16 @@ function ownCommands(run: RunView): string[] {
   const commands = decisions(run)
   if (commands.length > 0) return commands
   if (run.status === 'paused') return [`run resume ${run.id}`]
-  return ['failed', 'compensated', 'compensation-failed'].includes(run.status) ? [`run retry ${run.id}`] : []
+  if (!['failed', 'compensated', 'compensation-failed'].includes(run.status)) return []
+  return [`run retry ${run.id}${hasBadExpression(run) ? ' --latest' : ''}`]
+}
+
+/** The same definition would fail in the same way. A parent sees only the message of its child's error. */
+function hasBadExpression({ status, error, steps }: RunView): boolean {
+  const compensations = Object.values(steps).flatMap((step) => (step.items ?? [step]).map((task) => task.compensation))
+  const errors = status === 'compensation-failed' ? compensations.map((task) => task?.error) : [error]
+  return errors.some(
+    (each) =>
+      each?.code === 'bad-value' || (each?.code.startsWith('child-') && each.message.includes('cannot evaluate')),
+  )
 }

@@ -29,6 +29,19 @@ export function errorText({ error }: RunSummary): string {
   return error === undefined ? '' : `${error.step === undefined ? '' : `step ${error.step}: `}${error.message}`
 }
 
+const undoneReasons = {
+  'not-compensated': 'was not rolled back',
+  'outcome-unknown': 'may have taken effect',
+  'not-run': 'did not run',
+}
+
+export function leftUndoneLines({ leftUndone = [] }: RunView): string[] {
+  return leftUndone.map(
+    ({ step, reason, childRun }) =>
+      `left undone: step ${step} ${undoneReasons[reason]}${childRun === undefined ? '' : `; see run ${childRun}`}`,
+  )
+}
+
 export function printRuns(terminal: Terminal, runs: readonly RunSummary[]): void {
   printRows(terminal, runs, [
     { title: 'RUN', text: (row) => row.id },
@@ -44,7 +57,7 @@ export function printRun(terminal: Terminal, run: RunView): void {
   printPairs(terminal, [
     ['run', run.id],
     ['workflow', `${run.workflow} (version ${run.version})`],
-    ['status', run.status],
+    ['status', run.terminated === true ? `${run.status} (terminated)` : run.status],
     ['owner', run.owner ?? '-'],
     ['trace', run.traceId],
     ['started', timeText(run.createdAt)],

@@ -74,6 +74,7 @@ const rules = z.strictObject({
       }),
     })
     .prefault({}),
+  compensation_failed: z.strictObject(commonKeys(0)).prefault({}),
   run_stuck: z
     .strictObject({
       ...commonKeys(0),

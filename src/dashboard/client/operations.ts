@@ -44,6 +44,7 @@ export const operations = {
   'run.resolve': route<typeof workflows.runResolve>('POST', '/v1/runs/{id}/resolve'),
   'run.signal': route<typeof workflows.runSignal>('POST', '/v1/runs/{id}/signal'),
   'run.resume': route<typeof workflows.runResume>('POST', '/v1/runs/{id}/resume'),
+  'run.terminate': route<typeof workflows.runTerminate>('POST', '/v1/runs/{id}/terminate'),
   'run.retry': route<typeof workflows.runRetry>('POST', '/v1/runs/{id}/retry'),
   'server.add': route<typeof servers.serverAdd>('POST', '/v1/servers'),
   'server.headroom': route<typeof placement.serverHeadroom>('GET', '/v1/placement/headroom'),

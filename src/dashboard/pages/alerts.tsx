@@ -59,6 +59,7 @@ function subjectLink({ rule, subject }: Alert): string {
     high_latency: link('servers', subject),
     resource_exhaustion: link('nodes', subject.split('/')[0]),
     volume_full: link('servers', subject),
+    compensation_failed: link('runs', subject),
     run_stuck: link('runs', subject),
   }[rule]
 }

@@ -59,6 +59,8 @@ export function handleWorkflows(
   operations.register(declared.workflowRun, async ({ name, inputs, wait }, context) => {
     const { runs } = await load()
     const id = await runs.start(name, inputs ?? {}, context)
+    const expired = runs.expired(name, context)
+    if (expired !== undefined) return expired
     if (!wait) return runs.summary(id)
     await runs.settled(id, context)
     return runs.show(id, { values: true }).catch((error: unknown) => {
@@ -81,10 +83,11 @@ export function handleWorkflows(
   handle(declared.runShow, ({ runs }, { id, values }) => runs.show(id, { values }))
   handle(declared.runStep, ({ runs }, { id, step }) => runs.step(id, step))
   handle(declared.runReport, ({ runs }, { id }) => runs.report(id))
-  handle(declared.runCancel, ({ controls }, { id }, context) => controls.request(id, { kind: 'cancel' }, context))
+  handle(declared.runCancel, ({ controls }, { id }, context) => controls.cancel(id, context))
+  handle(declared.runTerminate, ({ controls }, { id }, context) => controls.terminate(id, context))
   handle(declared.runPause, ({ controls }, { id }, context) => controls.request(id, { kind: 'pause' }, context))
   handle(declared.runResume, ({ controls }, { id }, context) => controls.resume(id, context))
-  handle(declared.runRetry, ({ controls }, { id }, context) => controls.retry(id, context))
+  handle(declared.runRetry, ({ controls }, input, context) => controls.retry(input, context))
   handle(declared.runApprove, ({ controls }, input, context) => controls.decide('approve', input, context))
   handle(declared.runSignal, async ({ signals, runs }, input, context) => {
     await signals.send(input, context)

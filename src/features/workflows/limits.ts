@@ -15,6 +15,8 @@ export const limits = {
   /** Levels of child runs below a top-level run. */
   nesting: 8,
   unfinishedRuns: 50_000,
+  /** Idempotency keys that outlive their run. */
+  expiredRunKeys: 250_000,
   /** Control requests that a run's owner has not processed yet. */
   pendingControls: 256,
   /** Words and symbols in all expressions of one definition. */

@@ -211,11 +211,24 @@ const byId = z.strictObject({ id })
 
 export const runPause = control('pause', 'Start no further steps of a run', byId)
 export const runResume = control('resume', 'Continue a paused run', byId)
-export const runRetry = control('retry', 'Retry a run from its failed step or failed compensation', byId)
+export const runTerminate = control('terminate', 'End a run at once, without a rollback or finally steps', byId)
+
+const retryInput = z.strictObject({
+  id,
+  version: z.literal('latest').optional().describe('Continue on the latest definition of the workflow.'),
+  keep: z.array(z.string().max(256)).max(limits.steps).optional().describe('Finished steps that must not run again.'),
+  dryRun: z.boolean().optional().describe('Only list the steps that would run again.'),
+})
+
+export const runRetry = defineOperation({
+  ...control('retry', 'Retry a run from its failed step or failed compensation', retryInput),
+  output: run.extend({ rerun: z.array(z.string()).describe('The steps or compensations that run again.') }),
+})
+
 export const runApprove = control('approve', 'Approve a waiting step', z.strictObject({ id, step, comment, data }))
 export const runReject = control(
   'reject',
-  'Reject a waiting step, which fails the run',
+  'Reject a waiting step, which fails it',
   z.strictObject({ id, step, comment }),
 )
 
@@ -227,6 +240,7 @@ export const runResolve = control(
 
 export const runCancel = defineOperation({
   ...control('cancel', 'Cancel a run and roll back its finished steps', byId),
+  output: run.extend({ notice: z.string().optional().describe('Why the run does not end at once.') }),
   description: 'Without the `operate` permission, a principal may cancel only its own runs.',
   permission: 'use',
   tool: { name: 'cancel_run', tier: 'all' },

@@ -25,6 +25,7 @@ export const workflowSummary = z.object({
         .optional()
         .describe('The tick at nextAt waits because the cluster has too many unfinished runs.'),
       nextAt: timestamp.nullable(),
+      upcoming: z.array(timestamp).optional().describe('The next three ticks, in the response to an apply.'),
       lastRun: z.string().nullable(),
     })
     .optional(),
@@ -102,12 +103,21 @@ export const runSummary = z.object({
   updatedAt: timestamp,
   finishedAt: timestamp.optional(),
   error: failure.optional(),
+  terminated: z.boolean().optional().describe('It was ended without a rollback; see `leftUndone`.'),
+  deleted: z.boolean().optional().describe('A repeated start found its run, but retention has deleted its values.'),
+})
+
+const undone = z.object({
+  step: z.string(),
+  reason: z.enum(['not-compensated', 'outcome-unknown', 'not-run']),
+  childRun: z.string().optional(),
 })
 
 export const run = runSummary.extend({
   inputs: z.unknown().optional(),
   steps: z.record(z.string(), step),
   outputs: z.unknown().optional(),
+  leftUndone: z.array(undone).optional().describe('What a terminated run left to an operator.'),
 })
 
 const usage = z.object({

@@ -9,18 +9,41 @@ import type { Input, Run } from '../../client/operations.ts'
 import { route } from '../../client/router.ts'
 
 const decisionsShown = 5
+const undoneShown = 20
 
-export function RunControls({ run: { id, status, finishedAt, parent } }: { run: Run }): VNode {
+export function RunControls({ run: { id, status, finishedAt, parent, version } }: { run: Run }): VNode {
   const input = (): { id: string } => ({ id })
+  const retryInput = (values: FormValues): Input<'run.retry'> => ({
+    id,
+    version: values.version === 'latest' ? 'latest' : undefined,
+    keep: values.keep?.match(/[^\s,]+/g) ?? undefined,
+  })
   const isActive = finishedAt === undefined
   const canRetry = parent === undefined && ['failed', 'compensated', 'compensation-failed'].includes(status)
   return (
     <>
       {canRetry && (
-        <ActionButton operation="run.retry" input={input} label="Retry run" variant="primary" done="Retry started">
-          {status === 'compensation-failed'
-            ? 'The failed compensations run again.'
-            : 'Steps that failed or were rolled back run again.'}
+        <ActionButton operation="run.retry" input={retryInput} label="Retry run" variant="primary" done="Retry started">
+          <p>
+            {status === 'compensation-failed'
+              ? 'The failed compensations run again.'
+              : 'Steps that failed or were rolled back run again, and so do the steps that depend on them.'}
+          </p>
+          <Field label="Definition">
+            <select name="version">
+              <option value="">Version {version}, which the run has used</option>
+              <option value="latest">The latest version</option>
+            </select>
+          </Field>
+          {status !== 'compensation-failed' && (
+            <Field
+              label="Steps to keep"
+              note="optional"
+              hint="Finished steps that must not run again, separated by commas."
+            >
+              <input name="keep" />
+            </Field>
+          )}
         </ActionButton>
       )}
       {status === 'paused' && (
@@ -44,7 +67,35 @@ export function RunControls({ run: { id, status, finishedAt, parent } }: { run: 
           The run stops, and finished steps that have a compensation are rolled back.
         </ActionButton>
       )}
+      {parent === undefined && (isActive || status === 'compensation-failed') && (
+        <ActionButton
+          operation="run.terminate"
+          input={input}
+          label="Terminate run"
+          variant="danger"
+          done="Run terminated"
+        >
+          The run ends at once. Nothing more is rolled back, and no finally step runs. This cannot be undone.
+        </ActionButton>
+      )}
     </>
+  )
+}
+
+const undoneReasons = {
+  'not-compensated': 'was not rolled back',
+  'outcome-unknown': 'may have taken effect',
+  'not-run': 'did not run',
+}
+
+export function LeftUndone({ run: { leftUndone } }: { run: Run }): VNode | null {
+  if (leftUndone === undefined) return null
+  const shown = leftUndone.slice(0, undoneShown).map(({ step, reason }) => `${step} ${undoneReasons[reason]}`)
+  if (leftUndone.length > undoneShown) shown.push(`${leftUndone.length - undoneShown} more`)
+  return (
+    <Notice tone="warn">
+      <strong>The run was terminated.</strong> Left undone: {shown.join('; ') || 'nothing'}.
+    </Notice>
   )
 }
 
@@ -117,7 +168,7 @@ function Approval({ id, task }: { id: string; task: RunTask }): VNode {
         variant="danger"
         done="Step rejected"
       >
-        <p>The run fails and rolls back.</p>
+        <p>The step fails. Unless it has continueOnError, the run rolls back.</p>
         {comment()}
       </ActionButton>
       <ActionButton

@@ -9,7 +9,7 @@ import { onRunEvents } from '../../client/cluster.ts'
 import type { Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
-import { Decisions, RunControls } from './controls.tsx'
+import { Decisions, LeftUndone, RunControls } from './controls.tsx'
 import { StepGraph } from './graph.tsx'
 import { StepDetail } from './step.tsx'
 import { Timeline } from './timeline.tsx'
@@ -46,6 +46,7 @@ function RunBody({ run }: { run: Run }): VNode {
           <strong>{error.step ?? error.code}:</strong> {error.message}
         </Notice>
       )}
+      <LeftUndone run={run} />
       <Decisions run={run} tasks={tasks} />
       <div class="card padded">
         <Facts

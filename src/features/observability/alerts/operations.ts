@@ -11,6 +11,7 @@ const rule = z.enum([
   'high_latency',
   'run_stuck',
   'volume_full',
+  'compensation_failed',
 ])
 
 export const alertSchema = z.object({

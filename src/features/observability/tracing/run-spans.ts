@@ -75,8 +75,9 @@ export class RunSpans {
 }
 
 /** A run joins the trace of the request that started it. Otherwise its id, a UUID, is its trace id. */
-export const runTraceId = (spec: RunSpec): string => traceIdOf(starterOf(spec)) ?? spec.id.replaceAll('-', '')
+export const runTraceId = (spec: Pick<RunSpec, 'id' | 'context' | 'scheduledAt'>): string =>
+  traceIdOf(starterOf(spec)) ?? spec.id.replaceAll('-', '')
 
 /** A scheduled run carries the context of whoever applied the workflow, but is no part of that request. */
-const starterOf = ({ scheduledAt, context }: RunSpec): RequestContext | undefined =>
+const starterOf = ({ scheduledAt, context }: Pick<RunSpec, 'context' | 'scheduledAt'>): RequestContext | undefined =>
   scheduledAt === undefined ? context : undefined

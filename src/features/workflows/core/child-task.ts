@@ -29,7 +29,7 @@ function launchChild(draft: Draft, ref: TaskRef<ChildWorkflowAction>): void {
   const action =
     existing === undefined
       ? draft.ports.prepareChild(workflow, draft.read(input))
-      : ({ run: existing, request: { kind: 'retry' } } as const)
+      : { run: existing, request: draft.ports.reopenChild(existing, 'retry') }
   draft.addChild(action)
   const child = 'spec' in action ? action.spec.id : action.run
   const wakeAt = timeoutMs === null ? undefined : draft.now + timeoutMs
@@ -41,7 +41,7 @@ export function startChildRollback(draft: Draft, ref: TaskRef): void {
   // The child's own failed compensation is repeated only when an operator retries this run.
   const isRetry = draft.tasks.has(ref.key)
   if (isRetry || error?.code !== 'child-compensation-failed')
-    draft.addChild({ run: child, request: { kind: 'rollback' } })
+    draft.addChild({ run: child, request: draft.ports.reopenChild(child, 'rollback') })
   draft.update(ref, { status: 'waiting', child, startedAt: draft.now })
 }
 

@@ -4,13 +4,14 @@ import { parseTaskKey, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 
 /** A job that answered a poll exists, even if it never finished. */
-const hasResult = ({ status, polls, result }: Task): boolean =>
+export const hasResult = ({ status, polls, result }: Task): boolean =>
   status === 'succeeded' || (polls !== undefined && result !== undefined)
 
 /** A request that is too large fails with the same code, but is repeatable because it was never sent. */
 const hadOversizedResult = (task: Task): boolean => task.isUnrepeatable === true && task.error?.code === 'too-large'
 
-const hasUnrecordedEffect = (task: Task): boolean => !hasResult(task) && (task.isInDoubt ?? hadOversizedResult(task))
+export const hasUnrecordedEffect = (task: Task): boolean =>
+  !hasResult(task) && (task.isInDoubt ?? hadOversizedResult(task))
 
 export function needsCompensation(draft: Draft, ref: TaskRef, item: number | null): boolean {
   const task = draft.get(taskKey(ref.step.name, item))

@@ -4,6 +4,7 @@
  */
 import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
+import { awaitsAdmission } from '../state/concurrency.ts'
 import type { Control, Progress, Run, RunStatus, RunUpdate, Signal, Task } from '../state/records.ts'
 import { recordChildOutcome } from './child-task.ts'
 import { Draft, weightOf, type RunSetup } from './draft.ts'
@@ -125,7 +126,9 @@ export class RunEngine {
     const draft = this.#draft
     const { phase: ended, stop } = draft.progress
     if (ended === 'steps' && stop === undefined) this.#evaluateOutputs()
-    const hasFinally = ended !== 'finally' && draft.workflow.edges.finally.size > 0
+    // A run that was never let in has nothing to clean up, and its `finally` steps could release what another run holds.
+    const isOutside = awaitsAdmission(draft.spec, draft.run) && draft.counts.compensated === 0
+    const hasFinally = ended !== 'finally' && draft.workflow.edges.finally.size > 0 && !isOutside
     const phase = draft.isStopping ? 'rollback' : hasFinally ? 'finally' : 'done'
     draft.progress = { ...draft.progress, phase }
     if (phase !== 'done') this.#walk = new Walk(draft)

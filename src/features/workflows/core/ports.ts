@@ -2,7 +2,7 @@
 import type { Host } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
-import type { Failure, Incarnation, NewRun, Payload, RunStatus, Task } from '../state/records.ts'
+import type { Failure, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task } from '../state/records.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {
@@ -23,6 +23,8 @@ export type EnginePorts = StoredValues & {
   isIdempotent(tool: string): boolean
   /** Throws ValueError. */
   prepareChild(workflow: string, inputs: unknown): NewRun
+  /** The request that makes a finished child go on. Throws ValueError. */
+  reopenChild(child: string, kind: 'retry' | 'rollback'): RunRequest
   /** Whether a finished child has effects that a rollback of its parent must undo. */
   needsRollback(child: string): boolean
 }

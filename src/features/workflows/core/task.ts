@@ -72,7 +72,9 @@ function start(draft: Draft, ref: TaskRef): void {
 
 /** A retry of the run keeps finished items by position, which is wrong if the list has changed under them. */
 function checkFinishedItems(draft: Draft, { key }: TaskRef, list: readonly unknown[]): void {
-  const earlier = draft.read(draft.get(key).input ?? '[]') as unknown[]
+  const earlier = draft.read(draft.get(key).input ?? '[]')
+  // The step had no `forEach` in the run's earlier definition.
+  if (!Array.isArray(earlier)) return
   const changed = earlier.findIndex(
     (item, index) =>
       verdictOf(draft, taskKey(key, index)) === 'succeeded' && JSON.stringify(item) !== JSON.stringify(list[index]),

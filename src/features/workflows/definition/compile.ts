@@ -1,4 +1,5 @@
 /** Checks a definition and turns it into steps with compiled expressions and dependencies. */
+import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { limits } from '../limits.ts'
@@ -6,9 +7,9 @@ import { compileStep, templateCompiler, type Step } from './compile-step.ts'
 import { findCycle, withRequirements, type Edges, type Requirements } from './graph.ts'
 import { level3KeysOf } from './level-3-keys.ts'
 import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
-import { nextFiring, scheduleOf } from './schedule.ts'
+import { hasOpenStep, nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
-import type { Template } from './template.ts'
+import { compileTemplate, type Template } from './template.ts'
 
 export type Section = 'steps' | 'finally'
 /** Each problem costs an error and a search for a similar name. */
@@ -23,6 +24,7 @@ export type CompiledWorkflow = {
   readonly tools: ReadonlySet<string>
   readonly isReversible: boolean
   readonly outputs: Template
+  readonly concurrencyKey: Template | null
   readonly checkInputs: SchemaCheck
   /** What the definition uses that needs feature level 3, such as `the function "sum"`. */
   readonly level3Uses: ReadonlySet<string>
@@ -45,6 +47,8 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     ])
 
   const level3Uses = new Set(level3KeysOf(definition))
+  const schedule = scheduleOf(definition)
+  if (schedule !== null && hasOpenStep(schedule)) level3Uses.add(`the schedule "${schedule.cron}"`)
   const steps = new Map<string, Step>()
   const edges = { steps: new Map<string, string[]>(), finally: new Map<string, string[]>() }
   for (const section of sections)
@@ -65,13 +69,14 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
     }
 
   const outputs = templateCompiler(mainNames, report, level3Uses)(definition.outputs ?? {}, ['outputs'], [])
+  const concurrencyKey = compileKey(definition, report)
   const checkInputs = compileTriggers(definition, report)
   problems.push(...cycleProblems(edges, 'dependency cycle'))
   if (problems.length > 0) throw new DefinitionError(problems)
   const all = [...steps.values()]
   const tools = new Set(all.flatMap(({ action }) => (action.kind === 'tool' ? [action.tool] : [])))
   const isReversible = all.some(({ compensate, action }) => compensate !== null || action.kind === 'workflow')
-  return { definition, steps, edges, tools, isReversible, outputs, checkInputs, level3Uses }
+  return { definition, steps, edges, tools, isReversible, outputs, concurrencyKey, checkInputs, level3Uses }
 }
 
 /** Adds the order that tools' `requires` demand. Throws DefinitionError. */
@@ -83,6 +88,20 @@ export function applyRequirements(workflow: CompiledWorkflow, requirements: Requ
   const problems = cycleProblems(edges, `dependency cycle through the tools' "requires"`)
   if (problems.length > 0) throw new DefinitionError(problems)
   return { ...workflow, edges }
+}
+
+function compileKey({ concurrency }: Definition, report: Report): Template | null {
+  if (concurrency?.key === undefined) return null
+  const path = ['concurrency', 'key']
+  if (!concurrency.key.includes('${{')) report(path, 'expected an expression, such as "${{ inputs.customer }}"')
+  return compileTemplate(concurrency.key, path, {
+    stepNames: new Set(),
+    report,
+    check({ steps, variables }) {
+      if (steps.size > 0 || [...variables].some((name) => name !== 'inputs'))
+        throw new ValueError('the key can read only "inputs"')
+    },
+  })
 }
 
 function cycleProblems(edges: CompiledWorkflow['edges'], label: string): Problem[] {

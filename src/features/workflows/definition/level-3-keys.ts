@@ -3,7 +3,7 @@ import { isObject } from '../../../std/is-object.ts'
 import type { Definition } from './schema.ts'
 
 /** A dot names a nested key. */
-const workflowKeys: readonly string[] = []
+const workflowKeys: readonly string[] = ['concurrency']
 const stepKeys: readonly string[] = [
   'continueOnError',
   'retry.when',

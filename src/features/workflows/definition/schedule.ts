@@ -10,5 +10,35 @@ export function scheduleOf({ schedule }: Definition): Schedule | null {
 export function nextFiring({ cron, timezone = 'UTC' }: Schedule, after: number): number | null {
   // A named zone costs an Intl formatter per conversion.
   const zone = timezone === 'UTC' ? { utcOffset: 0 } : { timezone }
-  return new Cron(cron, zone).nextRun(new Date(after))?.getTime() ?? null
+  // As in cron, a list of hours names fixed times when the clocks change, and `0/5` is a step.
+  const options = { ...zone, fixedTimeRule: 'no-wildcard', sloppyRanges: true } as const
+  return new Cron(cron, options).nextRun(new Date(after))?.getTime() ?? null
+}
+
+/** The last firing up to `now`, given that `due` is one. It bisects, because an outage may span millions of ticks. */
+export function latestFiring(schedule: Schedule, due: number, now: number): number {
+  let [latest, limit] = [due, now]
+  for (let probe = due; probe < limit; probe = Math.floor((latest + limit) / 2)) {
+    const next = nextFiring(schedule, probe) ?? Infinity
+    if (next <= limit) latest = next
+    else limit = probe
+  }
+  return latest
+}
+
+export function upcomingFirings(schedule: Schedule, after: number, count: number): number[] {
+  const next = count > 0 ? nextFiring(schedule, after) : null
+  return next === null ? [] : [next, ...upcomingFirings(schedule, next, count - 1)]
+}
+
+/** Whether a step starts from a single value, as in `0/5`. A node of feature level 2 refuses that. */
+export function hasOpenStep({ cron }: Schedule): boolean {
+  return /(?:^|[\s,])[a-z\d]*\//i.test(cron)
+}
+
+/** AWS writes a year after the five usual fields, and `?` for one of the two days. Here six fields start with seconds. */
+export function scheduleWarning({ cron }: Schedule): string | null {
+  const fields = cron.trim().split(/\s+/)
+  if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return null
+  return `the first of six fields of a schedule is seconds; if "${cron}" ends with a year, write "${fields.slice(0, 5).join(' ')}"`
 }

@@ -84,6 +84,13 @@ export const definitionSchema = z.strictObject({
   schedule: z.union([z.string().max(256), schedule], 'expected a cron pattern or {cron, timezone, inputs}').optional(),
   timeoutMs: duration(1).optional().describe('The run fails and rolls back after this time.'),
   concurrencyMax: z.int().min(1).max(limits.unfinishedRuns).optional().describe('Runs at once. Default: 1000.'),
+  concurrency: z
+    .strictObject({
+      max: z.int().min(1).max(limits.unfinishedRuns),
+      key: expression.optional().describe('Runs with different keys do not wait for each other. It sees `inputs`.'),
+    })
+    .optional()
+    .describe('Runs at once, counted from start to end.'),
   expose: z.boolean().optional().describe('Publishes the workflow as an MCP tool.'),
 })
 

@@ -1,5 +1,7 @@
 /** Compiled forms of the stored definitions, and the specs of new runs. */
+import { hashOf } from '../../../blobs/keys.ts'
 import { ValueError } from '../../../expressions/budget.ts'
+import { toText } from '../../../expressions/value.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { assert } from '../../../std/assert.ts'
 import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../definition/compile.ts'
@@ -56,6 +58,7 @@ export class Definitions {
   /** Validates the inputs. The caller stores them and completes the spec. */
   prepareRun(name: string, given: unknown): { spec: Omit<RunSpec, 'inputs' | 'context'>; inputs: unknown } {
     const { workflow, requirements, compiled } = this.current(name)
+    const inputs = asBadRequest(name, () => compiled.checkInputs(given))
     const spec = {
       id: this.#options.newRunId(),
       workflow: name,
@@ -65,9 +68,16 @@ export class Definitions {
       createdAt: this.#options.clock.now(),
       isReversible: compiled.isReversible,
       finallySteps: [...compiled.edges.finally.keys()],
+      concurrency: asBadRequest(name, () => concurrencyOf(compiled, inputs)),
     }
-    return { spec, inputs: asBadRequest(name, () => compiled.checkInputs(given)) }
+    return { spec, inputs }
   }
+}
+
+function concurrencyOf({ definition, concurrencyKey }: CompiledWorkflow, inputs: unknown): RunSpec['concurrency'] {
+  if (definition.concurrency === undefined) return undefined
+  const key = concurrencyKey === null ? '' : toText(concurrencyKey.render({ inputs }))
+  return { group: hashOf(`${definition.name}/${key}`), max: definition.concurrency.max }
 }
 
 function asBadRequest<Value>(name: string, work: () => Value): Value {

@@ -31,6 +31,7 @@ export type RuntimeOptions = {
     readonly retentionMs: number
     readonly retainedRunsMax: number
     readonly retainedStepsMax: number
+    readonly idempotencyTtlMs: number
   }
   /** Ids sort by creation time. */
   readonly newRunId: () => string

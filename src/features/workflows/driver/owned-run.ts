@@ -10,7 +10,16 @@ import { checkNesting, depthOf } from '../core/nesting.ts'
 import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
 import { limits } from '../limits.ts'
 import { isQuarantined } from '../state/probation.ts'
-import { isFinished, tasksOf, type NewRun, type Run, type RunSpec, type WorkflowTables } from '../state/records.ts'
+import {
+  canRetry,
+  isFinished,
+  tasksOf,
+  type NewRun,
+  type Run,
+  type RunRequest,
+  type RunSpec,
+  type WorkflowTables,
+} from '../state/records.ts'
 import type { Attempts } from './attempts.ts'
 import type { Committer } from './committer.ts'
 import type { Definitions } from './definitions.ts'
@@ -20,6 +29,7 @@ import type { RuntimeOptions } from './options.ts'
 import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
+import { prepareRetry } from './retries.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
 import type { TurnPacer } from './turn-pacer.ts'
@@ -142,6 +152,7 @@ export class OwnedRun {
       route: (action, preferred) => options.tools.route(action, preferred, affinity),
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
+      reopenChild: (child, kind) => this.#reopenChild(child, kind),
       needsRollback(child) {
         const progress = tables.runs.get(child)?.progress
         const hasEffects = progress?.stop === undefined || progress.status === 'compensation-failed'
@@ -162,9 +173,42 @@ export class OwnedRun {
     try {
       checkNesting(workflow, { parent, context })
       const { spec, inputs } = definitions.prepareRun(workflow, given)
+      this.#checkRoomFor(spec)
       return {
         spec: { ...spec, context, parent, inputs: this.#values.store(inputs, spec.id) },
         owner: liveness.nextOwner(),
+      }
+    } catch (error) {
+      throw error instanceof OperatingError ? new ValueError(error.message) : error
+    }
+  }
+
+  /** A child would wait for good if its own ancestors held every place in its concurrency group. */
+  #checkRoomFor({ workflow, concurrency }: Pick<RunSpec, 'workflow' | 'concurrency'>): void {
+    if (concurrency === undefined) return
+    const { specs } = this.#services.tables
+    let held = 0
+    for (let spec: RunSpec | undefined = this.#spec; spec !== undefined; spec = specs.get(spec.parent?.run ?? ''))
+      if (spec.concurrency?.group === concurrency.group) held++
+    if (held >= concurrency.max)
+      throw new ValueError(
+        `workflow "${workflow}" would wait for its own parent; give the child another concurrency key`,
+      )
+  }
+
+  #reopenChild(id: string, kind: 'retry' | 'rollback'): RunRequest {
+    const { tables, options } = this.#services
+    const [spec, run] = [tables.specs.get(id), tables.runs.get(id)]
+    if (spec === undefined || run === undefined || !options.state.supports('retry')) return { kind }
+    const followsLatest = tables.runs.get(this.#spec.id)?.followsLatest === true
+    const isMended = followsLatest && run.progress.status === 'compensation-failed'
+    if (kind === 'rollback' ? !isMended : !canRetry(run)) return { kind }
+    try {
+      const latest = followsLatest ? { inputs: this.#values.readOf(id, spec.inputs) } : null
+      const retry = prepareRetry(this.#services, { spec, run }, { keep: [], latest })
+      return {
+        kind: 'retry',
+        plan: retry.plan(retry.inputs === undefined ? undefined : this.#values.store(retry.inputs, id)),
       }
     } catch (error) {
       throw error instanceof OperatingError ? new ValueError(error.message) : error

@@ -31,7 +31,10 @@ export async function deleteExpiredRuns({ state, isLeader, retention, clock }: R
     }
     mayTrim = oldest.length === 0
   }
-  if (expired.length > 0) await state.propose('delete', expired)
+  if (expired.length > 0)
+    await (state.supports('expire')
+      ? state.propose('expire', { ids: expired, keyTtlMs: retention.idempotencyTtlMs })
+      : state.propose('delete', expired))
   return expired.length >= batch.runs ? 0 : Math.max(250, delayMs)
 }
 

@@ -56,6 +56,11 @@ export class RunValues {
     return this.cached(payload.hash, (values) => values.read(payload))
   }
 
+  /** Reads a value of a child run. */
+  readOf(run: string, payload: Payload): unknown {
+    return this.#reader.parse(this.#text(payload, run))
+  }
+
   /** Every item of a fan-out may read the same large result, so its text is parsed once. */
   output(result: Payload): unknown {
     if (typeof result === 'string') return outputOf(this.read(result), this.#reader)
@@ -105,12 +110,12 @@ export class RunValues {
     this.#cacheKeys.clear()
   }
 
-  #text(payload: Payload): string {
+  #text(payload: Payload, run = this.#run): string {
     if (typeof payload === 'string') return payload
-    const key = blobKey(this.#run, payload)
+    const key = blobKey(run, payload)
     const text = this.#unwritten.get(key) ?? this.#shared.blobs.store.files.readSync(key)?.toString()
     if (text !== undefined) return text
-    if (!this.#lost.has(key)) this.unreadable = key
+    if (run === this.#run && !this.#lost.has(key)) this.unreadable = key
     throw new ValueError(`no node has the stored value ${key}`)
   }
 }

@@ -1,6 +1,6 @@
 /** On the leader: starts the runs of schedules that are due. */
 import { OperatingError } from '../../../model/operating-error.ts'
-import { nextFiring, scheduleOf } from '../definition/schedule.ts'
+import { latestFiring, nextFiring, scheduleOf } from '../definition/schedule.ts'
 import type { Schedule } from '../definition/schema.ts'
 import { limits } from '../limits.ts'
 import type { NewRun, ScheduleState } from '../state/records.ts'
@@ -44,8 +44,9 @@ export class Schedules {
       const now = clock.now()
       earliest = Math.min(earliest, at > now ? at : now + recheckMs)
       if (at > now) return
-      if (this.isDeferred(name, record)) this.#reportDeferral(name, record)
-      else await state.propose('fire', { name, at, run: await this.#prepare(name, record, at) })
+      if (this.isDeferred(name, record)) return this.#reportDeferral(name, record)
+      const latest = latestFiring(this.#scheduleOf(name), at, now)
+      await state.propose('fire', { name, at: latest, run: await this.#prepare(name, record, latest) })
     })
     await Promise.all(firings)
     return earliest - clock.now()

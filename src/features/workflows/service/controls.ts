@@ -4,15 +4,22 @@ import { stringifyJson } from '../../../std/json-budget.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import type { InputAction } from '../definition/compile-step.ts'
+import { prepareRetry } from '../driver/retries.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import type { RunView } from '../schemas.ts'
 import { endsQuarantine, isQuarantined } from '../state/probation.ts'
-import { isFinished, type RunRequest } from '../state/records.ts'
+import { canRetry, isFinished, type RunRequest } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
-import { checkValue, type RunService } from './runs.ts'
+import { checkValue, textWithinBudget, type RunService } from './runs.ts'
 import { checkedData } from './signals.ts'
 
 type Target = { readonly id: string; readonly step?: string | undefined }
+type Retry = {
+  readonly id: string
+  readonly version?: 'latest' | undefined
+  readonly keep?: readonly string[] | undefined
+  readonly dryRun?: boolean | undefined
+}
 type Decision = Target & { readonly comment?: string | undefined; readonly data?: unknown }
 type Resolution = Target & { readonly outcome: 'succeeded' | 'failed' | 'retry'; readonly output?: unknown }
 
@@ -33,9 +40,48 @@ export class RunControls {
     return this.request(id, { kind: 'resume' }, context)
   }
 
-  async retry(id: string, context: OperationContext): Promise<RunView> {
+  async cancel(id: string, context: OperationContext): Promise<RunView & { notice?: string }> {
+    const { phase, stop } = this.#runs.find(id).run.progress
+    const view = await this.request(id, { kind: 'cancel' }, context)
+    if (view.finishedAt !== undefined || (phase === 'steps' && stop === undefined)) return view
+    const notice = `the run is already cleaning up, which a cancellation does not interrupt; "run terminate" ends it at once`
+    return { ...view, notice }
+  }
+
+  async terminate(id: string, { timeoutMs }: OperationContext): Promise<RunView> {
+    const { options } = this.#runtime
+    this.#refuseChild(id, 'terminate')
+    const wasFinished = isFinished(this.#runs.find(id).run)
+    const result = await options.state.propose('terminate', id, { timeoutMs })
+    const { spec, run } = this.#runs.find(id)
+    const { epoch, sequence, progress } = run
+    if (!progress.isTerminated) throw conflict(`cannot terminate run ${id}: it has ended as ${progress.status}`)
+    const update = { run: id, epoch, sequence, progress, wantsSlot: false, controlsHandled: 0, tasks: [], children: [] }
+    if (result === 'accepted' && !wasFinished) options.committed(spec, update)
+    return this.#runs.show(id, { values: false })
+  }
+
+  async retry(retry: Retry, context: OperationContext): Promise<RunView & { rerun: readonly string[] }> {
+    const { id, version, keep = [], dryRun } = retry
+    const { blobs, options } = this.#runtime
     this.#refuseChild(id, 'retry')
-    return this.request(id, { kind: 'retry' }, context)
+    const found = this.#runs.find(id)
+    if (!canRetry(found.run)) throw conflict(`cannot retry run ${id}: its status is ${found.run.progress.status}`)
+    const latest = version === undefined ? null : { inputs: JSON.parse(await blobs.text(id, found.spec.inputs)) }
+    const { rerun, inputs, plan: planWith } = prepareRetry(this.#runtime, found, { keep, latest })
+    if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), rerun }
+
+    const plan = planWith(inputs === undefined ? undefined : await blobs.put(id, textWithinBudget('inputs', inputs)))
+    const [stale] = plan.stale
+    const isKeptAnyway = found.run.progress.stop === undefined || plan.settled.length === 0
+    if (!options.state.supports('retry') && latest === null && stale === undefined && isKeptAnyway)
+      return { ...(await this.request(id, { kind: 'retry' }, context)), rerun }
+    const action =
+      stale === undefined ? 'this retry' : `a retry that repeats the finished step "${stale}" instead of keeping it`
+    await options.state.requireLevel(3, action, context.timeoutMs)
+    if ((await options.state.propose('retry', { run: id, plan }, { timeoutMs: context.timeoutMs })) !== 'accepted')
+      throw conflict(`run ${id} or its workflow changed meanwhile; check the run, then try again`)
+    return { ...(await this.#runs.show(id, { values: false })), rerun }
   }
 
   async decide(kind: 'approve' | 'reject', decision: Decision, context: OperationContext): Promise<RunView> {
@@ -71,13 +117,13 @@ export class RunControls {
   async delete(id: string, { timeoutMs }: OperationContext): Promise<{ deleted: boolean }> {
     this.#refuseChild(id, 'delete')
     if ((await this.#runtime.options.state.propose('delete', [id], { timeoutMs })) > 0) return { deleted: true }
-    throw conflict(`run ${id} is ${this.#runs.summary(id).status}; cancel it first`)
+    throw conflict(`run ${id} is ${this.#runs.summary(id).status}; cancel or terminate it first`)
   }
 
   async request(id: string, request: RunRequest, { timeoutMs }: OperationContext): Promise<RunView> {
     const { options, watchers } = this.#runtime
     if (isQuarantined(this.#runs.find(id).run) && !endsQuarantine(request))
-      throw conflict(`cannot ${request.kind}: run ${id} is quarantined; resume or cancel it first`)
+      throw conflict(`cannot ${request.kind}: run ${id} is quarantined; resume or cancel it first, or terminate it`)
     const result = await options.state.propose('request', { run: id, request }, { timeoutMs })
     const { status } = this.#runs.summary(id)
     if (result === 'too-many-requests')

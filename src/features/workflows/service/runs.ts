@@ -6,6 +6,7 @@ import { refusingOverBudget } from '../../../model/over-budget.ts'
 import { checkValue as checkBudget, stringifyJson } from '../../../std/json-budget.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
+import { runTraceId } from '../../observability/tracing/run-spans.ts'
 import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
@@ -48,7 +49,7 @@ export class RunService {
       idempotencyKey === null
         ? undefined
         : {
-            key: hashOf(JSON.stringify([request.principal?.id, name, idempotencyKey])),
+            key: runKey(request, name, idempotencyKey),
             inputsHash: await pacer.run(() =>
               hashOf(values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs)),
             ),
@@ -65,7 +66,30 @@ export class RunService {
     // A repeated request finds its run even if the definition has changed since.
     const earlier = idempotency && tables.specs.get(tables.runKeys.get(idempotency.key) ?? '')
     if (earlier !== undefined && earlier.idempotency?.inputsHash === idempotency?.inputsHash) return earlier.id
+    const expired = idempotency && tables.expiredRuns.get(idempotency.key)
+    if (expired !== undefined && expired.inputsHash === idempotency?.inputsHash) return expired.id
     return this.#start(name, inputs, idempotency, context)
+  }
+
+  /** What is left of the run of a repeated start, if retention has deleted it. */
+  expired(workflow: string, { request, idempotencyKey }: OperationContext): RunSummary | undefined {
+    if (idempotencyKey === null) return undefined
+    const record = this.#runtime.tables.expiredRuns.get(runKey(request, workflow, idempotencyKey))
+    if (record === undefined) return undefined
+    const { id, version, status, createdAt, finishedAt, traceparent } = record
+    const traceId = runTraceId({ id, context: { principal: null, ...(traceparent && { traceparent }) } })
+    return {
+      id,
+      workflow,
+      version,
+      status,
+      owner: null,
+      traceId,
+      createdAt,
+      updatedAt: finishedAt,
+      finishedAt,
+      deleted: true,
+    }
   }
 
   async #start(
@@ -85,6 +109,12 @@ export class RunService {
       throw new OperatingError('bad-request', 'the idempotency key was already used with different inputs')
     if (result.refused === 'definition-changed')
       throw new OperatingError('conflict', `workflow "${name}" changed while the run was starting; try again`)
+    if (result.refused === 'too-many-keys')
+      throw new OperatingError(
+        'overloaded',
+        `the cluster holds ${limits.expiredRunKeys} keys of deleted runs; retry later or lower orchestration.idempotencyTtlMs`,
+        { retry: 'after' },
+      )
     throw new OperatingError('overloaded', `the limit of ${limits.unfinishedRuns} unfinished runs is reached`, {
       retry: 'after',
     })
@@ -196,9 +226,13 @@ export class RunService {
   }
 }
 
+const runKey = ({ principal }: RequestContext, workflow: string, key: string): string =>
+  hashOf(JSON.stringify([principal?.id, workflow, key]))
+
 export function checkValue(name: string, value: unknown): number {
   return refusingOverBudget(name, () => checkBudget(value))
 }
 
 /** Defaults can make a value larger than the request that it came in. */
-const textWithinBudget = (name: string, value: unknown): string => refusingOverBudget(name, () => stringifyJson(value))
+export const textWithinBudget = (name: string, value: unknown): string =>
+  refusingOverBudget(name, () => stringifyJson(value))

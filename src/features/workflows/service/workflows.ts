@@ -5,6 +5,7 @@ import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { parseWorkflow } from '../definition/parse.ts'
+import { scheduleOf, scheduleWarning, upcomingFirings } from '../definition/schedule.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
 import type { PlanView, WorkflowView } from '../schemas.ts'
@@ -41,7 +42,15 @@ export class WorkflowService {
     const stored = await state.propose('define', { workflow, text, scheduledBy }, { timeoutMs })
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    return { ...this.view(stored), warnings: this.#warnings(compiled) }
+    return { ...this.#appliedView(stored, compiled), warnings: this.#warnings(compiled) }
+  }
+
+  #appliedView(workflow: Workflow, { definition }: CompiledWorkflow): WorkflowView {
+    const view = this.view(workflow)
+    const schedule = scheduleOf(definition)
+    if (view.schedule === undefined || schedule === null) return view
+    const upcoming = upcomingFirings(schedule, this.#runtime.options.clock.now(), 3)
+    return { ...view, schedule: { ...view.schedule, upcoming } }
   }
 
   view(workflow: Workflow): WorkflowView {
@@ -90,9 +99,11 @@ export class WorkflowService {
   }
 
   /** Tools and workflows may be added later, so a missing one is not an error. */
-  #warnings({ steps }: CompiledWorkflow): string[] {
+  #warnings({ steps, definition }: CompiledWorkflow): string[] {
     const { tables, options } = this.#runtime
-    const warnings = new Set<string>()
+    const schedule = scheduleOf(definition)
+    const misread = schedule && scheduleWarning(schedule)
+    const warnings = new Set(misread === null ? [] : [misread])
     for (const action of [...steps.values()].flatMap((step) => [step.action, step.compensate])) {
       if (action?.kind === 'tool' && !options.tools.has(action.tool))
         warnings.add(`no server offers the tool "${action.tool}"`)

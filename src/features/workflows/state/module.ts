@@ -4,10 +4,12 @@ import { defineModule } from '../../../state/machine/module.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { limits } from '../limits.ts'
 import { blobsOf, isFinished, tables as tableSpecs } from './records.ts'
-import type { Context, Incarnation, NewRun, RunUpdate, Workflow } from './records.ts'
+import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } from './records.ts'
+import { expireRuns } from './expire.ts'
 import { probeRuns } from './probation.ts'
 import { requestRun } from './requests.ts'
 import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, saveTask, startRun } from './runs.ts'
+import { terminateRun } from './terminate.ts'
 import { signalRun } from './signals.ts'
 
 export const workflowState = defineModule({
@@ -24,10 +26,14 @@ export const workflowState = defineModule({
     update: (context: Context, updates: readonly RunUpdate[]) => updates.map((update) => updateRun(context, update)),
     assign,
     probe: probeRuns,
+    retry: (context: Context, { run, plan }: { run: string; plan: RetryPlan }) =>
+      requestRun(context, { run, request: { kind: 'retry', plan } }),
+    terminate: terminateRun,
+    expire: expireRuns,
     signal: signalRun,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
-  commandLevels: { probe: 3, signal: 3 },
+  commandLevels: { probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
   onRestore: pauseEverything,
 })
 
@@ -123,6 +129,7 @@ function pauseEverything({ tables }: Context): void {
   for (const [name, schedule] of tables.schedules.entries()) tables.schedules.set(name, { ...schedule, isPaused: true })
   tables.slots.clear()
   tables.queue.clear()
+  tables.groupQueue.clear()
   for (const [id, run] of tables.runs.entries()) {
     if (isFinished(run)) continue
     const progress = { ...run.progress, status: 'paused', isPaused: true } as const

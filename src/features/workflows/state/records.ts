@@ -27,6 +27,12 @@ export const tables = {
   finished: table<string>(),
   /** Child run ids by `PARENT/CHILD`. */
   children: table<string>(),
+  /** Level 3. The number of admitted runs, by concurrency group. */
+  groupSizes: table<number>(),
+  /** Level 3. Ids of runs that wait for a place in their group, by `GROUP/RUN`. */
+  groupQueue: table<string>(),
+  /** Level 3. Runs that retention deleted while their key still holds, by hashed idempotency key. */
+  expiredRuns: table<ExpiredRun>({ expiresAt: ({ until }) => until }),
 }
 
 export type Context = ApplyContext<typeof tables>
@@ -69,7 +75,15 @@ export type Incarnation = { readonly node: NodeId; readonly generation: number }
 
 export type Failure = { readonly code: string; readonly message: string }
 
-/** The part of a run that never changes. */
+export type ExpiredRun = Pick<RunSpec, 'id' | 'version' | 'createdAt'> & {
+  readonly inputsHash: string
+  readonly traceparent: string | undefined
+  readonly status: RunStatus
+  readonly finishedAt: number
+  readonly until: number
+}
+
+/** The part of a run that changes only when it is retried on the latest definition. */
 export type RunSpec = {
   readonly id: string
   readonly workflow: string
@@ -85,6 +99,8 @@ export type RunSpec = {
   readonly parent?: { readonly run: string; readonly depth: number }
   readonly idempotency?: { readonly key: string; readonly inputsHash: string }
   readonly scheduledAt?: number
+  /** Level 3. `group` is a hash of the workflow's name and the key. */
+  readonly concurrency?: { readonly group: string; readonly max: number } | undefined
 }
 
 export const runStatuses = [
@@ -116,6 +132,8 @@ export type Progress = {
   readonly stop?: 'failed' | 'cancelled' | undefined
   readonly error?: (Failure & { readonly step?: string }) | undefined
   readonly outputs?: Payload | undefined
+  /** Level 3. */
+  readonly isTerminated?: true | undefined
 }
 
 export type Run = {
@@ -130,6 +148,10 @@ export type Run = {
   readonly controls: readonly Control[]
   readonly updatedAt: number
   readonly retriedAt?: number
+  /** Level 3. It holds a place in its concurrency group. */
+  readonly isAdmitted?: true | undefined
+  /** Level 3. Its latest retry asked for the latest definition, so the retries of its children do too. */
+  readonly followsLatest?: true | undefined
   /** Level 3. The latest turn that was taken on probation. */
   readonly probe?: Probe | undefined
   /** Level 3. `node` was lost in a turn. `controls` counts the requests that were pending then, which do not end it. */
@@ -163,7 +185,20 @@ export type Control =
     }
 
 /** `retry` and `rollback` reopen a finished run. A parent sends `rollback` to undo a child. */
-export type RunRequest = Control | { readonly kind: 'retry' } | { readonly kind: 'rollback' }
+export type RunRequest = Control | { readonly kind: 'retry'; readonly plan?: RetryPlan } | { readonly kind: 'rollback' }
+
+/** Level 3. What a retry does beyond repeating the steps that failed or were undone. */
+export type RetryPlan = {
+  /** The epoch of the finished run that the plan was made for. */
+  readonly epoch: number
+  /** Steps whose results are outdated. They start afresh. */
+  readonly stale: readonly string[]
+  /** Steps that stay as they are, although they failed or are `finally` steps. */
+  readonly settled: readonly string[]
+  readonly removed: readonly string[]
+  readonly followsLatest?: true | undefined
+  readonly definition?: Omit<RunSpec, 'context'> | undefined
+}
 
 export type TaskStatus =
   | 'pending'
@@ -237,6 +272,9 @@ export type NewRun = { readonly spec: RunSpec; readonly owner: Incarnation | nul
 export type ChildAction = NewRun | { readonly run: string; readonly request: RunRequest }
 
 export const isFinished = (run: Run): boolean => run.progress.phase === 'done'
+
+export const canRetry = ({ progress: { status } }: Run): boolean =>
+  status === 'failed' || status === 'compensated' || status === 'compensation-failed'
 
 export const isSameIncarnation = (left: Incarnation | null, right: Incarnation): boolean =>
   left?.node === right.node && left.generation === right.generation

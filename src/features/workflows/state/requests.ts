@@ -1,11 +1,17 @@
 /** Requests to a run. An unfinished run queues them for its owner; a finished run is reopened here, in one step. */
 import { limits } from '../limits.ts'
 import { isFinished, tasksOf } from './records.ts'
-import type { Context, Control, Progress, Run, RunRequest, RunSpec, Task } from './records.ts'
-import { finishedKey, retainBlob, saveRun } from './runs.ts'
+import type { Context, Control, Progress, RetryPlan, Run, RunRequest, RunSpec, Task } from './records.ts'
+import { countDefinitionUse, finishedKey, retainBlob, saveRun } from './runs.ts'
 import { parseTaskKey, taskKey } from './task-key.ts'
 
-export type RequestResult = 'accepted' | 'not-found' | 'wrong-run-status' | 'wrong-step-status' | 'too-many-requests'
+export type RequestResult =
+  | 'accepted'
+  | 'not-found'
+  | 'wrong-run-status'
+  | 'wrong-step-status'
+  | 'too-many-requests'
+  | 'outdated-plan'
 
 export function requestRun(
   context: Context,
@@ -38,15 +44,17 @@ const inheritedControls: Partial<Record<Control['kind'], Control>> = {
   cancel: { kind: 'resume' },
 }
 
-function reopen(context: Context, spec: RunSpec, run: Run, request: RunRequest): RequestResult {
+function reopen(context: Context, before: RunSpec, run: Run, request: RunRequest): RequestResult {
   const { tables, time } = context
-  const { id } = spec
+  const { id } = before
+  const plan = request.kind === 'retry' ? request.plan : undefined
+  if (plan !== undefined && !isCurrent(context, run, plan)) return 'outdated-plan'
   const { status, stop, error } = run.progress
   const rollingBack: Progress = { status: 'compensating', phase: 'rollback', stop: stop ?? 'failed', error }
   let progress = rollingBack
 
   if (request.kind === 'retry' && (status === 'failed' || status === 'compensated')) {
-    resetSteps(context, spec, stop !== undefined)
+    resetSteps(context, before, stop !== undefined, plan)
     progress = { status: 'queued', phase: 'steps' }
   } else if (request.kind === 'rollback' || (request.kind === 'retry' && status === 'compensation-failed')) {
     resetCompensations(context, id, () => true)
@@ -59,9 +67,31 @@ function reopen(context: Context, spec: RunSpec, run: Run, request: RunRequest):
 
   tables.finished.delete(finishedKey(id, run))
   tables.unfinished.set(id, true)
-  const reopened = { ...run, progress, epoch: run.epoch + 1, updatedAt: time, retriedAt: time }
+  const spec = plan?.definition === undefined ? before : replaceDefinition(context, before, plan.definition)
+  const reopened = {
+    ...run,
+    progress,
+    followsLatest: plan?.followsLatest,
+    epoch: run.epoch + 1,
+    updatedAt: time,
+    retriedAt: time,
+  }
   saveRun(context, spec, reopened, progress.phase === 'steps')
   return 'accepted'
+}
+
+function isCurrent({ tables }: Context, run: Run, { epoch, definition }: RetryPlan): boolean {
+  const isReplaced = definition !== undefined && tables.workflows.get(definition.workflow)?.digest !== definition.digest
+  return epoch === run.epoch && !isReplaced
+}
+
+function replaceDefinition(context: Context, before: RunSpec, definition: Omit<RunSpec, 'context'>): RunSpec {
+  const spec = { ...before, concurrency: undefined, ...definition }
+  context.tables.specs.set(spec.id, spec)
+  retainBlob(context, spec.id, spec.inputs)
+  countDefinitionUse(context, spec.digest, 1)
+  countDefinitionUse(context, before.digest, -1)
+  return spec
 }
 
 function resetCompensations({ tables }: Context, id: string, isWanted: (task: Task) => boolean): void {
@@ -71,22 +101,38 @@ function resetCompensations({ tables }: Context, id: string, isWanted: (task: Ta
 }
 
 /** Steps that did not finish run again under the same idempotency key, and steps that were undone under a new one. */
-function resetSteps({ tables }: Context, { id, finallySteps }: RunSpec, repeatsFinally: boolean): void {
+function resetSteps(
+  { tables }: Context,
+  { id, finallySteps }: RunSpec,
+  repeatsFinally: boolean,
+  plan?: RetryPlan,
+): void {
   const tasks = tasksOf(tables, id)
   const repeated = new Set(repeatsFinally ? finallySteps : [])
+  const [stale, settled, removed] = [new Set(plan?.stale), new Set(plan?.settled), new Set(plan?.removed)]
   for (const [key, task] of tasks) {
     const { step, item, isCompensation } = parseTaskKey(key)
     const compensation = tasks.get(taskKey(step, item, true))
     const stored = `${id}/${key}`
     // A `forEach` step compares its new list with the earlier one.
     const input = task.items === undefined ? undefined : task.input
-    if (isCompensation) tables.tasks.delete(stored)
+    if (isCompensation || removed.has(step)) tables.tasks.delete(stored)
+    else if (settled.has(step)) continue
+    else if (stale.has(step))
+      tables.tasks.set(stored, resetStale(task, compensation !== undefined || repeated.has(step)))
     // A child that rolled itself back is retried in place, so that its finished steps are kept.
     else if (compensation?.child !== undefined) tables.tasks.set(stored, reset(task))
     else if (compensation !== undefined || repeated.has(step))
       tables.tasks.set(stored, { ...reset(task), input, round: (task.round ?? 0) + 1, child: undefined })
     else if (task.status === 'failed' || task.status === 'cancelled') tables.tasks.set(stored, reset(task))
   }
+}
+
+/** A call that failed keeps its idempotency key unless its arguments change, because it may have taken effect. */
+function resetStale(task: Task, isRepeated: boolean): Task {
+  const isFailedCall = task.status !== 'succeeded' && task.items === undefined && task.child === undefined
+  if (isFailedCall && !isRepeated) return reset(task)
+  return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
 }
 
 function reset(task: Task): Task {

@@ -1,5 +1,6 @@
 /** Creates, saves and deletes runs, and keeps the slots and indexes consistent with them. */
 import { limits } from '../limits.ts'
+import { admitToGroup, awaitsAdmission, updateGroup } from './concurrency.ts'
 import {
   blobKey,
   isFinished,
@@ -13,7 +14,7 @@ import {
 
 export type StartResult =
   | { readonly id: string }
-  | { readonly refused: 'definition-changed' | 'key-reused' | 'too-many-runs' }
+  | { readonly refused: 'definition-changed' | 'key-reused' | 'too-many-runs' | 'too-many-keys' }
 
 export function startRun(context: Context, { spec, owner }: NewRun): StartResult {
   const { tables, time } = context
@@ -22,6 +23,10 @@ export function startRun(context: Context, { spec, owner }: NewRun): StartResult
   const earlier = idempotency && tables.specs.get(tables.runKeys.get(idempotency.key) ?? '')
   if (earlier !== undefined)
     return earlier.idempotency?.inputsHash === idempotency?.inputsHash ? { id: earlier.id } : { refused: 'key-reused' }
+  const expired = idempotency && tables.expiredRuns.get(idempotency.key)
+  if (expired !== undefined)
+    return expired.inputsHash === idempotency?.inputsHash ? { id: expired.id } : { refused: 'key-reused' }
+  if (idempotency !== undefined && tables.expiredRuns.size >= limits.expiredRunKeys) return { refused: 'too-many-keys' }
   if (tables.workflows.get(spec.workflow)?.digest !== spec.digest) return { refused: 'definition-changed' }
   if (tables.unfinished.size >= limits.unfinishedRuns) return { refused: 'too-many-runs' }
 
@@ -41,9 +46,11 @@ export function startRun(context: Context, { spec, owner }: NewRun): StartResult
   return { id }
 }
 
-export function saveRun(context: Context, spec: RunSpec, run: Run, wantsSlot: boolean): void {
+export function saveRun(context: Context, spec: RunSpec, given: Run, isReady: boolean): void {
   const { tables } = context
-  const { id, workflow } = spec
+  const { id, workflow, concurrency } = spec
+  const run = updateGroup(context, spec, given, isReady)
+  const wantsSlot = isReady && !awaitsAdmission(spec, run)
   const releasesSlot = run.hasSlot && !wantsSlot
   tables.runs.set(id, releasesSlot ? { ...run, hasSlot: false } : run)
   if (isFinished(run)) {
@@ -54,6 +61,7 @@ export function saveRun(context: Context, spec: RunSpec, run: Run, wantsSlot: bo
   if (releasesSlot) addTo(tables.slots, workflow, -1)
   if (wantsSlot) tables.queue.set(`${workflow}/${id}`, id)
   else tables.queue.delete(`${workflow}/${id}`)
+  if (concurrency !== undefined) admitToGroup(context, concurrency.group)
   admitQueued(context, workflow)
 }
 

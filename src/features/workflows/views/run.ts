@@ -12,6 +12,7 @@ import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isQuarantined, quarantineReason } from '../state/probation.ts'
 import { isFinished, type Payload, type Run, type RunSpec, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
+import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
 
@@ -42,6 +43,7 @@ export function summaryOf({ spec, run }: Pick<RunSnapshot, 'spec' | 'run'>): Run
     createdAt,
     updatedAt,
     finishedAt: isFinished(run) ? updatedAt : undefined,
+    terminated: progress.isTerminated,
     error:
       run.quarantine !== undefined && isQuarantined(run)
         ? { code: 'quarantined', message: quarantineReason(run.quarantine.node) }
@@ -105,6 +107,7 @@ export function runView(snapshot: RunSnapshot, read?: ReadValue): RunView {
     inputs: read?.(spec.inputs),
     steps: Object.fromEntries(Array.from(workflow.steps, ([name, step]) => [name, stepView(snapshot, step, read)])),
     outputs: read?.(run.progress.outputs ?? 'null'),
+    leftUndone: run.progress.isTerminated && leftUndone(snapshot),
   }
 }
 

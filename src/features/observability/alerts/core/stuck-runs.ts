@@ -1,5 +1,6 @@
 import { isQuarantined, quarantineReason } from '../../../workflows/state/probation.ts'
 import { tasksOf, type Run, type Task, type WorkflowTables } from '../../../workflows/state/records.ts'
+import { retentionClasses } from '../../../workflows/state/runs.ts'
 import type { Condition } from './tracker.ts'
 
 /** The `run_stuck` rule. Waiting by design, for a slot, timer, approval, child run or operator, is not being stuck. */
@@ -32,6 +33,16 @@ export class StuckRuns {
       if (found.length === conditionsMax) break
     }
     return found
+  }
+
+  /** The `compensation_failed` rule. A child is settled through its parent, so only top-level runs are reported. */
+  failedCompensations(): Condition[] {
+    const { finished, specs } = this.#tables
+    return finished.values({ prefix: retentionClasses.last, limit: conditionsMax }).map((id) => ({
+      rule: 'compensation_failed',
+      subject: id,
+      message: `the rollback of a run of workflow ${specs.get(id)?.workflow} is incomplete; settle it with "quorate run retry", "resolve" or "terminate"`,
+    }))
   }
 }
 
