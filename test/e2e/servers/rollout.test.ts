@@ -173,6 +173,18 @@ describe('a rolling update', () => {
   })
 })
 
+it('rolls back a URL that is wrong or fails its health check', async () => {
+  const [good, sick] = [await fixtures.http(), await fixtures.http()]
+  fixtures.override(sick.pid, { health: 500 })
+  await add('web', { command: undefined, args: undefined, url: good.url, healthCheck: { method: 'http' } }, 3)
+  const unhealthy = await update('web', { url: sick.url })
+  expect(unhealthy.rollout).toMatchObject({ status: 'rolled-back', reason: expect.stringContaining('health check') })
+  process.kill(sick.pid, 'SIGKILL')
+  expect((await update('web', { url: sick.url })).rollout.status).toBe('rolled-back')
+  expect((await call(n3, 'web__read')).body.result.structuredContent.pid).toBe(good.pid)
+  await remove('web')
+})
+
 it('stops an exclusive server first, and gives it its old version back on failure', async () => {
   // The lock file exists while a process runs, so an overlap would fail the update.
   const lock = JSON.stringify(path.join(cluster.dir, 'lock'))
@@ -214,6 +226,13 @@ describe('sessions', () => {
   it('stay on the old process during an update until they end, or until drainMs', async () => {
     await add('kept', { ...fixtures.stdio(), isolation: 'session', placement: { replicas: 1 } })
     const old = await session('kept')
+    await api(n1, 'PATCH /servers/kept', { env: { A: '0' } })
+    await serverWhen(n1, 'kept', ({ rollout }) => rollout.reason.includes('for sessions'))
+    await api(n1, 'POST /servers/kept/rollback')
+    // The old process is current again, so nothing is left to wait for.
+    expect((await update('kept', { domains: ['undone'] })).rollout.status).toBe('complete')
+    expect(await old.pid()).toBe(old.first)
+
     await api(n1, 'PATCH /servers/kept', { env: { A: '1' } })
     await serverWhen(n1, 'kept', ({ rollout }) => rollout.reason.includes('for sessions'))
     const fresh = await session('kept')
