@@ -5,7 +5,7 @@ import { SimulatedCluster } from './simulated-cluster.ts'
 const write = { request: { principal: null } }
 const only = process.env['ROLLOUT_SEED']
 const seeds = (from: number) =>
-  only === undefined ? Array.from({ length: bySuite(8, 300) }, (_, at) => from + at) : [Number(only)]
+  only === undefined ? Array.from({ length: bySuite(8, 150) }, (_, at) => from + at) : [Number(only)]
 
 async function withServer(seed: number, placement: object, parallel = 1) {
   const cluster = new SimulatedCluster(seed)
@@ -40,11 +40,11 @@ async function withServer(seed: number, placement: object, parallel = 1) {
 function randomPatch(cluster: SimulatedCluster, round: number, commands: readonly string[]) {
   const placement = {
     replicas: cluster.pick([null, 1, 2, 3]),
-    where: { zone: cluster.pick([null, null, 'a', 'b', 'c']) },
+    where: { zone: cluster.pick([null, null, 'a', 'a', 'b', 'b', 'c']) },
   }
   return {
     command: cluster.pick([`good-${round}`, `good-${round}`, ...commands]),
-    ...(cluster.random.below(2) === 0 && { placement }),
+    ...(cluster.random.below(4) > 0 && { placement }),
   }
 }
 
@@ -67,16 +67,16 @@ it.each(seeds(0))('keeps serving through good and bad updates and leader changes
       throw new Error('a bad version takes calls')
   }
   let newest = ''
-  for (let round = 1; round <= 4; round += 1) {
+  for (let round = 1; round <= 6; round += 1) {
     const [before, processes] = [entry().version, new Set(serving())]
     const patch = randomPatch(cluster, round, ['bad', 'late', 'bad-n2'])
     newest = patch.command
-    if ((await update(patch)) instanceof Error) continue
+    while ((await update(patch)).code === 'no-leader') await cluster.run(100)
     await settle()
     const { version, rollout } = entry()
     const isPlaceable = patch.placement?.where.zone !== 'c'
     // Whether this one fails depends on the nodes that it is placed on.
-    if (patch.command === 'bad-n2' && isPlaceable) return
+    if (patch.command === 'bad-n2' && isPlaceable) continue
     const isGood = patch.command.startsWith('good') && isPlaceable
     const isUntouched = serving().every((process) => processes.has(process))
     expect([rollout.status, version === before, isUntouched]).toEqual(
