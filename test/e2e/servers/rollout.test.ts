@@ -29,7 +29,8 @@ const cli = (...args: string[]) =>
   )
 
 async function add(name: string, entry: object, count = 1) {
-  expect((await api(n1, 'POST /servers', { name, ...echo, ...entry })).status).toBe(201)
+  const { status, body } = await api(n1, 'POST /servers', { name, ...echo, ...entry })
+  expect([status, body.error]).toEqual([201, undefined])
   await hostsOf(n3, name, count)
   await hostsOf(n2, name, count)
   return hostsOf(n1, name, count)
@@ -173,7 +174,7 @@ describe('a rolling update', () => {
   })
 })
 
-it('rolls back a URL that is wrong or fails its health check', async () => {
+it('rolls back a URL that is wrong or fails its health check', soak, async () => {
   const [good, sick] = [await fixtures.http(), await fixtures.http()]
   fixtures.override(sick.pid, { health: 500 })
   await add('web', { command: undefined, args: undefined, url: good.url, healthCheck: { method: 'http' } }, 3)
@@ -304,6 +305,32 @@ it('moves an exclusive server without overlap, and back if it fails there', soak
   await remove('lone')
 })
 
+it('keeps the data of a volume through a good and a bad update', soak, async () => {
+  const args = [path.resolve('node_modules/@modelcontextprotocol/server-memory/dist/index.js')]
+  await add('memory', { args, env: { MEMORY_FILE_PATH: '${QUORATE_VOLUME}/memory.jsonl' }, volume: true })
+  const entities = [{ name: 'kept-entity', entityType: 'test', observations: [] }]
+  expect((await call(n1, 'memory__create_entities', { entities })).status).toBe(200)
+  for (const [patch, status] of [
+    [{ env: { A: '1' } }, 'complete'],
+    [{ args: crashing }, 'rolled-back'],
+  ] as const) {
+    expect((await update('memory', patch)).rollout.status).toBe(status)
+    expect(JSON.stringify(await call(n2, 'memory__read_graph'))).toContain('kept-entity')
+  }
+  await remove('memory')
+})
+
+it('verifies the update of a sleeping server', soak, async () => {
+  await api(n1, 'POST /servers', { name: 'asleep', ...echo, placement: { replicas: 1, idleMs: 1000 } })
+  await serverWhen(n1, 'asleep', ({ status }) => status === 'sleeping')
+  expect((await update('asleep', { args: crashing })).rollout.status).toBe('rolled-back')
+  expect((await update('asleep', { env: { AWAKE: '1' }, rollout: { healthyMs: 2000 } })).rollout.status).toBe(
+    'complete',
+  )
+  expect(await variablesOf('asleep')).toContain('AWAKE')
+  await remove('asleep')
+})
+
 it('finishes a rollout after the leader is killed', async () => {
   await add('all', { rollout: { healthyMs: 1000 } }, 3)
   const leader = cluster.node(await cluster.leader())
@@ -317,4 +344,22 @@ it('finishes a rollout after the leader is killed', async () => {
   await leader.restart()
   await hostsOf(other, 'all', 3)
   expect(await cluster.stop()).toEqual([])
+})
+
+it('replaces at once below feature level 3, and protects the same server after the upgrade', soak, async () => {
+  await cluster.stop()
+  const env = { QUORATE_CLUSTER_FEATURE_LEVEL_MAX: '2' }
+  cluster = await startLocalCluster({ nodes: 1, env, config: { registry: { allowCommands: true } } })
+  n1 = n2 = n3 = cluster.nodes[0]
+  await add('old', { rollout: undefined })
+  expect((await api(n1, 'PATCH /servers/old', { env: { AT_ONCE: '1' } })).body.rolloutId).toBeNull()
+  expect(await variablesOf('old')).toContain('AT_ONCE')
+  for (const [route, body] of [
+    ['POST /servers/old/rollback', {}],
+    ['POST /servers/old/restart', { rolling: true }],
+    ['PATCH /servers/old', { rollout: {} }],
+  ] as const)
+    expect((await api(n1, route, body)).body.error.code).toBe('upgrade-required')
+  expect((await api(n1, 'POST /upgrade/finalize', {})).status).toBe(200)
+  expect(await update('old', { args: crashing })).toMatchObject({ version: 1, rollout: { status: 'rolled-back' } })
 })
