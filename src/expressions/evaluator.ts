@@ -4,10 +4,11 @@
  */
 import { Optional, type ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
+import { ExactNumber } from '../std/exact-json.ts'
 import { Budget, ValueError } from './budget.ts'
 import { findOverload, libraryCosts, Namespace } from './functions/table.ts'
 import { applyOperator, keyIn } from './operators.ts'
-import { checkKey, checkLength, isMap, keysOf, newMap, valueAt } from './value.ts'
+import { checkKey, checkLength, computable, isMap, keysOf, newMap, valueAt } from './value.ts'
 
 /** The budget of the evaluation in progress. Evaluation is synchronous, so nodes in one process can share it. */
 export const meter = { budget: new Budget() }
@@ -41,6 +42,11 @@ const binaryOperators = new Set(['==', '!=', 'in', '+', '-', '*', '/', '%', '<',
 const hidesType = (value: unknown): value is Record<string, unknown> =>
   isObject(value) && Object.hasOwn(value, 'constructor')
 
+/** The functions that pass a value on. A number keeps its digits until an operator or another function computes with it. */
+const keepsDigits = new Set(['dyn', 'of', 'toJson'])
+
+const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? computable(value) : value)
+
 function asMap(object: Record<string, unknown>, budget: Budget): unknown {
   return budget.once(object, () =>
     newMap(
@@ -53,12 +59,15 @@ function asMap(object: Record<string, unknown>, budget: Budget): unknown {
 export function instrument(evaluator: Evaluator): void {
   const run = evaluator.run.bind(evaluator)
   const typeOf = evaluator.debugType.bind(evaluator)
-  evaluator.debugType = (value) => typeOf(hidesType(value) ? {} : value)
+  evaluator.debugType = (value) =>
+    typeOf(value instanceof ExactNumber ? computable(value) : hidesType(value) ? {} : value)
   // The library would list a map's keys to guess its element type, and keep every type that it finds for good.
   evaluator.debugTypeDeep = evaluator.debugType
 
-  function call(node: ASTNode, name: string, operands: unknown[]): unknown {
+  function call(node: ASTNode, name: string, values: unknown[]): unknown {
     const { budget } = meter
+    if (name === 'string' && values[0] instanceof ExactNumber) return values[0].text
+    const operands = keepsDigits.has(name) ? values : values.map(toOperand)
     const isMethod = node.op === 'rcall'
     const overload = findOverload(name, isMethod, operands)
     if (overload === undefined) return callLibrary(node, name, operands)
@@ -103,12 +112,17 @@ export function instrument(evaluator: Evaluator): void {
 
   function evaluateBinary(node: ASTNode, context: unknown): unknown {
     const { handle, args } = node as unknown as Required<Internals> & { args: [ASTNode, ASTNode] }
-    const left = evaluator.run(args[0], context)
-    const right = evaluator.run(args[1], context)
+    const left = toOperand(evaluator.run(args[0], context))
+    const right = toOperand(evaluator.run(args[1], context))
     if (node.op !== '[]' && node.op !== '[?]')
       return applyOperator(node.op, left, right, meter.budget) ?? handle(left, right, node, evaluator)
     checkKey(right, meter.budget)
     return handle(left, keyIn(left, right), node, evaluator)
+  }
+
+  function negate(value: unknown, node: ASTNode): unknown {
+    if (!(value instanceof ExactNumber)) return (node as unknown as Required<Internals>).handle(value, node, evaluator)
+    return new ExactNumber(value.text.startsWith('-') ? value.text.slice(1) : `-${value.text}`)
   }
 
   function evaluateMap(entries: readonly (readonly [ASTNode, ASTNode])[], context: unknown): unknown {
@@ -119,6 +133,7 @@ export function instrument(evaluator: Evaluator): void {
   function evaluateNode(node: ASTNode, context: unknown): unknown {
     if (node.op === 'call' || node.op === 'rcall') return evaluateCall(node, context)
     if (node.op === 'map') return evaluateMap(node.args, context)
+    if (node.op === '-_') return negate(evaluator.run(node.args, context), node)
     if (node.op === 'list') meter.budget.charge(2)
     return binaryOperators.has(node.op) ? evaluateBinary(node, context) : run(node, context)
   }

@@ -7,6 +7,7 @@ import { Ajv2020 } from 'ajv/dist/2020.js'
 import { RE2JS } from 're2js'
 import { isObject } from '../std/is-object.ts'
 import { jsonIdentity } from '../std/json-identity.ts'
+import { hasExactNumber, restoreExactNumbers } from '../std/exact-json.ts'
 import { Budget, costMax, ValueError } from './budget.ts'
 import { compileRegExp, matches } from './regexp.ts'
 import { keysOf } from './value.ts'
@@ -32,10 +33,12 @@ export function compileSchema(schema: Readonly<Record<string, unknown>>, name: s
   const validate = ajv.compile({ ...(metered as object), $async: false })
   const hasDefaults = text.includes('"default"')
   return (value) => {
-    const copy: unknown = hasDefaults && isContainer(value) ? JSON.parse(JSON.stringify(value)) : value
+    // The validator knows only doubles.
+    const isExact = hasExactNumber(value)
+    const copy: unknown = isExact || (hasDefaults && isContainer(value)) ? JSON.parse(JSON.stringify(value)) : value
     budget = new Budget(validationCostMax)
     try {
-      if (validate(copy)) return copy
+      if (validate(copy)) return isExact ? restoreExactNumbers(copy, value) : copy
     } catch (error) {
       if (error instanceof ValueError) throw new ValueError(`validating the ${name} ${error.message}`)
       if (error instanceof RangeError) throw new ValueError(`the schema of the ${name} refers to itself without end`)

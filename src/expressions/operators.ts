@@ -1,8 +1,8 @@
 /** The binary operators whose work depends on their operands, or that the library gets wrong. */
 import { Duration } from '@marcbachmann/cel-js/evaluator'
-import { costPerCharacter, costPerElement, type Budget } from './budget.ts'
+import { costPerCharacter, costPerElement, ValueError, type Budget } from './budget.ts'
 import { durationOf, millisecond, nanosOf } from './duration.ts'
-import { checkKey, checkLength, equals, isMap, isNumber, valueAt } from './value.ts'
+import { checkKey, checkLength, equals, isLargeInteger, isMap, isNumber, valueAt } from './value.ts'
 
 const lengthOf = (value: unknown): number =>
   typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
@@ -13,7 +13,7 @@ export const keyIn = (target: unknown, key: unknown): unknown =>
 
 /** Charges for the operator. Returns undefined if the library is to apply it. */
 export function applyOperator(op: string, left: unknown, right: unknown, budget: Budget): unknown {
-  if (isNumber(left) && isNumber(right)) return undefined
+  if (isNumber(left) && isNumber(right)) return applyToLargeIntegers(op, left, right)
   if (op === 'in') {
     if (Array.isArray(right)) return right.some((element) => equals(left, element, budget))
     checkKey(left, budget)
@@ -31,6 +31,29 @@ export function applyOperator(op: string, left: unknown, right: unknown, budget:
   if (op === '+') checkLength(length)
   budget.charge(length * costPerCharacter)
   return undefined
+}
+
+const integerOperators: Readonly<Record<string, (left: bigint, right: bigint) => bigint>> = {
+  '+': (left, right) => left + right,
+  '-': (left, right) => left - right,
+  '*': (left, right) => left * right,
+  '%': (left, right) => left % right,
+}
+
+const isWhole = (value: number | bigint): boolean => typeof value === 'bigint' || Number.isSafeInteger(value)
+
+/** A whole JSON number is a double, and mixing it with an integer beyond 2^53 would round that integer. */
+function applyToLargeIntegers(op: string, left: number | bigint, right: number | bigint): bigint | undefined {
+  if (
+    typeof left === typeof right ||
+    !(isLargeInteger(left) || isLargeInteger(right)) ||
+    !isWhole(left) ||
+    !isWhole(right)
+  )
+    return undefined
+  const result = integerOperators[op]?.(BigInt(left), BigInt(right))
+  if (result === undefined || result === BigInt.asIntN(64, result)) return result
+  throw new ValueError(`integer overflow: ${result}`)
 }
 
 function applyToTimes(op: string, left: Date | Duration, right: unknown, budget: Budget): unknown {

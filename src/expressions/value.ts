@@ -2,6 +2,7 @@
 import { Optional } from '@marcbachmann/cel-js'
 import { Duration, UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { jsonBudget, JsonLimitError, nameLengthMax, stringifyJson } from '../std/json-budget.ts'
+import { ExactNumber } from '../std/exact-json.ts'
 import { costPerCharacter, costPerElement, ValueError, type Budget } from './budget.ts'
 import { durationText, nanosOf } from './duration.ts'
 
@@ -16,6 +17,9 @@ export function isMap(value: unknown): value is CelMap {
 export const isNumber = (value: unknown): value is number | bigint =>
   typeof value === 'number' || typeof value === 'bigint'
 
+export const isLargeInteger = (value: unknown): boolean =>
+  typeof value === 'bigint' && !Number.isSafeInteger(Number(value))
+
 /** The name of a value's type, for error messages. */
 export function kindOf(value: unknown): string {
   if (value === null) return 'null'
@@ -26,6 +30,7 @@ export function kindOf(value: unknown): string {
   if (value instanceof Duration) return 'duration'
   if (value instanceof UnsignedInt) return 'uint'
   if (value instanceof Optional) return 'optional'
+  if (value instanceof ExactNumber) return kindOf(computable(value))
   const names: Record<string, string> = { bigint: 'int', number: 'double', boolean: 'bool', object: 'type' }
   return names[typeof value] ?? typeof value
 }
@@ -47,7 +52,11 @@ export function checkKey(key: unknown, budget: Budget): void {
   if (typeof key === 'string') {
     if (key.length > nameLengthMax) throw new ValueError(`a key exceeds the limit of ${nameLengthMax} characters`)
     budget.charge(key.length * costPerCharacter)
-  } else if (typeof key === 'object' && key !== null && !(key instanceof UnsignedInt || key instanceof Date))
+  } else if (
+    typeof key === 'object' &&
+    key !== null &&
+    !(key instanceof UnsignedInt || key instanceof Date || key instanceof ExactNumber)
+  )
     throw new ValueError(`a key must be a string, a number or a bool, but is a ${kindOf(key)}`)
 }
 
@@ -111,16 +120,25 @@ export function equals(left: unknown, right: unknown, budget: Budget, depth = 0)
 }
 
 export const numberOf = (value: unknown): number | bigint | null =>
-  isNumber(value) ? value : value instanceof UnsignedInt ? value.value : null
+  isNumber(value)
+    ? value
+    : value instanceof UnsignedInt
+      ? value.value
+      : value instanceof ExactNumber
+        ? computable(value)
+        : null
+
+/** An integer of up to 256 bits stays exact. Any other number is computed with as a double. */
+export const computable = (value: ExactNumber): number | bigint =>
+  /^-?\d{1,78}$/.test(value.text) ? BigInt(value.text) : Number(value.text)
 
 /** A string as it is, and any other JSON value as JSON. Throws ValueError. */
 export function toText(value: unknown): string {
   return typeof value === 'string' ? value : withinBudget(() => stringifyJson(value))
 }
 
-function exactNumber(value: bigint): number {
-  if (Number.isSafeInteger(Number(value))) return Number(value)
-  throw new ValueError(`the integer ${value} is too large for a JSON number; use string()`)
+function exactNumber(value: bigint): number | ExactNumber {
+  return Number.isSafeInteger(Number(value)) ? Number(value) : new ExactNumber(String(value))
 }
 
 /** Parts that are JSON already are shared with the result, not copied. */
@@ -133,6 +151,7 @@ export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
   if (typeof value !== 'object' || value === null) return value ?? null
   if (Array.isArray(value)) return listToJson(value, budget, depth)
   if (isMap(value)) return mapToJson(value, budget, depth)
+  if (value instanceof ExactNumber) return value
   if (value instanceof Optional) return value.hasValue() ? toJson(value.value(), budget, depth + 1) : null
   if (value instanceof UnsignedInt) return exactNumber(value.value)
   if (value instanceof Uint8Array) {

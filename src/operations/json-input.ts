@@ -1,6 +1,7 @@
 /** Builds the input of an operation from JSON text, within the shared budget. Raw fields stay text and cost nothing. */
 import { OperatingError } from '../model/operating-error.ts'
 import { refusingOverBudget } from '../model/over-budget.ts'
+import { parseExact } from '../std/exact-json.ts'
 import { jsonBudget, JsonLimitError, measureJson } from '../std/json-budget.ts'
 import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json-text.ts'
 import type { Operation } from './operation.ts'
@@ -32,6 +33,10 @@ export function measureFields({ rawFields = [] }: Operation, fields: readonly Js
 }
 
 /** Call `measureFields` first. */
-export function parseFields({ rawFields = [] }: Operation, fields: readonly JsonField[]): [string, unknown][] {
-  return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : JSON.parse(text)])
+export function parseFields(
+  { rawFields = [], exactNumbers }: Operation,
+  fields: readonly JsonField[],
+): [string, unknown][] {
+  const parse = exactNumbers === true ? parseExact : JSON.parse
+  return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : parse(text)])
 }

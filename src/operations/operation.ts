@@ -76,6 +76,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
   readonly body?: { readonly field: string; readonly format: 'json' | 'text' | 'bytes' }
   /** Body fields, declared with `rawJson`, that reach the handler byte for byte. */
   readonly rawFields?: readonly string[]
+  /** Its input and output carry users' values. In those, a number that a double would change is parsed as an ExactNumber. */
+  readonly exactNumbers?: boolean
   /** Refuses an empty body, which otherwise counts as `{}`. */
   readonly bodyRequired?: boolean
   /** Ignores the query, which probes and scrapers often add. Otherwise an unknown parameter is an error. */

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { stringifyExact } from '../std/exact-json.ts'
 import { isObject } from '../std/is-object.ts'
 import { asJsonText, jsonKind, toJsonText } from '../std/json-text.ts'
 import type { JsonText } from '../std/json-text.ts'
@@ -28,10 +29,10 @@ export const rawJsonObject = rawJson
   .refine(({ text }) => jsonKind(text) === 'object', 'expected a JSON object')
   .meta({ type: 'object' })
 
-/** Like `JSON.stringify`, but writes each RawJson unchanged. */
+/** Like `JSON.stringify`, but writes each RawJson and ExactNumber unchanged. */
 export function stringifyJson(value: unknown): JsonText {
   // The built-in is many times faster.
-  return hasRawJson(value) ? stringifyParts(value) : toJsonText(value ?? null)
+  return hasRawJson(value) ? stringifyParts(value) : asJsonText(stringifyExact(value ?? null))
 }
 
 function hasRawJson(value: unknown): boolean {
@@ -42,7 +43,7 @@ function hasRawJson(value: unknown): boolean {
 function stringifyParts(value: unknown): JsonText {
   if (value instanceof RawJson) return value.text
   if (Array.isArray(value)) return asJsonText(`[${value.map(stringifyParts).join(',')}]`)
-  if (!isObject(value) || typeof value['toJSON'] === 'function') return toJsonText(value ?? null)
+  if (!isObject(value) || typeof value['toJSON'] === 'function') return asJsonText(stringifyExact(value ?? null))
   const members = Object.entries(value)
     .filter(([, member]) => member !== undefined && typeof member !== 'function')
     .map(([name, member]) => `${JSON.stringify(name)}:${stringifyParts(member)}`)

@@ -1,4 +1,6 @@
-/** True for a JSON object, which excludes null and arrays. */
+import { ExactNumber } from './exact-json.ts'
+
+/** True for a JSON object, which excludes null, arrays and exact numbers. */
 export function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
+  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof ExactNumber)
 }

@@ -2,7 +2,8 @@
  * The budget that every parser of outside data shares. Bytes alone do not bound a parser: 20 MB of `[{},{},...]` become 450 MB
  * of objects. JSON text is therefore measured, in one pass, before anything is built. docs/limits.md describes the limits.
  */
-import { backslash, closeBrace, closeBracket, comma, openBrace, openBracket, quote } from './json-syntax.ts'
+import { ExactNumber, stringifyExact } from './exact-json.ts'
+import { closeBrace, closeBracket, closingQuote, comma, openBrace, openBracket, quote } from './json-syntax.ts'
 
 export type JsonBudget = {
   readonly bytes: number
@@ -85,18 +86,6 @@ export function measureJson(text: string, budget: JsonBudget = jsonBudget): numb
 
 const colon = 0x3a
 
-function closingQuote(text: string, from: number): number {
-  const first = text.indexOf('"', from)
-  if (first === -1) return text.length
-  if (text.charCodeAt(first - 1) !== backslash) return first
-  for (let at = from; at < text.length; at++) {
-    const code = text.charCodeAt(at)
-    if (code === quote) return at
-    if (code === backslash) at++
-  }
-  return text.length
-}
-
 /** Secret, so that nobody can choose different names that count as one. */
 const seed = crypto.getRandomValues(new Int32Array(1))[0] ?? 0
 /** The hash of every name that may be an array index. */
@@ -161,7 +150,7 @@ class Layouts {
  */
 export function stringifyJson(value: unknown, budget: JsonBudget = jsonBudget): string {
   checkValue(value, budget)
-  const text = JSON.stringify(value)
+  const text = stringifyExact(value)
   measureJson(text, budget)
   return text
 }
@@ -172,9 +161,9 @@ export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): numb
   let bytes = 0
   function visit(value: unknown, depth: number): void {
     if (++values > budget.values) throw new JsonLimitError('values', budget.values)
-    bytes += typeof value === 'string' ? quotedLength(value) : 1
+    bytes += typeof value === 'string' ? quotedLength(value) : value instanceof ExactNumber ? value.text.length : 1
     if (bytes > budget.bytes) throw new JsonLimitError('bytes', budget.bytes)
-    if (typeof value !== 'object' || value === null) return
+    if (typeof value !== 'object' || value === null || value instanceof ExactNumber) return
     if (depth === budget.depth) throw new JsonLimitError('depth', budget.depth)
     if (Array.isArray(value)) for (const element of value) visit(element, depth + 1)
     else

@@ -1,4 +1,5 @@
 /** Finds equal JSON values in linear time. */
+import { ExactNumber } from './exact-json.ts'
 import { sha256Hex } from './hash.ts'
 
 /**
@@ -9,6 +10,7 @@ export function jsonIdentity(value: unknown, visit: (part: unknown) => void): st
   function canonical(part: unknown): string {
     visit(part)
     if (typeof part !== 'object' || part === null) return JSON.stringify(part)
+    if (part instanceof ExactNumber) return part.text
     if (Array.isArray(part)) return `[${part.map(canonical).join()}]`
     const members = part as Record<string, unknown>
     const names = Object.keys(members).sort()

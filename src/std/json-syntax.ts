@@ -114,3 +114,16 @@ function skipLiteral(text: string, from: number): number {
 }
 
 const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)/y
+
+/** The position of the quote that ends the string whose content starts at `from`. */
+export function closingQuote(text: string, from: number): number {
+  const first = text.indexOf('"', from)
+  if (first === -1) return text.length
+  if (text.charCodeAt(first - 1) !== backslash) return first
+  for (let at = from; at < text.length; at++) {
+    const code = text.charCodeAt(at)
+    if (code === quote) return at
+    if (code === backslash) at++
+  }
+  return text.length
+}

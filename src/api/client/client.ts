@@ -3,6 +3,7 @@ import { timeoutDefaultMs } from '../../operations/operation.ts'
 import { checkedIdempotencyKey } from '../../operations/validation.ts'
 import type { Operation, Progress, Result } from '../../operations/operation.ts'
 import type { byteStream, eventStream } from '../../operations/streams.ts'
+import { parseExact } from '../../std/exact-json.ts'
 import { parseError, unexpectedResponse } from './errors.ts'
 import { readEvents, readResult } from './event-stream.ts'
 import type { ServerEvent } from './event-stream.ts'
@@ -55,7 +56,8 @@ export class ApiClient {
     const text = await this.#transport.send(request, onProgress ? (body) => readResult(body, onProgress) : readText)
     if (typeof text !== 'string') throw text
     try {
-      return { body: (contentType === undefined ? JSON.parse(text || '{}') : text) as Result<Output>, text }
+      const parse = operation.exactNumbers === true ? parseExact : JSON.parse
+      return { body: (contentType === undefined ? parse(text || '{}') : text) as Result<Output>, text }
     } catch {
       throw unexpectedResponse(this.url, 'a response that is not JSON')
     }

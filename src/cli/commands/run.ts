@@ -14,6 +14,7 @@ import { nextCommands } from '../printers/run-hints.ts'
 import { leftUndoneLines, printReport, printRun, printRuns } from '../printers/run-printers.ts'
 import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
+import { parseExact } from '../../std/exact-json.ts'
 
 type ListOptions = NodeOptions & { workflow?: string; status?: RunStatus; limit: string; after?: string }
 type RetryOptions = NodeOptions & { latest?: true; keep?: string[]; dryRun?: true }
@@ -177,6 +178,6 @@ export function addRun(program: Command, context: CommandContext): void {
 
 export async function jsonArgument(terminal: Terminal, option: string, argument: string): Promise<unknown> {
   const text = await argumentText(terminal, argument)
-  if (isJson(text)) return JSON.parse(text)
+  if (isJson(text)) return parseExact(text)
   throw new OperatingError('bad-request', `${option} must be JSON, for example: ${option} '{"name":"value"}'`)
 }

@@ -6,6 +6,7 @@ import { isObject } from '../../std/is-object.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { jsonArgument } from './run.ts'
 import type { Terminal } from '../printers/terminal.ts'
+import { parseExact } from '../../std/exact-json.ts'
 
 export type InputOptions = { readonly inputs?: string; readonly input?: readonly string[] }
 type GivenInputs = { readonly base: unknown; readonly pairs: readonly (readonly [name: string, text: string])[] }
@@ -36,9 +37,12 @@ export async function typedInputs(client: ApiClient, workflow: string, { base, p
 }
 
 function valueOf(text: string, schema: unknown): unknown {
-  const value: unknown = isJson(text) ? JSON.parse(text) : text
-  const wouldRound = /^-?\d+$/.test(text) && !Number.isSafeInteger(value)
-  return wouldRound || (isObject(schema) && schema.type === 'string' && typeof value !== 'string') ? text : value
+  const value: unknown = isJson(text) ? parseExact(text) : text
+  const types: unknown[] = isObject(schema) ? [schema.type].flat() : []
+  // So many digits are usually an identifier.
+  const isLongInteger = /^-?\d+$/.test(text) && !Number.isSafeInteger(value)
+  if (isLongInteger && !types.includes('integer') && !types.includes('number')) return text
+  return isObject(schema) && schema.type === 'string' && typeof value !== 'string' ? text : value
 }
 
 async function inputSchemas(client: ApiClient, name: string): Promise<Readonly<Record<string, unknown>>> {

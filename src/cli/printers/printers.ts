@@ -2,6 +2,7 @@
 import Table from 'cli-table3'
 import { createColors } from 'picocolors'
 import { escapeControls } from '../../std/escape-controls.ts'
+import { stringifyExact } from '../../std/exact-json.ts'
 import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
 
 export type Column<Row> = {
@@ -12,7 +13,7 @@ export type Column<Row> = {
 }
 
 export function printJson(terminal: Terminal, value: unknown): void {
-  printJsonText(terminal, JSON.stringify(value ?? null, null, terminal.stdout.isTTY === true ? 2 : undefined))
+  printJsonText(terminal, stringifyExact(value ?? null, terminal.stdout.isTTY === true ? 2 : undefined))
 }
 
 /** JSON allows raw C1 control characters, which terminals obey, also behind a pipe. Escaping them keeps the value. */

@@ -1,5 +1,6 @@
 /** Prints runs and their reports. */
 import type { ReportView, RunSummary, RunView, StepView } from '../../features/workflows/schemas.ts'
+import { stringifyExact } from '../../std/exact-json.ts'
 import { printPairs, printRows, timeText } from './printers.ts'
 import type { Terminal } from './terminal.ts'
 
@@ -62,7 +63,7 @@ export function printRun(terminal: Terminal, run: RunView): void {
     ['trace', run.traceId],
     ['started', timeText(run.createdAt)],
     ['duration', elapsedText(run.createdAt, run.finishedAt)],
-    run.error === undefined ? ['outputs', JSON.stringify(run.outputs ?? null)] : ['error', errorText(run)],
+    run.error === undefined ? ['outputs', stringifyExact(run.outputs ?? null)] : ['error', errorText(run)],
   ])
   terminal.stdout.write('\n')
   printRows(terminal, Object.values(run.steps), [

@@ -78,8 +78,7 @@ function distinct(budget: Budget, list: unknown[]): unknown[] {
   const seen = new Set<string>()
   const charge = (part: unknown): void => budget.charge(1 + (typeof part === 'string' ? part.length / 16 : 0))
   return list.filter((element) => {
-    const isLarge = typeof element === 'bigint' && !Number.isSafeInteger(Number(element))
-    const identity = isLarge ? `int ${element}` : jsonIdentity(toJson(element, budget), charge)
+    const identity = jsonIdentity(toJson(element, budget), charge)
     return !seen.has(identity) && seen.add(identity)
   })
 }

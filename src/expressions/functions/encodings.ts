@@ -2,11 +2,12 @@
 import { measureJson, stringifyJson } from '../../std/json-budget.ts'
 import { costPerCharacter, ValueError, type Budget } from '../budget.ts'
 import { checkLength, toJson, withinBudget } from '../value.ts'
+import { parseExact } from '../../std/exact-json.ts'
 import { define } from './definition.ts'
 
 function fromJson(budget: Budget, text: string): unknown {
   budget.charge(1.25 * withinBudget(() => measureJson(text)))
-  return JSON.parse(text)
+  return parseExact(text)
 }
 
 function encode(_: Budget, data: string | Uint8Array): string {

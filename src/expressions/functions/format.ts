@@ -1,6 +1,7 @@
 /** `"%s: %.2f".format([name, price])`, as in CEL's string extension. */
 import { ValueError, type Budget } from '../budget.ts'
 import { kindOf, numberOf } from '../value.ts'
+import { ExactNumber } from '../../std/exact-json.ts'
 import { define } from './definition.ts'
 import { joinText, textOf } from './strings.ts'
 
@@ -8,7 +9,7 @@ const radixes: Record<string, number> = { d: 10, b: 2, o: 8, x: 16, X: 16 }
 
 function formatValue(budget: Budget, verb: string, precision: number, value: unknown): string {
   const number = numberOf(value)
-  if (verb === 's') return number === null ? textOf(budget, value) : String(number)
+  if (verb === 's') return number === null || value instanceof ExactNumber ? textOf(budget, value) : String(number)
   if (verb.toLowerCase() === 'x' && (typeof value === 'string' || value instanceof Uint8Array)) {
     budget.charge(value.length / 4)
     return Buffer.from(value).toString('hex')

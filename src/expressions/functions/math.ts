@@ -1,6 +1,7 @@
 /** CEL's math extension. */
 import type { UnsignedInt } from '@marcbachmann/cel-js/evaluator'
 import { ValueError, type Budget } from '../budget.ts'
+import { isLargeInteger } from '../value.ts'
 import { extreme } from './collections.ts'
 import { define, type Numeric } from './definition.ts'
 
@@ -11,10 +12,11 @@ function shift(value: number, places: number): number {
 }
 
 /** Halves round away from zero. */
-function round(_: Budget, value: Numeric, digits: Numeric = 0): number {
+function round(_: Budget, value: Numeric, digits: Numeric = 0): Numeric {
   const [number, places] = [Number(value), Number(digits)]
   if (!Number.isInteger(places) || Math.abs(places) > 20)
     throw new ValueError('math.round() takes a whole number of decimals from -20 to 20')
+  if (isLargeInteger(value) && places >= 0) return value
   if (!(Math.abs(number) < 1e21)) return number
   return Math.sign(number) * shift(Math.round(shift(Math.abs(number), places)), -places) + 0
 }
@@ -32,7 +34,9 @@ const extremes = (name: string, sign: 1 | -1): ReturnType<typeof define> =>
 export const mathFunctions = [
   define(['math.round(double): double', 'math.round(double, int): double'], 12, round),
   ...(['floor', 'ceil', 'trunc', 'sqrt'] as const).map((name) =>
-    define(`math.${name}(double): double`, 0, (_, value: Numeric) => Math[name](Number(value))),
+    define(`math.${name}(double): double`, 0, (_, value: Numeric) =>
+      name !== 'sqrt' && isLargeInteger(value) ? value : Math[name](Number(value)),
+    ),
   ),
   define('math.abs(double): dyn', 0, (_, value: Numeric) => (value < 0 ? -value : value)),
   extremes('least', -1),

@@ -118,6 +118,7 @@ export const workflowRun = defineOperation({
   audit: { fields: (_, run) => ({ run: (run as { id: string } | undefined)?.id }) },
   tool: { name: 'run_workflow', tier: 'all' },
   idempotencyKey: true,
+  exactNumbers: true,
   query: ['wait'],
   bodyBytesMax: limits.valueBytes,
   status: 202,
@@ -125,7 +126,8 @@ export const workflowRun = defineOperation({
 })
 
 /** Every operation on one run includes this. */
-const onRun: Pick<Operation, 'audit' | 'owned'> = {
+const onRun: Pick<Operation, 'audit' | 'owned' | 'exactNumbers'> = {
+  exactNumbers: true,
   audit: { fields: ({ id }) => ({ run: id }) },
   owned: { kind: 'run', field: 'id' },
 }

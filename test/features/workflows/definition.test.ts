@@ -64,7 +64,7 @@ describe('expressions', () => {
   })
 
   it('refuses to round an integer', () => {
-    expect(() => render('${{ int("9007199254740993") }}')).toThrow(/use string/)
+    expect(render('${{ int("9007199254740993") }}')).toEqual({ text: '9007199254740993' })
     expect(render('${{ string(9007199254740993) }}')).toBe('9007199254740993')
   })
 

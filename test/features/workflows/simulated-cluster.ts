@@ -6,6 +6,7 @@
 import { setImmediate as settlePromises } from 'node:timers/promises'
 import { OperationRegistry, operationContext } from '../../../src/operations/registry.ts'
 import { BlobStore } from '../../../src/blobs/store.ts'
+import { checkOwnership } from '../../../src/features/security/access/ownership.ts'
 import { registerRunBlobs } from '../../../src/features/workflows/blobs/run-blobs.ts'
 import { memoryBlobFiles } from '../../doubles/memory-blob-files.ts'
 import { serveWorkflowRpc } from '../../../src/features/workflows/driver/messages.ts'
@@ -26,7 +27,7 @@ export class SimulatedCluster {
   errors = []
   lossPercent = 0
   delayMaxMs = 5
-  retention = { retentionMs: 1e10, retainedRunsMax: 1000, retainedStepsMax: 1e6 }
+  retention = { retentionMs: 1e10, retainedRunsMax: 1000, retainedStepsMax: 1e6, idempotencyTtlMs: 86_400_000 }
   requires = {}
   serverNodes = ['n1', 'n2', 'n3']
   reservations = 0
@@ -41,6 +42,8 @@ export class SimulatedCluster {
     turnMarks: new Set(),
     isCut: false,
     isDraining: false,
+    /** While the process is frozen: the timers and messages that it finds when it wakes. */
+    backlog: null,
     process: null,
   }))
   random
@@ -55,8 +58,19 @@ export class SimulatedCluster {
   node = (id) => this.nodes.find((node) => node.id === id)
   kill = (id) => void (this.node(id).process = null)
 
+  /** As SIGSTOP does. Its peers see it as unreachable, but what they have sent stays in its buffers. */
+  freeze = (id) => void (this.node(id).backlog ??= [])
+
+  /** It handles its backlog before it applies the log entries that it missed. */
+  thaw(id) {
+    const node = this.node(id)
+    const backlog = node.backlog ?? []
+    node.backlog = null
+    for (const fire of backlog) this.after(0, fire)
+  }
+
   get leader() {
-    const connected = this.nodes.filter((node) => node.process && !node.isCut)
+    const connected = this.nodes.filter((node) => node.process && !node.isCut && !node.backlog)
     return connected.length >= 2 ? connected[0] : undefined
   }
 
@@ -69,7 +83,7 @@ export class SimulatedCluster {
   async until(isReached, limitMs = 900_000) {
     const deadline = this.now + limitMs
     for (await settlePromises(); !isReached(); await settlePromises()) {
-      for (const node of this.nodes) node.process?.refresh()
+      for (const node of this.nodes) if (!node.backlog) node.process?.refresh()
       while (this.#timers.at(-1)?.fire === null) this.#timers.pop()
       const timer = this.#timers.pop()
       if (this.errors.length > 0) throw new Error('a node reported an internal error', { cause: this.errors[0] })
@@ -141,9 +155,15 @@ export class SimulatedCluster {
       requests: new Set(),
     }
     node.process = process
+    node.backlog = null
     node.generation++
     if (fromSnapshot) this.#catchUp(process)
-    process.after = (ms, fire) => this.after(ms, () => node.process === process && fire())
+    process.after = (ms, fire) => {
+      let isCancelled = false
+      const run = () => node.process === process && !isCancelled && (node.backlog ? node.backlog.push(run) : fire())
+      const timer = this.after(ms, run)
+      return { cancel: () => ((isCancelled = true), timer.cancel()) }
+    }
     const options = this.#optionsOf(process)
     options.blobs = new BlobStore({
       ...options,
@@ -158,6 +178,8 @@ export class SimulatedCluster {
     const services = startServices(options, ({ roles }) => roles.includes('admin'))
     const load = () => Promise.resolve(services)
     Object.assign(process, { services, operations: new OperationRegistry() })
+    const allows = ({ principal }) => principal === null || principal.roles.includes('admin')
+    process.operations.handleAfter([checkOwnership({ allows }, process.operations)])
     handleWorkflows(process.operations, options.state, load)
     serveWorkflowRpc(
       { handle: ({ name }, handler) => process.handlers.set(name, handler) },
@@ -232,7 +254,7 @@ export class SimulatedCluster {
 
   #optionsOf(process) {
     const { node, replica } = process
-    const isReachable = (id) => this.#isLinked(node, this.node(id))
+    const isReachable = (id) => this.#isLinked(node, this.node(id)) && !this.node(id).backlog
     return {
       self: { node: node.id, generation: node.generation },
       state: Object.assign(Object.create(replica.handle), {
@@ -279,7 +301,15 @@ export class SimulatedCluster {
       reserve: async () => (this.reservations++, { kind: 'reserved', release: () => this.reservations-- }),
       call: ({ tool, idempotencyKey: key, context }, text, signal) =>
         new Promise((resolve) => {
-          const effect = { tool, key, context, args: JSON.parse(text), node: process.node.id, startedAt: this.now }
+          const effect = {
+            tool,
+            key,
+            context,
+            text,
+            args: JSON.parse(text),
+            node: process.node.id,
+            startedAt: this.now,
+          }
           this.effects.push(effect)
           signal.addEventListener('abort', () => (effect.isCancelled = true))
           process.after(effect.args.ms ?? 10, () => {

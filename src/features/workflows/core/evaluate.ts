@@ -5,6 +5,7 @@ import { withinBudget } from '../../../expressions/value.ts'
 import { checkValue } from '../../../std/json-budget.ts'
 import type { Template } from '../definition/template.ts'
 import { taskKey } from '../state/task-key.ts'
+import { stringifyExact } from '../../../std/exact-json.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { publicStatus, valueOf } from './values.ts'
 
@@ -36,7 +37,7 @@ export function evaluateCondition(draft: Draft, template: Template, ref: TaskRef
 }
 
 export function unexpected(what: string, expected: string, value: unknown): ValueError {
-  return new ValueError(`${what} must be ${expected}, but is ${JSON.stringify(value).slice(0, 100)}`)
+  return new ValueError(`${what} must be ${expected}, but is ${stringifyExact(value).slice(0, 100)}`)
 }
 
 function variable(draft: Draft, name: string, ref: TaskRef | null): unknown {

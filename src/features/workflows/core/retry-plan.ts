@@ -37,15 +37,24 @@ export function planRetry(setup: RetrySetup): PlannedRetry {
   /** Steps that run again or are downstream of one that does. A kept step passes that on. */
   const affected = new Set<string>()
 
+  /** The part of `affected` that follows from a result being replaced, not from a failed call being repeated. */
+  const renewed = new Set<string>()
+
   function visit(step: Step, dependencies: readonly string[], isRepeated: boolean): void {
     const { name } = step
     const task = tasks.get(name)
     const isFinished = isSettled(setup, name) && !tasks.has(taskKey(name, null, true))
     const isOutdated = isRepeated || hasChanged(setup, name) || dependencies.some((other) => affected.has(other))
     if (isOutdated || !isFinished) affected.add(name)
+    const isUpstreamRenewed = dependencies.some((other) => renewed.has(other))
+    if (isUpstreamRenewed || tasks.has(taskKey(name, null, true)) || (isOutdated && withResults.has(name)))
+      renewed.add(name)
+    // A signal that was sent early, or is still on its way, is about the earlier result.
+    const hasOutdatedState =
+      (isOutdated && withResults.has(name)) || (isUpstreamRenewed && step.action.kind === 'signal')
     // A retry at feature level 2 repeats these `finally` steps too, so the plan need not name them.
     const isRepeatedAnyway = step.isFinally && progress.stop !== undefined && before === after
-    if (isOutdated && withResults.has(name) && !keep.has(name) && !isRepeatedAnyway) plan.stale.push(name)
+    if (hasOutdatedState && !keep.has(name) && !isRepeatedAnyway) plan.stale.push(name)
     if (isFinished && (keep.has(name) || !isOutdated)) {
       if (task?.status === 'failed' || step.isFinally) plan.settled.push(name)
     } else if (task !== undefined && task.status !== 'pending') plan.rerun.push(name)

@@ -5,6 +5,7 @@ import { durationHint, durationOfText } from '../definition/duration.ts'
 import { limits } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
+import { ExactNumber, stringifyExact } from '../../../std/exact-json.ts'
 import { advanceChild, startChildRollback } from './child-task.ts'
 import { compensationObstacle, needsCompensation } from './compensation.ts'
 import type { Draft, TaskRef } from './draft.ts'
@@ -77,7 +78,7 @@ function checkFinishedItems(draft: Draft, { key }: TaskRef, list: readonly unkno
   if (!Array.isArray(earlier)) return
   const changed = earlier.findIndex(
     (item, index) =>
-      verdictOf(draft, taskKey(key, index)) === 'succeeded' && JSON.stringify(item) !== JSON.stringify(list[index]),
+      verdictOf(draft, taskKey(key, index)) === 'succeeded' && stringifyExact(item) !== stringifyExact(list[index]),
   )
   if (changed !== -1)
     throw new ValueError(`item ${changed} finished before the retry and has changed since; start a new run`)
@@ -87,7 +88,7 @@ function startAction(draft: Draft, ref: TaskRef): void {
   const { now: startedAt } = draft
   const { kind, timeoutMs } = ref.action
   const given = evaluate(draft, ref.action.input, ref)
-  const value = kind === 'sleep' && typeof given === 'string' ? (durationOfText(given) ?? given) : given
+  const value = kind === 'sleep' ? sleepMsOf(given) : given
   if (kind === 'tool' && !isObject(value)) throw unexpected('arguments', 'a map', value)
   if (kind === 'sleep' && !(typeof value === 'number' && value >= 0 && value <= limits.durationMs))
     throw unexpected('sleepMs', `${durationHint}, from 0 to ${limits.durationMs}`, value)
@@ -106,6 +107,11 @@ function startAction(draft: Draft, ref: TaskRef): void {
   if (earlier !== undefined && identityOf(earlier) !== identityOf(input))
     draft.update(ref, { round: round + 1, child: undefined })
   draft.update(ref, { status: 'delayed', input, startedAt })
+}
+
+function sleepMsOf(given: unknown): unknown {
+  if (given instanceof ExactNumber) return given.approximation
+  return typeof given === 'string' ? (durationOfText(given) ?? given) : given
 }
 
 const identityOf = (payload: Payload): string => (typeof payload === 'string' ? payload : payload.hash)

@@ -2,6 +2,7 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { jsonBudget, JsonLimitError, measureJson, type JsonBudget } from '../../../std/json-budget.ts'
 import { isJson } from '../../../std/json-syntax.ts'
+import { parseExact } from '../../../std/exact-json.ts'
 
 /** A tool result wraps its value in a few more levels. */
 const storedBudget: JsonBudget = { ...jsonBudget, depth: jsonBudget.depth + 4 }
@@ -32,6 +33,6 @@ export class ValueReader {
       if (!(error instanceof JsonLimitError)) throw error
       throw new ValueError(`the value ${error.message}; return a resource link instead`)
     }
-    return JSON.parse(text)
+    return parseExact(text)
   }
 }

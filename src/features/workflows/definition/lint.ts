@@ -53,7 +53,7 @@ export function expressionSize(value: unknown, key = ''): number {
 export function* lint(definition: Definition, sourceLine: SourceLine): Generator<Problem> {
   const { inputs, ...rest } = definition
   yield* lintSchema(inputs, ['inputs'])
-  yield* lintLiterals(rest, [])
+  yield* lintLiterals(rest, [], sourceLine)
   for (const section of ['steps', 'finally'] as const)
     for (const [name, step] of Object.entries(definition[section] ?? {}))
       yield* lintStep(step, [section, name], sourceLine)
@@ -87,16 +87,21 @@ function* lintStep(step: StepDefinition, base: Path, sourceLine: SourceLine): Ge
   }
 }
 
-/** A number of this size is written with an exponent, so it is not meant to be exact. */
+/** From this size on, a number that is not written out in full has an exponent, and is not meant to be exact. */
 const floatMin = 1e21
 
-function* lintLiterals(value: unknown, path: Path): Generator<Problem> {
+function isRounded(value: number, line: string): boolean {
+  if (Math.abs(value) < floatMin) return Math.abs(value) > Number.MAX_SAFE_INTEGER
+  return !Number.isFinite(value) || (line.match(/\d{22,}/g) ?? []).some((digits) => Number(digits) === Math.abs(value))
+}
+
+const roundedMessage = `a JSON number cannot hold this value exactly; put it in quotes to pass a string, or write \${{ fromJson("DIGITS") }} to pass a number`
+
+function* lintLiterals(value: unknown, path: Path, sourceLine: SourceLine): Generator<Problem> {
   if (typeof value === 'number') {
-    const isRounded = Math.abs(value) > Number.MAX_SAFE_INTEGER && Math.abs(value) < floatMin
-    if (isRounded || !Number.isFinite(value))
-      yield { path, message: 'a JSON number cannot hold this value exactly; put it in quotes to pass a string' }
+    if (isRounded(value, sourceLine(path))) yield { path, message: roundedMessage }
   } else if (Array.isArray(value)) {
-    for (const [index, element] of value.entries()) yield* lintLiterals(element, [...path, index])
+    for (const [index, element] of value.entries()) yield* lintLiterals(element, [...path, index], sourceLine)
   } else if (isObject(value)) {
     for (const [key, member] of Object.entries(value)) {
       if (key.includes('${{'))
@@ -104,7 +109,7 @@ function* lintLiterals(value: unknown, path: Path): Generator<Problem> {
           path: [...path, key],
           message: 'a key cannot contain an expression; build the map in CEL, as in ${{ {inputs.key: 1} }}',
         }
-      yield* lintLiterals(member, [...path, key])
+      yield* lintLiterals(member, [...path, key], sourceLine)
     }
   }
 }
@@ -113,6 +118,8 @@ function* lintLiterals(value: unknown, path: Path): Generator<Problem> {
 function* lintSchema(schema: unknown, path: Path): Generator<Problem> {
   if (typeof schema === 'string') yield { path, message: 'expected a schema, such as { type: string }' }
   if (!isObject(schema)) return
+  if (typeof schema.default === 'number' && isRounded(schema.default, ''))
+    yield { path: [...path, 'default'], message: 'a default cannot hold this number exactly; make the input a string' }
   yield* lintSchema(schema.items, [...path, 'items'])
   for (const [name, property] of Object.entries(schema.properties ?? {}))
     yield* lintSchema(property, [...path, 'properties', name])

@@ -10,6 +10,7 @@ import type { RunView } from '../schemas.ts'
 import { endsQuarantine, isQuarantined } from '../state/probation.ts'
 import { canRetry, isFinished, type RunRequest } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
+import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import { checkValue, textWithinBudget, type RunService } from './runs.ts'
 import { checkedData } from './signals.ts'
 
@@ -67,7 +68,7 @@ export class RunControls {
     this.#refuseChild(id, 'retry')
     const found = this.#runs.find(id)
     if (!canRetry(found.run)) throw conflict(`cannot retry run ${id}: its status is ${found.run.progress.status}`)
-    const latest = version === undefined ? null : { inputs: JSON.parse(await blobs.text(id, found.spec.inputs)) }
+    const latest = version === undefined ? null : { inputs: parseExact(await blobs.text(id, found.spec.inputs)) }
     const { rerun, inputs, plan: planWith } = prepareRetry(this.#runtime, found, { keep, latest })
     if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), rerun }
 
@@ -109,7 +110,7 @@ export class RunControls {
     const task = pick(resolution, this.#unresolved(id), 'has an unknown outcome')
     const result = await this.#runtime.blobs.put(
       id,
-      JSON.stringify({ content: [{ type: 'text', text: JSON.stringify(output) }] }),
+      JSON.stringify({ content: [{ type: 'text', text: stringifyExact(output) }] }),
     )
     return this.request(id, { kind: 'resolve', task, outcome, result }, context)
   }

@@ -10,6 +10,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { operationContext } from '../../../operations/registry.ts'
+import { parseExact, stringifyExact } from '../../../std/exact-json.ts'
 import type { WorkflowServices } from './index.ts'
 import { McpTasks, type Approver } from './mcp-tasks.ts'
 
@@ -51,7 +52,7 @@ export class ExposedServer {
     this.#clients.add(client)
     return {
       receive: (text, call) => {
-        const message = JSON.parse(text) as Message
+        const message = parseExact(text) as Message
         const { id, method, params } = message
         if (method === 'notifications/cancelled') calls.get(params?.requestId)?.abort()
         if (id === undefined || method === undefined) return
@@ -142,7 +143,7 @@ export class ExposedServer {
         .join(': ')
       return { isError: true, content: [{ type: 'text', text }], _meta }
     }
-    const value: unknown = JSON.parse(await runtime.blobs.text(id, outputs))
+    const value: unknown = parseExact(await runtime.blobs.text(id, outputs))
     return {
       content: [{ type: 'text', text: toText(value) }],
       structuredContent: isObject(value) ? value : undefined,
@@ -173,5 +174,5 @@ function rpcErrorOf(error: unknown): object {
 }
 
 function send(client: InProcessClient, message: object, relatedRequestId?: number): void {
-  client.send(JSON.stringify({ jsonrpc: '2.0', ...message }), relatedRequestId)
+  client.send(stringifyExact({ jsonrpc: '2.0', ...message }), relatedRequestId)
 }

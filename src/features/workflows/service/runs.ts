@@ -16,6 +16,7 @@ import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../
 import { parseTaskKey } from '../state/task-key.ts'
 import { reportOf } from '../views/report.ts'
 import { loadValues, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
+import { printExact } from '../../../std/exact-json.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate') => boolean
@@ -51,7 +52,7 @@ export class RunService {
         : {
             key: runKey(request, name, idempotencyKey),
             inputsHash: await pacer.run(() =>
-              hashOf(values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs)),
+              hashOf(printExact(() => (values > canonicalValuesMax ? JSON.stringify(inputs) : canonicalize(inputs)))),
             ),
           }
     try {

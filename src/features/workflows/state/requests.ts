@@ -110,6 +110,7 @@ function resetSteps(
   const tasks = tasksOf(tables, id)
   const repeated = new Set(repeatsFinally ? finallySteps : [])
   const [stale, settled, removed] = [new Set(plan?.stale), new Set(plan?.settled), new Set(plan?.removed)]
+  for (const step of stale) if (!tasks.has(step)) tasks.set(step, { status: 'pending' })
   for (const [key, task] of tasks) {
     const { step, item, isCompensation } = parseTaskKey(key)
     const compensation = tasks.get(taskKey(step, item, true))
@@ -130,7 +131,7 @@ function resetSteps(
 
 /** A call that failed keeps its idempotency key unless its arguments change, because it may have taken effect. */
 function resetStale(task: Task, isRepeated: boolean): Task {
-  const isFailedCall = task.status !== 'succeeded' && task.items === undefined && task.child === undefined
+  const isFailedCall = task.status !== 'succeeded' && task.node !== undefined && task.child === undefined
   if (isFailedCall && !isRepeated) return reset(task)
   return { ...reset(task), input: undefined, round: (task.round ?? 0) + 1, child: undefined }
 }

@@ -15,6 +15,7 @@ import { taskKey } from '../state/task-key.ts'
 import { leftUndone } from './left-undone.ts'
 import { outlineOf } from './plan.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
+import { parseExact } from '../../../std/exact-json.ts'
 
 /** A run as it was at one moment. */
 export type RunSnapshot = {
@@ -139,7 +140,7 @@ export function taskView(
     read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined),
   ]
   const request: unknown =
-    kind !== 'approval' && kind !== 'signal' ? null : typeof task.input === 'string' ? JSON.parse(task.input) : input
+    kind !== 'approval' && kind !== 'signal' ? null : typeof task.input === 'string' ? parseExact(task.input) : input
   const { message } = (request ?? {}) as { message?: unknown }
   return {
     key,

@@ -1,0 +1,104 @@
+/** JSON whose numbers keep their digits. A number that a double would change is parsed as an ExactNumber, and printed as it came. */
+import { closingQuote, quote } from './json-syntax.ts'
+
+/** While it is parsed or printed, such a number is a string with this prefix. It is secret, so no real string has it. */
+const marker = `exact-${crypto.getRandomValues(new Uint32Array(3)).join('-')}:`
+const markedNumber = new RegExp(`"${marker}([^"]*)"`, 'g')
+let printing: { hasMarker: boolean } | null = null
+
+export class ExactNumber {
+  /** A JSON number. */
+  readonly text: string
+
+  constructor(text: string) {
+    this.text = text
+  }
+
+  /** The nearest finite double. */
+  get approximation(): number {
+    return Math.max(-Number.MAX_VALUE, Math.min(Number.MAX_VALUE, Number(this.text)))
+  }
+
+  toString(): string {
+    return this.text
+  }
+
+  toJSON(): string | number {
+    if (printing === null) return this.approximation
+    printing.hasMarker = true
+    return marker + this.text
+  }
+}
+
+/** JSON.stringify that keeps the digits of each ExactNumber. */
+export function stringifyExact(value: unknown, indent?: number): string {
+  return printExact(() => JSON.stringify(value, null, indent))
+}
+
+/** Makes any JSON printer that calls `toJSON` keep the digits. */
+export function printExact(print: () => string): string {
+  const outer = printing
+  const own = (printing = { hasMarker: false })
+  try {
+    const text = print()
+    return own.hasMarker ? text.replaceAll(markedNumber, '$1') : text
+  } finally {
+    printing = outer
+  }
+}
+
+/** A double holds 15 digits, at exponents below 300. */
+const longNumber = /[\d.]{16}|\d[eE][+-]?\d{3}/
+
+/** JSON.parse that keeps digits. Measure outside text first. Throws SyntaxError. */
+export function parseExact(text: string): unknown {
+  const plain: unknown = JSON.parse(text)
+  if (!longNumber.test(text)) return plain
+  const parts: string[] = []
+  const token = /"|-?\d[\d.eE+-]*/g
+  let copied = 0
+  for (let match = token.exec(text); match !== null; match = token.exec(text)) {
+    if (text.charCodeAt(match.index) === quote) token.lastIndex = closingQuote(text, token.lastIndex) + 1
+    else if (!fitsDouble(match[0])) {
+      parts.push(text.slice(copied, match.index), `"${marker}${match[0]}"`)
+      copied = token.lastIndex
+    }
+  }
+  return copied === 0 ? plain : revive(JSON.parse(parts.join('') + text.slice(copied)))
+}
+
+/** Whether a JSON number survives being read as a double and printed again. An integer must also be safe to compute with. */
+export function fitsDouble(text: string): boolean {
+  if (!longNumber.test(text)) return true
+  if (text.length > 64) return false
+  const value = Number(text)
+  if (/^-?\d+$/.test(text)) return Number.isSafeInteger(value)
+  const printed = String(value)
+  return printed === text || (Number.isFinite(value) && significantDigits(printed) === significantDigits(text))
+}
+
+const significantDigits = (text: string): string => text.replaceAll(/[eE].*|\D/g, '').replaceAll(/^0+|0+$/g, '')
+
+function revive(value: unknown): unknown {
+  if (typeof value === 'string') return value.startsWith(marker) ? new ExactNumber(value.slice(marker.length)) : value
+  if (Array.isArray(value)) return value.map(revive)
+  if (typeof value !== 'object' || value === null) return value
+  const members = value as Record<string, unknown>
+  for (const name of Object.keys(members)) members[name] = revive(members[name])
+  return members
+}
+
+export function hasExactNumber(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return value instanceof ExactNumber || (Array.isArray(value) ? value : Object.values(value)).some(hasExactNumber)
+}
+
+/** Puts the exact numbers of `original` back into a copy that was made with JSON.stringify. */
+export function restoreExactNumbers(copy: unknown, original: unknown): unknown {
+  if (original instanceof ExactNumber) return original
+  if (typeof original !== 'object' || original === null) return copy
+  const members = copy as Record<string, unknown>
+  for (const [name, member] of Object.entries(original))
+    if (typeof member === 'object') members[name] = restoreExactNumbers(members[name], member)
+  return copy
+}
