@@ -134,6 +134,19 @@ it('restores and recovers volumes from a backup', async () => {
   expect(await namesInGraph(node)).toEqual(['Ada', 'Restored'])
 }, 180_000)
 
+it("keeps the example database's new row when its node is killed", async () => {
+  await hostOf('sql')
+  await call('sql__execute', { sql: "INSERT INTO products (name, category, price) VALUES ('Kite', 'toys', 19)" })
+  const host = cluster.node(await hostOf('sql'))
+  await host.kill('SIGKILL')
+  lost.add(host.id)
+  await hostOf('sql')
+  const { rows } = await call('sql__query', { sql: "SELECT price FROM products WHERE name = 'Kite'" })
+  expect(rows).toEqual([[19]])
+  await host.restart()
+  lost.clear()
+}, 180_000)
+
 it("keeps the published memory server's graph when its node and disk are lost", async () => {
   const names = Array.from({ length: 20 }, (_, at) => `e${at}`)
   for (const name of names) await call('memory__create_entities', { entities: [entity(name)] })

@@ -17,6 +17,9 @@ export function handleBackup(operations: OperationRegistry, { cluster, snapshots
     // `export` captures the state synchronously, so this list matches the snapshot.
     const listed = list()
     const unpin = store.pin(listed.map(({ key }) => key))
+    // The pin holds only here, and other nodes soon delete what a busy volume replaces. `contentOf` reports failures.
+    for (const blob of listed.filter(({ isEssential }) => isEssential))
+      void store.files.sizeOf(blob.key).then((bytes) => (bytes === null ? store.fetch(blob).catch(() => null) : null))
     const snapshot = await snapshots.export(signal).catch((error: unknown) => {
       unpin()
       throw error
