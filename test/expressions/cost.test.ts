@@ -7,6 +7,7 @@ import { Budget, ValueError } from '../../src/expressions/budget.ts'
 import { environment } from '../../src/expressions/environment.ts'
 import { compileExpression } from '../../src/expressions/expression.ts'
 import { libraryCosts, overloads } from '../../src/expressions/functions/table.ts'
+import { parseExact, stringifyExact } from '../../src/std/exact-json.ts'
 import { sameValue } from '../../src/std/same-value.ts'
 import { bySuite } from '../suite.ts'
 import { expensiveExpressions, expensiveVariables } from './expensive.ts'
@@ -126,7 +127,8 @@ describe('properties of expressions', () => {
         const [once, again] = [new Budget(), new Budget()].map((budget) => {
           try {
             const value = expression.evaluate({ a, b }, budget)
-            expect(sameValue(value, JSON.parse(JSON.stringify(value)))).toBe(true)
+            const text = stringifyExact(value)
+            expect(sameValue(value, JSON.parse(text)) || sameValue(value, parseExact(text))).toBe(true)
           } catch (error) {
             const isInternal = /is not a function|Cannot read|is not iterable/.test(error.message)
             if (isInternal || !(error instanceof ValueError)) throw error
