@@ -159,6 +159,17 @@ describe('a server with idleMs', () => {
     expect([pids.size, pids.has(first), wakings()]).toEqual([1, false, before + 1])
   })
 
+  it('wakes with the data of its volume', async () => {
+    const env = { MEMORY_FILE_PATH: '${QUORATE_VOLUME}/graph.jsonl' }
+    const entry = { command: process.execPath, args: [memoryServer], env, volume: true, placement: { idleMs: 300 } }
+    await api(n1, 'POST /servers', { name: 'durable', ...entry })
+    for (const name of ['first', 'second']) {
+      expect((await call(n2, 'durable__create_entities', note(name))).status).toBe(200)
+      await serverWhen(n2, 'durable', ({ status }) => status === 'sleeping')
+    }
+    expect(await readThrough(n3, 'durable')).toEqual(['first', 'second'])
+  })
+
   it('rolls back a bad update while it sleeps, and wakes when idleMs is removed', async () => {
     await asleep()
     expect((await cli('server', 'update', 'lazy', '--', 'no-such-command')).code).not.toBe(0)

@@ -54,14 +54,18 @@ export class CatalogSource {
   changed(): void {
     this.#isNotificationDue = this.#rest !== null
     if (this.#isNotificationDue) return
-    const restMs = coalescingMs(this.#catalog.servers.size)
-    if (restMs > 0)
-      this.#rest = this.#clock.after(restMs, () => {
-        this.#rest = null
-        if (this.#isNotificationDue) this.changed()
-      })
+    const startedAt = this.#clock.monotonic()
     this.#report()
     for (const listener of this.#listeners) listener()
+    const leastMs = coalescingMs(this.#catalog.servers.size)
+    if (leastMs === 0) return
+    // On a busy machine a fixed interval would leave no time between the passes.
+    const tookMs = this.#clock.monotonic() - startedAt
+    this.#rest?.cancel()
+    this.#rest = this.#clock.after(Math.max(leastMs, restFactor * Math.min(tookMs, leastMs)), () => {
+      this.#rest = null
+      if (this.#isNotificationDue) this.changed()
+    })
   }
 
   stop(): void {
@@ -82,5 +86,7 @@ export class CatalogSource {
   }
 }
 
+/** The pause after a notification, as a multiple of the time that it took. */
+const restFactor = 10
 /** Limit on the logged collisions, and on the logged faults, of one catalog. */
 const reportsMax = 50
