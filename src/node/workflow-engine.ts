@@ -9,6 +9,7 @@ import type { NodeId } from '../model/ids.ts'
 import type { Parts } from './parts.ts'
 import { exposeWorkflows } from './workflow-tools.ts'
 import { RunSpans } from '../features/observability/tracing/run-spans.ts'
+import { wireInspector } from './workflow-inspector.ts'
 
 export function startWorkflowEngine(
   parts: Parts<
@@ -70,7 +71,7 @@ export function startWorkflowEngine(
     clock,
     log,
   }
-  const services = startServices(options, access)
+  const services = startServices(options, access, wireInspector(parts))
   const exposed = exposeWorkflows(parts, services)
   let wasLeader = isLeader()
   consensus.onStatus(() => {

@@ -16,7 +16,13 @@ import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 import { parseExact } from '../../std/exact-json.ts'
 
-type ListOptions = NodeOptions & { workflow?: string; status?: RunStatus; limit: string; after?: string }
+type ListOptions = NodeOptions & {
+  readonly key?: string
+  workflow?: string
+  status?: RunStatus
+  limit: string
+  after?: string
+}
 type RetryOptions = NodeOptions & { latest?: true; keep?: string[]; dryRun?: true }
 type DecideOptions = NodeOptions & { comment?: string; data?: string }
 type ResolveOptions = NodeOptions & { outcome: 'succeeded' | 'failed' | 'retry'; output?: string }
@@ -43,13 +49,20 @@ export function addRun(program: Command, context: CommandContext): void {
   command('list', operations.runList)
     .option('--workflow <name>', 'only runs of this workflow')
     .addOption(new Option('--status <status>', 'only runs with this status').choices(runStatuses))
+    .option('--key <key>', 'only runs that were started with this idempotency key')
     .option('--limit <count>', 'the most runs to list', '100')
     .option('--after <id>', 'continue after this run')
-    .action(({ workflow, status, limit, after, ...options }: ListOptions) =>
+    .action(({ workflow, status, key, limit, after, ...options }: ListOptions) =>
       remote(
         options,
         (client) =>
-          client.call(operations.runList, { workflow, status, after, limit: wholeNumberOption('--limit', limit, 1) }),
+          client.call(operations.runList, {
+            workflow,
+            status,
+            key,
+            after,
+            limit: wholeNumberOption('--limit', limit, 1),
+          }),
         ({ runs, next }) => {
           if (runs.length === 0) say(terminal, 'no runs')
           else printRuns(terminal, runs)

@@ -13,11 +13,15 @@ export const isFileArgument = (argument: string): boolean => /^-$|[/\\]|\.(?:ya?
 export async function readWorkflowFile(
   terminal: Terminal,
   file: string,
-): Promise<{ text: string; workflow: CompiledWorkflow }> {
+): Promise<{ text: string; workflow: CompiledWorkflow; findWarnings: () => string[] }> {
   const text = file === '-' ? await argumentText(terminal, file) : await readText(file)
   const { parseWorkflow } = await import('../../features/workflows/definition/parse.ts')
+  const { workflowWarnings } = await import('../../features/workflows/warnings/warnings.ts')
+  const { parseDocument } = await import('../../config/document/parse.ts')
   try {
-    return { text, workflow: parseWorkflow(text) }
+    const document = parseDocument(text)
+    const workflow = parseWorkflow(text, { document })
+    return { text, workflow, findWarnings: () => workflowWarnings(workflow, undefined, document) }
   } catch (cause) {
     throw cause instanceof OperatingError ? new OperatingError(cause.code, file, { cause }) : cause
   }

@@ -133,8 +133,11 @@ function printWorkflows(terminal: Terminal, workflows: readonly WorkflowView[]):
 
 async function lint(terminal: Terminal, files: readonly string[], options: NodeOptions): Promise<ExitCode> {
   for (const file of files) {
-    const { definition, steps } = (await readWorkflowFile(terminal, file)).workflow
-    if (options.json === true) printJson(terminal, { valid: true, definition })
+    const { workflow, findWarnings } = await readWorkflowFile(terminal, file)
+    const { definition, steps } = workflow
+    const warnings = findWarnings()
+    for (const warning of warnings) warn(terminal, `${file}: ${warning}`)
+    if (options.json === true) printJson(terminal, { valid: true, definition, warnings })
     else say(terminal, `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`)
   }
   return exitCodes.done

@@ -5,7 +5,7 @@
 import { hasJsonComments, readJson } from './json.ts'
 import { describePasted } from './pasted.ts'
 import { readToml } from './toml.ts'
-import { keyText, plainValue, TreeBuilder, walk, type Diagnostic, type TreeNode } from './tree.ts'
+import { keyText, plainValue, TreeBuilder, walk, type Diagnostic, type Path, type TreeNode } from './tree.ts'
 import { readYaml } from './yaml.ts'
 
 export type Format = 'yaml' | 'json' | 'toml'
@@ -19,7 +19,12 @@ export type ParsedDocument = Omit<ParsedTree, 'tree'> & {
   readonly value: unknown
   /** The line of each key and list item, by `keyText(path)`. */
   readonly lines: ReadonlyMap<string, number>
+  /** Numbers whose spelling would be lost as a value, such as `3.10` or `01234`. */
+  readonly spellings: readonly Spelling[]
 }
+type Spelling = { readonly path: Path; readonly text: string; readonly value: number }
+
+const spellingsMax = 1000
 
 export function formatOf(file: string): Format {
   if (/\.toml$/i.test(file)) return 'toml'
@@ -30,8 +35,14 @@ export function formatOf(file: string): Format {
 export function parseDocument(text: string, { format = 'yaml' }: { format?: Format } = {}): ParsedDocument {
   const { tree, problems, warnings } = parseTree(text, format)
   const lines = new Map<string, number>()
-  walk(tree, (node, path) => lines.set(keyText(path), node.line))
-  return { value: plainValue(tree), lines, problems, warnings }
+  const spellings: Spelling[] = []
+  walk(tree, (node, path) => {
+    lines.set(keyText(path), node.line)
+    if (node.kind !== 'scalar' || typeof node.value !== 'number' || node.text === undefined) return
+    if (node.text !== String(node.value) && spellings.length < spellingsMax)
+      spellings.push({ path, text: node.text, value: node.value })
+  })
+  return { value: plainValue(tree), lines, spellings, problems, warnings }
 }
 
 export function parseTree(original: string, format: Format): ParsedTree {

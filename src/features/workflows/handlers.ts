@@ -75,14 +75,14 @@ export function handleWorkflows(
     workflows.apply(name, definition, context),
   )
   handle(declared.workflowShow, ({ workflows }, { name }) => workflows.show(name))
-  handle(declared.workflowPlan, ({ workflows }, { name }) => workflows.plan(name))
+  handle(declared.workflowPlan, ({ workflows }, { name }, { request }) => workflows.plan(name, request))
   handle(declared.workflowDelete, ({ workflows }, { name }, context) => workflows.delete(name, context))
   handle(declared.workflowPause, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, true, context))
   handle(declared.workflowResume, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, false, context))
 
   handle(declared.runShow, ({ runs }, { id, values }) => runs.show(id, { values }))
   handle(declared.runStep, ({ runs }, { id, step }) => runs.step(id, step))
-  handle(declared.runReport, ({ runs }, { id }) => runs.report(id))
+  handle(declared.runReport, ({ runs, inspector }, { id }) => runs.report(id, (tool) => inspector.resourcesOf(tool)))
   handle(declared.runCancel, ({ controls }, { id }, context) => controls.cancel(id, context))
   handle(declared.runTerminate, ({ controls }, { id }, context) => controls.terminate(id, context))
   handle(declared.runPause, ({ controls }, { id }, context) => controls.request(id, { kind: 'pause' }, context))

@@ -126,6 +126,9 @@ const usage = z.object({
   bytesSent: z.int(),
   bytesReceived: z.int(),
   callMs: z.number(),
+  resourceSeconds: z
+    .record(z.string(), z.number())
+    .describe('Each declared amount, such as gpu, times the seconds that calls held it.'),
 })
 
 export const report = runSummary.extend({

@@ -175,7 +175,7 @@ export class SimulatedCluster {
       random: new Random(node.generation),
     })
     registerRunBlobs(options.blobs, options.state)
-    const services = startServices(options, ({ roles }) => roles.includes('admin'))
+    const services = startServices(options, ({ roles }) => roles.includes('admin'), inspector)
     const load = () => Promise.resolve(services)
     Object.assign(process, { services, operations: new OperationRegistry() })
     const allows = ({ principal }) => principal === null || principal.roles.includes('admin')
@@ -329,3 +329,6 @@ function newState() {
   state.raiseLevel(3)
   return state
 }
+
+/** Every tool exists, has no schema and declares no resources. */
+const inspector = { toolsFor: () => ({ tool: () => ({}) }), obstaclesOf: () => [], resourcesOf: () => ({}) }

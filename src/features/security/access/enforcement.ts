@@ -5,7 +5,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { RateLimit } from '../../../model/rate-limit.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
-import { sha256Hex } from '../../../std/hash.ts'
+import { scopedKey } from '../../../operations/scoped-key.ts'
 import { withContext, type Invocation, type Invoke } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import type { Authorizer } from './authorizer.ts'
@@ -58,7 +58,7 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
     const refusal = await charge(limiter, quotasOf(access, request))
     if (refusal !== null) throw refusal
     if (idempotencyKey === null) return next(invocation)
-    const scoped = sha256Hex(JSON.stringify([request.principal?.id, idempotencyKey]))
+    const scoped = scopedKey(request, idempotencyKey)
     return next(withContext(invocation, { idempotencyKey: scoped }))
   }
   return (next) => (invocation) => (access.isEnabled ? authorize(invocation, next) : next(invocation))

@@ -24,7 +24,8 @@ export function parseWorkflow(
   text: string,
   { name, requires = () => [], document }: ParseOptions = {},
 ): CompiledWorkflow {
-  const { value, lines, problems } = document ?? parseDocument(text)
+  const parsed = document ?? parseDocument(text)
+  const { value, problems } = parsed
   const source = text.split('\n')
   if (problems.length > 0)
     throw invalid(
@@ -34,8 +35,6 @@ export function parseWorkflow(
         message: withQuotingHint(message, source[line - 1]),
       })),
     )
-  const lineOf = (path: Path): number =>
-    path.length === 0 ? 1 : (lines.get(keyText(path)) ?? lineOf(path.slice(0, -1)))
   try {
     if (!isObject(value)) throw problem([], 'expected a map with "name" and "steps"')
     if (name !== undefined && (value.name ?? name) !== name)
@@ -44,13 +43,18 @@ export function parseWorkflow(
       throw problem([], `the definition exceeds the limit of ${limits.definitionBytes} bytes as JSON`)
     checkSize(value)
     const workflow = compileWorkflow({ name, ...value })
-    const mistakes = [...lint(workflow.definition, (path) => source[lineOf(path) - 1] ?? '')]
+    const mistakes = [...lint(workflow.definition, (path) => source[lineOf(parsed, path) - 1] ?? '')]
     if (mistakes.length > 0) throw new DefinitionError(mistakes)
     return applyRequirements(workflow, requirementsAmong(workflow.tools, requires))
   } catch (error) {
     if (!(error instanceof DefinitionError)) throw error
-    throw invalid(error.problems.map((each) => ({ ...each, line: lineOf(each.path) })))
+    throw invalid(error.problems.map((each) => ({ ...each, line: lineOf(parsed, each.path) })))
   }
+}
+
+/** The line of a value, or of its nearest ancestor if it is absent. */
+export function lineOf(document: Pick<ParsedDocument, 'lines'>, path: Path): number {
+  return path.length === 0 ? 1 : (document.lines.get(keyText(path)) ?? lineOf(document, path.slice(0, -1)))
 }
 
 /** YAML reads the colon of `a ? b : c` or of a map literal as the end of a key. */

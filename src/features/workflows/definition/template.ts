@@ -117,7 +117,7 @@ function findEnd(text: string, start: number): number {
 }
 
 /** CEL would read `steps.load-data` as a subtraction. String literals are matched only to skip them. */
-function quoteStepNames(source: string, stepNames: ReadonlySet<string>): string {
+export function quoteStepNames(source: string, stepNames: ReadonlySet<string>): string {
   return source.replaceAll(/"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|(?<![\w.])steps\.([\w-]+)/gs, (match, name?: string) =>
     name !== undefined && stepNames.has(name) && /^\d|-/.test(name) ? `steps["${name}"]` : match,
   )

@@ -5,22 +5,25 @@ import { RunControls } from './controls.ts'
 import { RunService, type RunAccess } from './runs.ts'
 import { RunSignals } from './signals.ts'
 import { WorkflowService } from './workflows.ts'
+import type { Inspector } from './inspector.ts'
 
 export type WorkflowServices = {
   readonly runtime: WorkflowRuntime
   readonly workflows: WorkflowService
   readonly runs: RunService
+  readonly inspector: Inspector
   readonly controls: RunControls
   readonly signals: RunSignals
 }
 
-export function startServices(options: RuntimeOptions, access: RunAccess): WorkflowServices {
+export function startServices(options: RuntimeOptions, access: RunAccess, inspector: Inspector): WorkflowServices {
   const runtime = new WorkflowRuntime(options)
   const runs = new RunService(runtime, access)
   return {
     runtime,
-    workflows: new WorkflowService(runtime),
+    workflows: new WorkflowService(runtime, inspector),
     runs,
+    inspector,
     controls: new RunControls(runtime, runs),
     signals: new RunSignals(runtime, runs),
   }

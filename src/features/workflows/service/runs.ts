@@ -14,9 +14,10 @@ import { isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
-import { reportOf } from '../views/report.ts'
+import { reportOf, type ResourcesOf } from '../views/report.ts'
 import { loadValues, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
 import { printExact } from '../../../std/exact-json.ts'
+import { scopedKey } from '../../../operations/scoped-key.ts'
 
 /** Whether a principal may read or operate the runs of others. */
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate') => boolean
@@ -24,6 +25,7 @@ export type RunAccess = (principal: Principal, permission: 'read' | 'operate') =
 type RunFilter = {
   readonly workflow?: string | undefined
   readonly status?: RunStatus | undefined
+  readonly key?: string | undefined
   readonly after?: string | undefined
   readonly limit: number
 }
@@ -183,16 +185,17 @@ export class RunService {
   }
 
   list(
-    { workflow, status, after, limit }: RunFilter,
+    { workflow, status, key, after, limit }: RunFilter,
     isVisible?: (id: string) => boolean,
   ): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
-    const isFiltered = isVisible !== undefined || workflow !== undefined || status !== undefined
+    const isFiltered = [isVisible, workflow, status, key].some((filter) => filter !== undefined)
     const ids = specs
       .keys({ reverse: true, after, limit: isFiltered ? undefined : limit + 1 })
       .filter((id) => isVisible?.(id) !== false)
       .filter((id) => workflow === undefined || specs.get(id)?.workflow === workflow)
       .filter((id) => status === undefined || runs.get(id)?.progress.status === status)
+      .filter((id) => key === undefined || wasStartedWith(specs.get(id), key))
     return {
       runs: ids.slice(0, limit).map((id) => this.summary(id)),
       next: ids.length > limit ? ids[limit - 1] : undefined,
@@ -215,10 +218,12 @@ export class RunService {
     return { ...taskView(snapshot, { ...place, step }, read), result: read(task?.result) }
   }
 
-  report(id: string): ReportView {
+  report(id: string, resourcesOf: ResourcesOf): ReportView {
     const { tables, options } = this.#runtime
-    const tasks = this.#descendants(id).flatMap((run) => tables.tasks.values({ prefix: `${run}/` }))
-    return reportOf(this.snapshot(id), tasks, options.clock.now())
+    const descendants = this.#descendants(id).flatMap((child) =>
+      tables.specs.has(child) ? [this.snapshot(child)] : [],
+    )
+    return reportOf(this.snapshot(id), descendants, resourcesOf, options.clock.now())
   }
 
   #descendants(id: string): string[] {
@@ -229,6 +234,13 @@ export class RunService {
 
 const runKey = ({ principal }: RequestContext, workflow: string, key: string): string =>
   hashOf(JSON.stringify([principal?.id, workflow, key]))
+
+/** While access control is on, a key is scoped to its principal before it arrives here. */
+function wasStartedWith(spec: RunSpec | undefined, key: string): boolean {
+  if (spec?.idempotency === undefined) return false
+  const { context, workflow, idempotency } = spec
+  return [key, scopedKey(context, key)].some((each) => runKey(context, workflow, each) === idempotency.key)
+}
 
 export function checkValue(name: string, value: unknown): number {
   return refusingOverBudget(name, () => checkBudget(value))

@@ -4,22 +4,28 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
+import type { Definition } from '../definition/schema.ts'
 import { parseWorkflow } from '../definition/parse.ts'
-import { scheduleOf, scheduleWarning, upcomingFirings } from '../definition/schedule.ts'
+import { scheduleOf, upcomingFirings } from '../definition/schedule.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
 import type { PlanView, WorkflowView } from '../schemas.ts'
 import { tasksOf, type Workflow } from '../state/records.ts'
 import { defaultConcurrencyMax } from '../state/runs.ts'
 import { planOf } from '../views/plan.ts'
+import { usesOf, workflowWarnings, type Surroundings } from '../warnings/warnings.ts'
+import type { Inspector } from './inspector.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
 
 export class WorkflowService {
   readonly #runtime: WorkflowRuntime
+  readonly #inspector: Inspector
 
-  constructor(runtime: WorkflowRuntime) {
+  constructor(runtime: WorkflowRuntime, inspector: Inspector) {
+    this.#inspector = inspector
     this.#runtime = runtime
   }
 
@@ -42,7 +48,10 @@ export class WorkflowService {
     const stored = await state.propose('define', { workflow, text, scheduledBy }, { timeoutMs })
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    return { ...this.#appliedView(stored, compiled), warnings: this.#warnings(compiled) }
+    const warnings = await this.#runtime.pacer.run(() =>
+      workflowWarnings(compiled, this.#surroundings(request), document),
+    )
+    return { ...this.#appliedView(stored, compiled), warnings }
   }
 
   #appliedView(workflow: Workflow, { definition }: CompiledWorkflow): WorkflowView {
@@ -75,7 +84,7 @@ export class WorkflowService {
     return { ...this.view(workflow), definition: JSON.parse(tables.definitions.get(workflow.digest) ?? '{}') }
   }
 
-  plan(name: string): PlanView {
+  async plan(name: string, caller: RequestContext): Promise<PlanView> {
     const { definitions, tables, options } = this.#runtime
     const { workflow, compiled } = definitions.current(name)
     const latest = tables.specs
@@ -83,7 +92,9 @@ export class WorkflowService {
       .find(({ id, digest }) => digest === workflow.digest && tables.runs.get(id)?.progress.status === 'succeeded')
     const lastRun = latest === undefined ? new Map() : tasksOf(tables, latest.id)
     const plan = planOf(compiled, { latencyOf: (tool) => options.tools.latencyOf(tool), lastRun })
-    return { ...plan, warnings: this.#warnings(compiled) }
+    const warnings = await this.#runtime.pacer.run(() => workflowWarnings(compiled, this.#surroundings(caller)))
+    const obstacles = [...this.#toolsOf(name)].flatMap((tool) => this.#inspector.obstaclesOf(tool, caller))
+    return { ...plan, warnings: [...warnings, ...new Set(obstacles)] }
   }
 
   async delete(name: string, { timeoutMs }: OperationContext): Promise<{ deleted: boolean }> {
@@ -98,18 +109,31 @@ export class WorkflowService {
     return this.view(workflow)
   }
 
-  /** Tools and workflows may be added later, so a missing one is not an error. */
-  #warnings({ steps, definition }: CompiledWorkflow): string[] {
-    const { tables, options } = this.#runtime
-    const schedule = scheduleOf(definition)
-    const misread = schedule && scheduleWarning(schedule)
-    const warnings = new Set(misread === null ? [] : [misread])
-    for (const action of [...steps.values()].flatMap((step) => [step.action, step.compensate])) {
-      if (action?.kind === 'tool' && !options.tools.has(action.tool))
-        warnings.add(`no server offers the tool "${action.tool}"`)
-      if (action?.kind === 'workflow' && !tables.workflows.has(action.workflow))
-        warnings.add(`the workflow "${action.workflow}" does not exist`)
+  #surroundings(caller: RequestContext): Surroundings {
+    return {
+      ...this.#inspector.toolsFor(caller),
+      requires: (tool) => this.#runtime.options.tools.requires(tool),
+      workflow: (name) => this.#definitionOf(name),
     }
-    return [...warnings]
+  }
+
+  #definitionOf(name: string): Definition | undefined {
+    const { workflows, definitions } = this.#runtime.tables
+    const text = definitions.get(workflows.get(name)?.digest ?? '')
+    return text === undefined ? undefined : (JSON.parse(text) as Definition)
+  }
+
+  /** The tools that a run can call, including those of compensations and child workflows. */
+  #toolsOf(workflow: string): Set<string> {
+    const tools = new Set<string>()
+    const workflows = new Set([workflow])
+    for (const name of workflows) {
+      const each = this.#definitionOf(name)
+      for (const { call } of each === undefined ? [] : usesOf(each)) {
+        if (call.tool !== undefined) tools.add(call.tool)
+        if (call.workflow !== undefined) workflows.add(call.workflow)
+      }
+    }
+    return tools
   }
 }

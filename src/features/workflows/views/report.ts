@@ -2,11 +2,21 @@
 import { criticalPath, reverseEdges } from '../definition/graph.ts'
 import type { ReportView } from '../schemas.ts'
 import { sizeOf, type Task } from '../state/records.ts'
-import { taskKey } from '../state/task-key.ts'
+import { parseTaskKey, taskKey } from '../state/task-key.ts'
 import { summaryOf, type RunSnapshot } from './run.ts'
+import type { Amounts } from '../../../model/routing-policy.ts'
 
-/** `descendants` are the tasks of child runs, whose calls count too. */
-export function reportOf(snapshot: RunSnapshot, descendants: readonly Task[], now: number): ReportView {
+/** The amounts that a tool's server declares for a call. */
+export type ResourcesOf = (tool: string) => Amounts
+type ToolTask = Task & { readonly amounts: Amounts }
+
+/** The calls of `descendants`, the child runs, count too. */
+export function reportOf(
+  snapshot: RunSnapshot,
+  descendants: readonly RunSnapshot[],
+  resourcesOf: ResourcesOf,
+  now: number,
+): ReportView {
   const { tasks, workflow } = snapshot
   const summary = summaryOf(snapshot)
   const durationMs = Math.max(1, (summary.finishedAt ?? now) - summary.createdAt)
@@ -29,7 +39,7 @@ export function reportOf(snapshot: RunSnapshot, descendants: readonly Task[], no
   })
   const criticalPathMs = Math.min(durationMs, Math.round(sum(phases, ({ ms }) => ms)))
 
-  const calls = [...tasks.values(), ...descendants].filter(({ server }) => server !== undefined)
+  const calls = [snapshot, ...descendants].flatMap((run) => toolTasksOf(run, resourcesOf))
   const servers = [...new Set(calls.map(({ server = '' }) => server))].toSorted()
   const share = (ms: number): number => Math.round((ms / durationMs) * 1000) / 1000
   return {
@@ -52,13 +62,34 @@ function workMs(task: Task | undefined, now: number): number {
   return Math.max(0, (task.finishedAt ?? now) - task.startedAt)
 }
 
-function usageOf(tasks: readonly Task[]): Omit<ReportView['servers'][number], 'name'> {
+function toolTasksOf({ tasks, workflow }: RunSnapshot, resourcesOf: ResourcesOf): ToolTask[] {
+  return [...tasks].flatMap(([key, task]) => {
+    if (task.server === undefined) return []
+    const { step, isCompensation } = parseTaskKey(key)
+    const action = workflow.steps.get(step)?.[isCompensation ? 'compensate' : 'action']
+    return [{ ...task, amounts: action?.kind === 'tool' ? { ...resourcesOf(action.tool), ...action.resources } : {} }]
+  })
+}
+
+function resourceSecondsOf(tasks: readonly ToolTask[]): Record<string, number> {
+  const totals = new Map<string, number>()
+  for (const { amounts, callMs = 0, delayMs = 0, polls } of tasks) {
+    // A polled step keeps its resources between polls.
+    const heldMs = callMs + (polls === undefined ? 0 : delayMs)
+    for (const [name, amount] of Object.entries(amounts))
+      if (amount > 0) totals.set(name, (totals.get(name) ?? 0) + amount * heldMs)
+  }
+  return Object.fromEntries(Array.from(totals, ([name, total]) => [name, Math.round(total) / 1000]))
+}
+
+function usageOf(tasks: readonly ToolTask[]): Omit<ReportView['servers'][number], 'name'> {
   return {
     calls: sum(tasks, ({ attempts = 0 }) => attempts),
     retries: sum(tasks, ({ attempts = 0, polls = 1 }) => Math.max(0, attempts - polls)),
     bytesSent: sum(tasks, ({ attempts = 0, input }) => attempts * sizeOf(input)),
     bytesReceived: sum(tasks, ({ bytesReceived = 0 }) => bytesReceived),
     callMs: sum(tasks, ({ callMs = 0 }) => callMs),
+    resourceSeconds: resourceSecondsOf(tasks),
   }
 }
 

@@ -1,0 +1,91 @@
+/** Answers what `workflow apply`, `workflow plan` and `run report` need to know about tools and their servers. */
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { publicName } from '../../../mcp/routing/public-name.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { isSleeping, type Replica } from '../../../model/replica.ts'
+import type { Amounts } from '../../../model/routing-policy.ts'
+import type { Surroundings } from '../warnings/warnings.ts'
+
+export type Inspector = {
+  /** The tools that the caller can see. */
+  toolsFor(caller: RequestContext): Pick<Surroundings, 'tool' | 'toolNames'>
+  /** Why a run that the caller starts now could not call the tool. */
+  obstaclesOf(tool: string, caller: RequestContext): string[]
+  /** The resources that the tool's server declares for a call. */
+  resourcesOf(tool: string): Amounts
+}
+
+export type InspectorParts = {
+  readonly catalog: () => Catalog
+  readonly visibleCatalog: (caller: RequestContext) => Catalog
+  readonly mayCall: (caller: RequestContext, server: ServerName, tool: string) => boolean
+  /** Whether the caller may learn why a server is down. */
+  readonly mayRead: (caller: RequestContext) => boolean
+  readonly servers: () => ReadonlyMap<string, { readonly disabled: boolean }>
+  readonly replicasOf: (server: ServerName) => readonly Replica[]
+  readonly needsLogin: (server: ServerName) => boolean
+  readonly resourcesOf: (server: ServerName, tool: string) => Amounts
+}
+
+export function makeInspector(parts: InspectorParts): Inspector {
+  const find = (tool: string): { server: ServerName; own: string } | undefined => parts.catalog().all.tools.find(tool)
+
+  /** A server that has never started lists no tools, so it is found by the name's prefix. */
+  function ownerOf(tool: string): { server: ServerName; own: string } | undefined {
+    const own = tool.slice(tool.indexOf('__') + 2)
+    const server = find(tool)
+      ? undefined
+      : ([...parts.servers().keys()] as ServerName[]).find((name) => publicName(name, own) === tool)
+    return server === undefined ? find(tool) : { server, own }
+  }
+
+  function outageOf(server: ServerName): string | null {
+    if (parts.servers().get(server)?.disabled) return 'it is disabled'
+    if (parts.needsLogin(server)) return `it needs a login; run "quorate server login ${server}"`
+    const replicas = parts.replicasOf(server)
+    if (replicas.some((each) => isSleeping(each) || (each.status === 'ready' && each.reason === ''))) return null
+    if (replicas.length === 0)
+      return parts.servers().has(server) ? `no node runs it; see "quorate server show ${server}"` : null
+    return replicas.find(({ reason }) => reason !== '')?.reason ?? 'it is starting'
+  }
+
+  return {
+    toolsFor(caller) {
+      const { tools } = parts.visibleCatalog(caller).all
+      const parsed = new Map<string, object>()
+      return {
+        toolNames: () => new Set(tools.entries.map(({ name }) => name)),
+        tool(name) {
+          const entry = tools.find(name)
+          if (entry !== undefined && !parsed.has(name)) parsed.set(name, definitionOf(entry.text))
+          return parsed.get(name)
+        },
+      }
+    },
+    obstaclesOf(tool, caller) {
+      const owner = ownerOf(tool)
+      if (owner === undefined) return []
+      const mayRead = parts.mayRead(caller)
+      const isAllowed = parts.mayCall(caller, owner.server, owner.own)
+      // A caller that can neither use nor inspect a server must not learn that it exists.
+      if (!isAllowed && !mayRead) return []
+      const outage = outageOf(owner.server)
+      return [
+        ...(isAllowed ? [] : [`${caller.principal?.id} may not call the tool "${tool}"`]),
+        ...(outage === null ? [] : [`server ${owner.server} is not available${mayRead ? `: ${outage}` : ''}`]),
+      ]
+    },
+    resourcesOf(tool) {
+      const entry = find(tool)
+      return entry === undefined ? {} : parts.resourcesOf(entry.server, entry.own)
+    },
+  }
+}
+
+/** A larger definition is not checked. */
+const definitionLengthMax = 256 * 1024
+
+function definitionOf(text: string): object {
+  return text.length > definitionLengthMax ? {} : (JSON.parse(text) as object)
+}

@@ -1,0 +1,65 @@
+/** Finds what the expressions of a definition read, and checks it against the schemas of inputs and step outputs. */
+import { ValueError } from '../../../expressions/budget.ts'
+import { compileExpression } from '../../../expressions/expression.ts'
+import { isObject } from '../../../std/is-object.ts'
+import type { Path, Problem } from '../definition/problems.ts'
+import { expressionSources, quoteStepNames } from '../definition/template.ts'
+import { follow, type Schema } from './shape.ts'
+
+export type Sources = {
+  readonly inputs: Schema | undefined
+  readonly stepNames: ReadonlySet<string>
+  /** The schema of `steps.NAME.output`, or with `isOwn`, of `output` within that step. */
+  readonly outputOf: (step: string, isOwn: boolean) => Schema | undefined
+}
+
+/** The places, relative to a step or to the definition, whose text is an expression even without braces. */
+const barePlace =
+  /^(?:outputs|concurrency\.key|(?:steps|finally)\.[^.]+\.(?:compensate\.)?(?:when|retry\.when|forEach|until|until\.condition|sleepMs|arguments|inputs))$/
+/** Text that was meant to be an expression: a bare reference, or one in the braces of another template language. */
+const missedExpression =
+  /^(?:inputs\.\w+|steps\.[\w-]+\.(?:output|result))[\w.]*$|(?:\{\{|\$\{)\s*(?:inputs\.|steps\.|item\b)/
+
+export function* checkReferences(value: unknown, path: Path, sources: Sources): Generator<Problem> {
+  if (Array.isArray(value) || isObject(value))
+    for (const [key, member] of Array.isArray(value) ? value.entries() : Object.entries(value))
+      if (!(key === 'description' && path.length <= 2)) yield* checkReferences(member, [...path, key], sources)
+  if (typeof value !== 'string') return
+  const hasBraces = value.includes('${{')
+  if (!hasBraces && !barePlace.test(path.join('.'))) {
+    if (missedExpression.test(value))
+      yield { path, message: 'this is passed as text; write an expression as ${{ ... }}' }
+    return
+  }
+  for (const source of hasBraces ? expressionSources(value) : [value])
+    for (const reference of referencesOf(source, sources.stepNames)) {
+      const { problem } = resolve(reference, String(path[1]), sources)
+      if (problem !== undefined) yield { path, message: problem }
+    }
+}
+
+/** The schema of an expression that is a single reference, such as `${{ inputs.year }}`. */
+export function schemaOfExpression(text: string, sources: Sources): Schema | undefined {
+  const reference = /^\$\{\{\s*((?:inputs|steps)(?:\.[\w-]+)+)\s*\}\}\n?$/.exec(text)?.[1]
+  return reference === undefined ? undefined : resolve(reference.split('.'), '', sources).schema
+}
+
+function referencesOf(source: string, stepNames: ReadonlySet<string>): string[][] {
+  const references: string[][] = []
+  if (!/\b(?:inputs|output)\b/.test(source)) return references
+  try {
+    compileExpression(quoteStepNames(source, stepNames), (variable, keys) => references.push([variable, ...keys]))
+  } catch (error) {
+    // The compiler has accepted every real expression, so this text is not one.
+    if (!(error instanceof ValueError)) throw error
+  }
+  return references
+}
+
+function resolve([variable, ...keys]: string[], ownStep: string, sources: Sources): ReturnType<typeof follow> {
+  if (variable === 'inputs') return follow(sources.inputs ?? {}, 'inputs', keys)
+  if (variable === 'output') return follow(sources.outputOf(ownStep, true) ?? {}, 'output', keys)
+  const [step = '', field, ...rest] = keys
+  if (variable !== 'steps' || field !== 'output') return {}
+  return follow(sources.outputOf(step, false) ?? {}, `steps.${step}.output`, rest)
+}

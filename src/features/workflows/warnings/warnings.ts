@@ -1,0 +1,156 @@
+/**
+ * Probable mistakes in a definition. They are warnings because tools and workflows may be added or changed later, and because
+ * a server's schema can be wrong.
+ */
+import type { ParsedDocument } from '../../../config/document/parse.ts'
+import { keyText } from '../../../config/document/tree.ts'
+import { isObject } from '../../../std/is-object.ts'
+import type { CompiledWorkflow } from '../definition/compile.ts'
+import { lineOf } from '../definition/parse.ts'
+import { suggest, type Path, type Problem } from '../definition/problems.ts'
+import type { Definition, StepDefinition } from '../definition/schema.ts'
+import { limits } from '../limits.ts'
+import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
+import { checkShape, type Schema, type ShapeContext } from './shape.ts'
+import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
+
+/** What the cluster offers, as far as the caller may see it. */
+export type Surroundings = {
+  readonly toolNames: () => ReadonlySet<string>
+  /** Undefined if no server offers the tool. */
+  readonly tool: (name: string) => { readonly inputSchema?: unknown; readonly outputSchema?: unknown } | undefined
+  readonly requires: (tool: string) => readonly string[]
+  readonly workflow: (name: string) => Definition | undefined
+}
+
+type Written = Pick<ParsedDocument, 'lines' | 'spellings' | 'warnings'>
+type Use = { readonly path: Path; readonly call: StepDefinition }
+
+const warningsMax = 50
+
+/** Without `surroundings`, only the file itself is checked. With `written`, each warning names its line. */
+export function workflowWarnings(workflow: CompiledWorkflow, surroundings?: Surroundings, written?: Written): string[] {
+  const warnings = new Map<string, number>()
+  for (const { path, message } of findProblems(workflow, surroundings, written)) {
+    if (warnings.size === warningsMax) break
+    const line = written === undefined ? 0 : lineOf(written, path)
+    warnings.set(`${line === 0 ? '' : `line ${line}: `}${keyText(path)}: ${message}`.slice(0, limits.errorLength), line)
+  }
+  return [...warnings].sort(([, a], [, b]) => a - b).map(([text]) => text)
+}
+
+function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, written?: Written): Generator<Problem> {
+  const { definition } = workflow
+  const { inputs, schedule, ...rest } = definition
+  const sources: Sources = {
+    inputs,
+    stepNames: new Set(workflow.steps.keys()),
+    outputOf: (step, isOwn) => outputSchema(definition.steps[step] ?? definition.finally?.[step], isOwn, surroundings),
+  }
+  const numbers = new Set<string>()
+  const context: ShapeContext = {
+    schemaOfExpression: (text) => schemaOfExpression(text, sources),
+    expectsNumber: (path) => numbers.add(keyText(path)),
+  }
+  yield* checkReferences(rest, [], sources)
+  if (inputs !== undefined) yield* checkDefaults(inputs, ['inputs'], context)
+  if (inputs !== undefined && typeof schedule === 'object')
+    yield* checkShape(schedule.inputs ?? {}, inputs, ['schedule', 'inputs'], context)
+  const cron = scheduleOf(definition)
+  const misreading = cron && scheduleWarning(cron)
+  if (misreading !== null) yield { path: ['schedule'], message: misreading }
+  if (surroundings !== undefined)
+    for (const use of usesOf(definition)) yield* checkUse(use, workflow, surroundings, context)
+  for (const { path, text } of written?.warnings ?? []) yield { path, message: text }
+  for (const { path, text, value } of written?.spellings ?? []) {
+    // `2.50` is an ordinary way to write a number where one is expected. A leading zero suggests a code or an octal number.
+    const isMeant = (numbers.has(keyText(path)) && !/^0\d/.test(text)) || !isDataPlace(path)
+    if (!isMeant) yield { path, message: `${text} is read as the number ${value}; put it in quotes to keep it as text` }
+  }
+}
+
+/** Whether a value there is passed on, rather than being a setting of the workflow. */
+function isDataPlace(path: Path): boolean {
+  const [section, , field, inner] = path
+  if (section === 'inputs') return path.some((key) => key === 'default' || key === 'enum' || key === 'const')
+  if (section !== 'steps' && section !== 'finally') return section === 'outputs' || section === 'schedule'
+  return ['arguments', 'inputs', 'forEach', 'value'].includes(String(field === 'compensate' ? inner : field))
+}
+
+export function usesOf(definition: Definition): Use[] {
+  return (['steps', 'finally'] as const).flatMap((section) =>
+    Object.entries(definition[section] ?? {}).flatMap(([name, step]) => [
+      { path: [section, name], call: step },
+      ...(step.compensate === undefined ? [] : [{ path: [section, name, 'compensate'], call: step.compensate }]),
+    ]),
+  )
+}
+
+function* checkUse(
+  { path, call }: Use,
+  workflow: CompiledWorkflow,
+  surroundings: Surroundings,
+  context: ShapeContext,
+): Generator<Problem> {
+  const key = call.inputs === undefined ? 'arguments' : 'inputs'
+  const given = call[key] ?? {}
+  let schema: unknown
+  if (call.workflow !== undefined) {
+    const child =
+      call.workflow === workflow.definition.name ? workflow.definition : surroundings.workflow(call.workflow)
+    if (child === undefined)
+      yield { path: [...path, 'workflow'], message: `the workflow "${call.workflow}" does not exist` }
+    schema = child?.inputs
+  } else if (call.tool !== undefined) {
+    const { tool } = call
+    const offered = surroundings.tool(tool)
+    if (offered === undefined)
+      yield {
+        path: [...path, 'tool'],
+        message: `no server offers the tool "${tool}"${suggest(tool, surroundings.toolNames())}`,
+      }
+    for (const missing of missingRequirements(tool, workflow, surroundings))
+      yield {
+        path: [...path, 'tool'],
+        message: `"${tool}" requires "${missing}", which no step of this workflow calls`,
+      }
+    schema = offered?.inputSchema
+  }
+  if (isObject(schema) && typeof given !== 'string') yield* checkShape(given, schema, [...path, key], context)
+}
+
+/** A required tool that is not listed comes with every name that it may get, so any one of those satisfies it. */
+function missingRequirements(tool: string, { tools }: CompiledWorkflow, surroundings: Surroundings): string[] {
+  const required = surroundings.requires(tool)
+  const unlisted = required.filter((name) => surroundings.tool(name) === undefined)
+  const listed = required.filter((name) => !unlisted.includes(name) && !tools.has(name))
+  return unlisted.some((name) => tools.has(name)) ? listed : [...listed, ...unlisted.slice(0, 1)]
+}
+
+function outputSchema(
+  step: StepDefinition | undefined,
+  isOwn: boolean,
+  surroundings?: Surroundings,
+): Schema | undefined {
+  if (step?.forEach !== undefined && !isOwn) return { type: 'array' }
+  if (step?.workflow !== undefined) {
+    const { outputs } = surroundings?.workflow(step.workflow) ?? {}
+    return isObject(outputs)
+      ? { properties: Object.fromEntries(Object.keys(outputs).map((key) => [key, {}])) }
+      : undefined
+  }
+  const schema = step?.tool === undefined ? undefined : surroundings?.tool(step.tool)?.outputSchema
+  return isObject(schema) ? schema : undefined
+}
+
+function* checkDefaults(schema: Schema, path: Path, context: ShapeContext): Generator<Problem> {
+  if ('default' in schema) yield* checkShape(schema.default, schema, [...path, 'default'], context)
+  const { properties, required } = schema
+  if (!isObject(properties)) return
+  const known = new Set(Object.keys(properties))
+  for (const key of Array.isArray(required) ? required.map(String) : [])
+    if (!known.has(key) && suggest(key, known) !== '')
+      yield { path: [...path, 'required'], message: `"${key}" is not a property${suggest(key, known)}` }
+  for (const [key, property] of Object.entries(properties))
+    if (isObject(property)) yield* checkDefaults(property, [...path, 'properties', key], context)
+}

@@ -1,0 +1,7 @@
+import type { RequestContext } from '../model/principal.ts'
+import { sha256Hex } from '../std/hash.ts'
+
+/** An idempotency key that no other principal's request can match. Stored keys depend on this form. */
+export function scopedKey({ principal }: RequestContext, key: string): string {
+  return sha256Hex(JSON.stringify([principal?.id, key]))
+}
