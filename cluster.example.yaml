@@ -75,6 +75,8 @@ advertise:
 
 # Host and Origin headers to accept besides loopback and advertise.http. This protects against DNS rebinding.
 http:
+  # Where outside systems reach the cluster, for example a load balancer. Signed URLs start with it.
+  publicUrl: # default: none
   allowedHosts: [] # default: []
   # Scheme, host and port, for example https://app.example.org
   allowedOrigins: [] # default: []

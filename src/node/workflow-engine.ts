@@ -45,11 +45,14 @@ export function startWorkflowEngine(
     catalog: () => catalog.current(),
     registered: () => servers.registry.entries,
     admission: servers.admission,
+    isRemote: (server) => servers.policyOf(server)?.transport === 'http',
     isWorkflowServer: (server) => exposed.isServer(server),
     calls,
     nextCallId,
+    clock,
   })
   const access: RunAccess = (principal, permission) => parts.access.allows({ principal }, permission)
+  const ownUrl = `${config.tls.certFile === null ? 'http' : 'https'}://${peers.addresses.http}`
   const spans = new RunSpans(parts)
   const options: RuntimeOptions = {
     ...given,
@@ -57,6 +60,8 @@ export function startWorkflowEngine(
     tools,
     rpc: peers.rpc,
     blobs: parts.blobs,
+    sealer: consensus.sealer,
+    publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
     turnMarks: turnMarkFiles(config.node.dataDir),
     retention: { ...config.workflows, idempotencyTtlMs: config.orchestration.idempotencyTtlMs },
     contextOf: (spec, task) => spans.contextOf(spec, task),

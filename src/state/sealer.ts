@@ -1,4 +1,4 @@
-import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto'
+import { createCipheriv, createDecipheriv, createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { OperatingError } from '../model/operating-error.ts'
 import type { WrappedKey, keyringState } from './machine/keyring.ts'
 import type { ModuleHandle } from './module-handle.ts'
@@ -27,6 +27,30 @@ export class Sealer {
    */
   async seal(text: string, context: string): Promise<string> {
     return encrypt(await this.#ensureKey(), Buffer.from(text), context)
+  }
+
+  get hasKey(): boolean {
+    return this.#keyring.tables.wrapped.size > 0
+  }
+
+  /** Creates the data key if the cluster has none. `sealSync` and `sign` need it. */
+  async prepare(): Promise<void> {
+    await this.#ensureKey()
+  }
+
+  sealSync(text: string, context: string): string {
+    return encrypt(this.#key(), Buffer.from(text), context)
+  }
+
+  /** A URL-safe signature that is the same on every node, and survives a rotation of the cluster secret. */
+  sign(text: string, context: string): string {
+    return hmac(hmac(this.#key(), `sign ${context}`), text).toString('base64url')
+  }
+
+  verify(signature: string, text: string, context: string): boolean {
+    if (!this.hasKey) return false
+    const [given, expected] = [Buffer.from(signature), Buffer.from(this.sign(text, context))]
+    return given.length === expected.length && timingSafeEqual(given, expected)
   }
 
   /** Throws `wrong-secret` if this node's secret does not unwrap the data key. */
@@ -98,6 +122,9 @@ export function sealedByAnotherSecret(): OperatingError {
     'the cluster state holds secrets that were encrypted under a different cluster secret; use the original secret, or restore a snapshot with --discard-secrets',
   )
 }
+
+/** No JSON text starts like a sealed value. */
+export const isSealedText = (text: string): boolean => text.startsWith(prefix)
 
 const prefix = 'qs1.'
 const nonceBytes = 12

@@ -15,11 +15,20 @@ export function elapsedText(startedAt: number | undefined, finishedAt = Date.now
   return durationText(startedAt === undefined ? null : finishedAt - startedAt)
 }
 
-export function stepDetail({ items, attempts, polls, node, childRun, message, error, compensation }: StepView): string {
+function progressText({ progress, total, message }: NonNullable<StepView['progress']>): string {
+  const amount = progress !== undefined && total ? `${Math.floor((100 * progress) / total)}%` : progress
+  return [amount, message].filter((part) => part !== undefined).join(' ')
+}
+
+export function stepDetail(step: StepView): string {
+  const { items, attempts, polls, node, childRun, message, error, compensation, signalled } = step
+  const progress = [step, ...(items ?? [])].map((task) => (task.compensation ?? task).progress).find(Boolean)
   const details = [
     items && `${items.filter((item) => item.finishedAt !== undefined).length}/${items.length} items`,
     node && `on ${node}`,
     polls === undefined ? items === undefined && attempts > 1 && `attempt ${attempts}` : `poll ${polls}`,
+    progress && progressText(progress),
+    signalled && 'signal received',
     childRun && `run ${childRun}`,
     (compensation?.error ?? error)?.message ?? message,
   ]

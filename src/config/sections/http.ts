@@ -1,8 +1,13 @@
 /** The `http` section: accepted hosts and origins, and the liveness probe. */
 import { z } from 'zod'
-import { text, textList, wholeNumber } from '../keys.ts'
+import { optionalText, text, textList, wholeNumber } from '../keys.ts'
 
 export const httpSection = z.strictObject({
+  publicUrl: optionalText({
+    about: 'base of the signed URLs that outside systems call; by default the address of the node that issues one',
+    expected: 'an http or https URL without a query, for example https://mcp.example.org',
+    test: (value) => /^https?:\/\/[^\s?#@]+$/.test(value) && URL.canParse(value),
+  }),
   allowedHosts: textList({
     about: 'additional Host headers to accept',
     expected: 'a list of host names, for example [mcp.example.org]',

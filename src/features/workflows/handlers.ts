@@ -6,7 +6,7 @@ import type { Operation, OperationContext, View } from '../../operations/operati
 import { pageOf } from '../../operations/paging.ts'
 import type { OperationRegistry } from '../../operations/registry.ts'
 import * as declared from './operations.ts'
-import { isRunOf, runNotFound } from './run-owner.ts'
+import { invalidSignalUrl, isRunOf, runNotFound } from './run-owner.ts'
 import type { WorkflowServices } from './service/index.ts'
 import type { WorkflowState } from './state/module.ts'
 
@@ -80,8 +80,8 @@ export function handleWorkflows(
   handle(declared.workflowPause, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, true, context))
   handle(declared.workflowResume, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, false, context))
 
-  handle(declared.runShow, ({ runs }, { id, values }) => runs.show(id, { values }))
-  handle(declared.runStep, ({ runs }, { id, step }) => runs.step(id, step))
+  handle(declared.runShow, ({ runs }, { id, values }, { request }) => runs.show(id, { values, reader: request }))
+  handle(declared.runStep, ({ runs }, { id, step }, { request }) => runs.step(id, step, request))
   handle(declared.runReport, ({ runs, inspector }, { id }) => runs.report(id, (tool) => inspector.resourcesOf(tool)))
   handle(declared.runCancel, ({ controls }, { id }, context) => controls.cancel(id, context))
   handle(declared.runTerminate, ({ controls }, { id }, context) => controls.terminate(id, context))
@@ -92,6 +92,12 @@ export function handleWorkflows(
   handle(declared.runSignal, async ({ signals, runs }, input, context) => {
     await signals.send(input, context)
     return runs.show(input.id, { values: false })
+  })
+  operations.register(declared.signalReceive, async (input, context) => {
+    await catchUp(input, context)
+    // An anonymous request must not load the engine.
+    if (!state.tables.runs.has(input.id)) throw invalidSignalUrl()
+    return (await load()).signals.receive(input, context)
   })
   handle(declared.runReject, ({ controls }, input, context) => controls.decide('reject', input, context))
   handle(declared.runResolve, ({ controls }, input, context) => controls.resolve(input, context))

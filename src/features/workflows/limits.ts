@@ -32,5 +32,9 @@ export const limits = {
   viewBytes: 64 * MiB,
   viewValues: jsonBudget.values + 10_000,
   errorLength: 2000,
+  /** The message of a tool's progress. */
+  progressLength: 500,
+  /** How long a step without `timeoutMs` follows an MCP task. */
+  toolTaskMs: 24 * 3_600_000,
   durationMs: 366 * 24 * 3_600_000,
 } as const

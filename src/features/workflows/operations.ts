@@ -260,3 +260,23 @@ export const runSignal = defineOperation({
     'A step takes one signal, and keeps it if it arrives early. A repeat with the same data changes nothing. Without the `operate` permission, a principal may signal only its own runs.',
   permission: 'use',
 })
+
+export const signalReceive = defineOperation({
+  name: 'signal.receive',
+  summary: 'Send data to a signal step through the URL from signalUrl()',
+  description: 'The body is the data. The token in the path replaces a key.',
+  method: 'POST',
+  path: '/v1/signals/{id}/{step}/{token}',
+  input: z.strictObject({
+    id,
+    step: z.string().max(256),
+    token: z.string().max(256),
+    body: z.string().describe('JSON, or empty.'),
+  }),
+  output: z.object({ accepted: z.literal(true), repeated: z.boolean() }),
+  permission: 'public',
+  mutates: true,
+  audit: { fields: ({ id }) => ({ run: id }) },
+  body: { field: 'body', format: 'text' },
+  ignoresQuery: true,
+})

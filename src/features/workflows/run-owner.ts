@@ -13,3 +13,7 @@ export function runNotFound(id: string): OperatingError {
     `run ${JSON.stringify(id)} not found; finished runs are kept for a limited time`,
   )
 }
+
+export function invalidSignalUrl(): OperatingError {
+  return new OperatingError('not-found', 'the signal URL is not valid, or its run has been deleted')
+}

@@ -72,6 +72,10 @@ const task = z.object({
   finishedAt: timestamp.optional(),
   wakeAt: timestamp.optional(),
   message: z.string().optional().describe('What an approval or a signal step asks.'),
+  progress: z
+    .object({ progress: z.number().optional(), total: z.number().optional(), message: z.string().optional() })
+    .optional()
+    .describe('What a running tool has last reported.'),
   signalled: z.boolean().optional().describe('A signal has arrived early, and waits for the step to start.'),
   input: z.unknown().optional(),
   output: z.unknown().optional(),

@@ -100,3 +100,77 @@ describe('an approval', () => {
     expect(output).toEqual({ approved: true, by: null, comment: null, data: { amount: 5, currency: 'EUR' } })
   })
 })
+
+describe('signalUrl()', () => {
+  const submit = { tool: 't', arguments: { url: '${{ signalUrl("done") }}' } }
+  const urls = () => cluster.effects.flatMap(({ args }) => args.url ?? [])
+  function post(url, body) {
+    const [id, step, token] = url.split('/').slice(-3).map(decodeURIComponent)
+    return cluster.call('signal.receive', { id, step, token, body })
+  }
+
+  it('signals its own step of its own run, and nothing else', async () => {
+    const definition = { steps: { submit, done: { signal: {} }, other: { signal: {} } } }
+    const [id, second] = [await cluster.start(definition), await cluster.start(definition)]
+    await cluster.reach(id, 'waiting')
+    const url = urls().find((each) => each.includes(id))
+    expect(url).toMatch(`https://quorate.test/v1/signals/${id}/done/`)
+    for (const wrong of [
+      url.replace('/done/', '/other/'),
+      url.replace(id, second),
+      url.slice(0, -1),
+      url.replace('_0_', '_1_'),
+    ])
+      await expect(post(wrong, '1')).rejects.toMatchObject({ code: 'not-found' })
+    await expect(post(url, '{"a":')).rejects.toThrow('must be JSON')
+    expect(await post(url, '{"a":1}')).toEqual({ accepted: true, repeated: false })
+    expect(await post(url, '{ "a": 1 }')).toEqual({ accepted: true, repeated: true })
+    expect((await cluster.call('run.show', { id })).steps.done.output).toEqual({ a: 1 })
+  })
+
+  it('is hidden from a reader who may not signal', async () => {
+    const id = await cluster.start({ steps: { submit, done: { signal: {} } } })
+    await cluster.reach(id, 'waiting')
+    const shown = (name, input, role) =>
+      cluster.call(name, input, { principal: { id: role, roles: [role] } }).then(JSON.stringify)
+    for (const [name, input] of [
+      ['run.show', { id }],
+      ['run.step', { id, step: 'submit' }],
+    ]) {
+      expect(await shown(name, input, 'admin')).toContain(urls()[0])
+      expect(await shown(name, input, 'viewer')).not.toContain('qsig_')
+    }
+  })
+
+  it('refuses a step that takes no signal when the workflow is applied', async () => {
+    await expect(cluster.apply({ steps: { submit } })).rejects.toThrow('"done" is not a signal step')
+  })
+
+  /** Signals early, lets a later step fail, and retries the run. */
+  async function retryAfterEarlySignal(options) {
+    cluster.serve = ({ tool }) => ({ content: [], isError: tool === 'check' })
+    const check = { tool: 'check', arguments: { ms: 3000 }, dependsOn: 'submit' }
+    const id = await cluster.start({
+      steps: { submit: { ...submit, ...options }, check, done: { signal: {}, dependsOn: 'check' } },
+    })
+    await cluster.until(() => urls().length === 1)
+    await post(urls()[0], '"first"')
+    await cluster.reach(id)
+    cluster.serve = () => ({ content: [] })
+    await cluster.call('run.retry', { id })
+    return id
+  }
+
+  it('a retry keeps the early signal of a job that stays', async () => {
+    const id = await retryAfterEarlySignal({})
+    expect((await cluster.reach(id)).steps.done.output).toBe('first')
+  })
+
+  it('a retry drops the early signal and the URL of a job that was undone', async () => {
+    const id = await retryAfterEarlySignal({ compensate: { tool: 'undo' } })
+    await cluster.reach(id, 'waiting')
+    await expect(post(urls()[0], '"first"')).rejects.toThrow('the run was retried')
+    await post(urls()[1], '"second"')
+    expect((await cluster.reach(id)).steps.done.output).toBe('second')
+  })
+})

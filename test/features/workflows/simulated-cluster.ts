@@ -19,6 +19,9 @@ import { silentLog } from '../../../src/std/log/log.ts'
 import { Random } from '../../../src/std/random.ts'
 import { memoryState } from '../../doubles/memory-state.ts'
 
+/** All nodes share the data key, as they do through the log. */
+const { sealer } = memoryState(workflowState)
+
 export class SimulatedCluster {
   now = Date.UTC(2030, 0, 1)
   log = []
@@ -178,7 +181,10 @@ export class SimulatedCluster {
     const services = startServices(options, ({ roles }) => roles.includes('admin'), inspector)
     const load = () => Promise.resolve(services)
     Object.assign(process, { services, operations: new OperationRegistry() })
-    const allows = ({ principal }) => principal === null || principal.roles.includes('admin')
+    const allows = ({ principal }, permission) =>
+      principal === null ||
+      principal.roles.includes('admin') ||
+      (permission === 'read' && principal.roles.includes('viewer'))
     process.operations.handleAfter([checkOwnership({ allows }, process.operations)])
     handleWorkflows(process.operations, options.state, load)
     serveWorkflowRpc(
@@ -269,6 +275,8 @@ export class SimulatedCluster {
         has: (run) => node.turnMarks.has(run),
         keys: () => node.turnMarks.keys(),
       },
+      sealer,
+      publicUrl: () => 'https://quorate.test',
       tools: this.#toolsOf(process, isReachable),
       members: () => this.nodes.map(({ id, generation }) => ({ node: id, generation })),
       voters: () => this.nodes.map(({ id }) => id),

@@ -1,6 +1,6 @@
 /** The page of one run. */
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { Card, Code, Facts, Page } from '../../components/layout.tsx'
 import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { formatDuration, formatTime } from '../../core/format.ts'
@@ -11,12 +11,17 @@ import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
 import { Decisions, LeftUndone, RunControls } from './controls.tsx'
 import { StepGraph } from './graph.tsx'
+import { ToolProgress } from './progress.tsx'
 import { StepDetail } from './step.tsx'
 import { Timeline } from './timeline.tsx'
 
 export function RunPage({ id }: { id: string }): VNode {
-  const query = useQuery('run.show', { id, values: false, consistency: 'stale' }, onRunEvents)
+  // A tool's progress is not replicated, so no event announces it.
+  const [isWorking, setWorking] = useState(false)
+  const refresh = isWorking ? { ...onRunEvents, everyMs: 1000 } : onRunEvents
+  const query = useQuery('run.show', { id, values: false, consistency: 'stale' }, refresh)
   const { data } = query
+  useEffect(() => setWorking(data?.status === 'running' || data?.status === 'compensating'), [data?.status])
   return (
     <Page
       title={data?.workflow ?? 'Run'}
@@ -48,6 +53,7 @@ function RunBody({ run }: { run: Run }): VNode {
       )}
       <LeftUndone run={run} />
       <Decisions run={run} tasks={tasks} />
+      <ToolProgress tasks={tasks} />
       <div class="card padded">
         <Facts
           facts={{

@@ -2,6 +2,8 @@
 import { groupOf, hashOf, prefixOf, tagOf, type StoredBlob } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { NodeId } from '../../../model/ids.ts'
+import { isSealedText } from '../../../state/sealer.ts'
+import type { RuntimeOptions } from '../driver/options.ts'
 import { limits } from '../limits.ts'
 import type { WorkflowState } from '../state/module.ts'
 import { blobKey, tasksOf, type BlobRef, type Payload } from '../state/records.ts'
@@ -14,15 +16,35 @@ export function toPayload(text: string, tag?: string): Payload {
   return bytes <= limits.inlineBytes ? text : { hash: hashOf(text), bytes, ...(tag !== undefined && { tag }) }
 }
 
+const sealContext = 'a workflow run'
+
+/** In a run with secret inputs every value is sealed, because any of them may be derived from a secret. */
 export class RunBlobs {
   readonly store: BlobStore
+  readonly #options: Pick<RuntimeOptions, 'sealer' | 'state'>
 
-  constructor(store: BlobStore) {
-    this.store = store
+  constructor(options: Pick<RuntimeOptions, 'blobs' | 'sealer' | 'state'>) {
+    this.store = options.blobs
+    this.#options = options
+  }
+
+  isSealed(run: string): boolean {
+    return this.#options.state.tables.specs.get(run)?.isSealed === true
+  }
+
+  /** Equal text seals to equal output, so payloads stay comparable. */
+  seal(text: string): string {
+    return this.#options.sealer.sealSync(text, sealContext)
+  }
+
+  /** The JSON text of a stored value. Throws OperatingError if the key is gone. */
+  open(stored: string): string {
+    return isSealedText(stored) ? this.#options.sealer.open(stored, sealContext) : stored
   }
 
   /** Stores JSON text so that a command may refer to it. */
-  async put(run: string, text: string): Promise<Payload> {
+  async put(run: string, json: string, isSealed = this.isSealed(run)): Promise<Payload> {
+    const text = isSealed ? await this.#options.sealer.seal(json, sealContext) : json
     const payload = toPayload(text)
     if (typeof payload !== 'string') await this.store.replicate(await this.write(blobKey(run, payload), text))
     return payload
@@ -34,7 +56,9 @@ export class RunBlobs {
   }
 
   async text(run: string, payload: Payload, source?: NodeId): Promise<string> {
-    return typeof payload === 'string' ? payload : (await this.store.read(blobOf(run, payload), source)).toString()
+    return this.open(
+      typeof payload === 'string' ? payload : (await this.store.read(blobOf(run, payload), source)).toString(),
+    )
   }
 }
 

@@ -2,7 +2,7 @@
 import type { Host } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
-import type { Failure, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task } from '../state/records.ts'
+import type { Failure, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task, ToolTask } from '../state/records.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {
@@ -54,6 +54,9 @@ export type AttemptOutcome =
   | { readonly kind: 'lost'; readonly error: Failure }
   | NotSent
 
+/** Precedes the outcome of an attempt whose server runs the call as a task. */
+export type TaskStarted = { readonly kind: 'task'; readonly toolTask: ToolTask }
+
 /** Null: the child was not created, for example because its definition had just been replaced. */
 export type ChildOutcome = {
   readonly status: RunStatus
@@ -66,7 +69,7 @@ export type ChildOutcome = {
 
 export type RunEvent = { readonly task: string } & (
   | { readonly kind: 'timer' }
-  | { readonly kind: 'attempt'; readonly id: string; readonly outcome: AttemptOutcome }
+  | { readonly kind: 'attempt'; readonly id: string; readonly outcome: AttemptOutcome | TaskStarted }
   | { readonly kind: 'child'; readonly outcome: ChildOutcome }
 )
 
@@ -77,6 +80,7 @@ export type StepCall = {
   readonly timeoutMs: number | null
   readonly resources: ToolAction['resources']
   readonly isPolled: boolean
+  readonly toolTask?: ToolTask | undefined
 }
 
 /** The driver performs an effect only after the update of the same turn is committed. */

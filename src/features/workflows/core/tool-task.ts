@@ -5,7 +5,7 @@ import { sizeOf, type Failure, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
-import type { AttemptOutcome, NotSent } from './ports.ts'
+import type { AttemptOutcome, NotSent, TaskStarted } from './ports.ts'
 
 export type ToolRef = TaskRef<ToolAction>
 
@@ -57,20 +57,23 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     timeoutMs,
     resources,
     isPolled: action.until !== null,
+    toolTask: task.toolTask,
   }
   draft.watch({ kind: 'attempt', task: key, attempt, call })
 }
 
 function waitForServer(draft: Draft, ref: ToolRef, { error, cause }: NotSent): void {
-  if (cause === 'permanent') return draft.fail(ref, error)
   const task = draft.get(ref.key)
+  // The tool's task may still be at work, so a new call could duplicate its effect.
+  const changes = task.toolTask && ({ isUnrepeatable: true } as const)
+  if (cause === 'permanent') return draft.fail(ref, error, changes)
   // Time spent queueing for capacity does not count toward the shorter default wait for a server.
   const isNewWait = ref.action.timeoutMs === null && task.blockedBy !== cause
   const blockedSince = isNewWait ? draft.now : (task.blockedSince ?? draft.now)
   const waitMs = ref.action.timeoutMs ?? defaultWaitMs[cause]
   const deadline = Math.max(blockedSince + waitMs, draft.adoptedAt + Math.min(waitMs, adoptionGraceMs))
   if (draft.now >= deadline)
-    return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` })
+    return draft.fail(ref, { ...error, message: `timed out after ${waitMs} ms: ${error.message}` }, changes)
   const wakeAt = Math.min(deadline, draft.now + Math.min(1000, 50 + Math.round((draft.now - blockedSince) / 2)))
   // Checking again costs no commit.
   if (task.status !== 'delayed' || task.blockedSince !== blockedSince)
@@ -78,8 +81,12 @@ function waitForServer(draft: Draft, ref: ToolRef, { error, cause }: NotSent): v
   draft.isDue(ref.key, wakeAt)
 }
 
-export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcome): void {
+export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcome | TaskStarted): void {
   const task = draft.get(ref.key)
+  if (outcome.kind === 'task') {
+    if (task.status === 'running') draft.update(ref, { toolTask: outcome.toolTask })
+    return
+  }
   if (outcome.kind === 'lost' || outcome.kind === 'unknown') {
     if (task.status !== 'unknown') recordUnknown(draft, ref, outcome)
     return
@@ -91,6 +98,7 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
   }
   draft.update(ref, {
     blockedSince: undefined,
+    toolTask: undefined,
     // The compensation of a polled job needs the last good result.
     result: outcome.kind === 'error' && task.polls !== undefined ? task.result : outcome.result,
     callMs: (task.callMs ?? 0) + outcome.ms,
@@ -103,9 +111,13 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
 
 function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { kind: 'lost' | 'unknown' }): void {
   const { action } = ref
-  const { losses = 0, callMs = 0 } = draft.get(ref.key)
+  const { losses = 0, callMs = 0, toolTask } = draft.get(ref.key)
   const error = { code: 'outcome-unknown', message: outcome.error.message }
   draft.update(ref, { blockedSince: undefined, callMs: callMs + ('ms' in outcome ? outcome.ms : 0) })
+  // The task lives on its server, so another node follows it without a second call.
+  if (toolTask !== undefined && outcome.kind === 'lost' && losses < lossesMax)
+    return delay(draft, ref, 0, { losses: losses + 1, isInDoubt: true })
+  draft.update(ref, { toolTask: undefined })
   const isIdempotent = action.idempotent ?? draft.ports.isIdempotent(action.tool)
   // The attempt stays open, so its node or an operator can still settle it.
   if (!isIdempotent && action.onUnknown === 'pause') return draft.update(ref, { status: 'unknown', error })

@@ -9,6 +9,7 @@ import { level3KeysOf } from './level-3-keys.ts'
 import { DefinitionError, schemaProblems, type Path, type Problem, type Report } from './problems.ts'
 import { hasOpenStep, nextFiring, scheduleOf } from './schedule.ts'
 import { definitionSchema, type Definition } from './schema.ts'
+import { signalsIssuedBy } from './signal-target.ts'
 import { compileTemplate, type Template } from './template.ts'
 
 export type Section = 'steps' | 'finally'
@@ -68,6 +69,8 @@ export function compileWorkflow(value: unknown): CompiledWorkflow {
       )
     }
 
+  if (usesSignalUrl({ level3Uses })) orderSignals(definition, edges, report)
+
   const outputs = templateCompiler(mainNames, report, level3Uses)(definition.outputs ?? {}, ['outputs'], [])
   const concurrencyKey = compileKey(definition, report)
   const checkInputs = compileTriggers(definition, report)
@@ -102,6 +105,21 @@ function compileKey({ concurrency }: Definition, report: Report): Template | nul
         throw new ValueError('the key can read only "inputs"')
     },
   })
+}
+
+export const usesSignalUrl = ({ level3Uses }: Pick<CompiledWorkflow, 'level3Uses'>): boolean =>
+  level3Uses.has('the function "signalUrl"')
+
+/** A signal step depends on the steps that hand out its URL, so a retry that repeats one of them also repeats the wait. */
+function orderSignals(definition: Definition, edges: Record<Section, Map<string, string[]>>, report: Report): void {
+  for (const section of sections)
+    for (const [name, source] of Object.entries(definition[section] ?? {}))
+      for (const target of signalsIssuedBy(source)) {
+        const dependencies = edges[section].get(target)
+        if ((definition.steps[target] ?? definition.finally?.[target])?.signal === undefined)
+          report([section, name], `signalUrl(): "${target}" is not a signal step`)
+        else if (target !== name && dependencies?.includes(name) === false) dependencies.push(name)
+      }
 }
 
 function cycleProblems(edges: CompiledWorkflow['edges'], label: string): Problem[] {

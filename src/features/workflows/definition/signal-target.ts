@@ -3,6 +3,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { limits } from '../limits.ts'
 import type { InputAction } from './compile-step.ts'
 import type { CompiledWorkflow } from './compile.ts'
+import type { StepDefinition } from './schema.ts'
 
 /** Throws ValueError. */
 export function signalTarget({ steps }: Pick<CompiledWorkflow, 'steps'>, key: string): InputAction {
@@ -17,4 +18,12 @@ export function signalTarget({ steps }: Pick<CompiledWorkflow, 'steps'>, key: st
   if (step.forEach !== null && !(Number(item) < limits.items))
     throw new ValueError(`step "${name}" takes one signal per item; name the item, as in "${name}[0]"`)
   return step.action
+}
+
+/** The signal steps whose URL a step hands out, as far as their names are constants. */
+export function signalsIssuedBy(source: StepDefinition): string[] {
+  const calls = JSON.stringify({ ...source, compensate: null }).matchAll(
+    /signalUrl\(\s*(?:\\"|')([\w-]+)(?:\[|(?:\\"|')\s*[,)])/g,
+  )
+  return [...new Set(Array.from(calls, ([, name = '']) => name))]
 }

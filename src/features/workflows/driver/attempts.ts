@@ -6,7 +6,7 @@ import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { blobOf, type RunBlobs } from '../blobs/run-blobs.ts'
 import { depthOf } from '../core/nesting.ts'
-import type { AttemptOutcome, Effect } from '../core/ports.ts'
+import type { AttemptOutcome, Effect, TaskStarted } from '../core/ports.ts'
 import type { RunSpec } from '../state/records.ts'
 import type { Liveness } from './liveness.ts'
 import { executeAttempt } from './messages.ts'
@@ -17,8 +17,8 @@ export type FollowedAttempt = {
   readonly spec: RunSpec
   readonly effect: Extract<Effect, { kind: 'attempt' }>
   readonly stopped: Pick<Signal, 'aborted'>
-  /** Called twice if the node is given up on and then answers after all. */
-  readonly report: (outcome: AttemptOutcome) => void
+  /** Called twice if the node is given up on and then answers after all. A started task precedes the outcome. */
+  readonly report: (outcome: AttemptOutcome | TaskStarted) => void
 }
 
 /** An attempt counts as lost when its node has been unreachable for this long. */
@@ -63,22 +63,26 @@ export class Attempts {
   }
 
   /** Null: the outcome is no longer wanted. */
-  async #outcomeOf({ spec, effect, stopped }: FollowedAttempt): Promise<AttemptOutcome | null> {
+  async #outcomeOf({ spec, effect, stopped, report }: FollowedAttempt): Promise<AttemptOutcome | null> {
     const { state, rpc, clock } = this.#options
     const { id: run } = spec
     const { task } = effect
     const workflow = { run, step: task, depth: depthOf(spec) }
     const context = { ...(this.#options.contextOf?.(spec, task) ?? spec.context), workflow }
     const { id, node, generation } = effect.attempt
+    let wantsTask = (state.featureLevel >= 3 && !state.tables.tasks.get(`${run}/${task}`)?.toolTask) || undefined
     for (let tries = 0; !stopped.aborted && state.tables.tasks.get(`${run}/${task}`)?.attempt?.id === id; tries++) {
-      const call = tries === 0 && effect.call !== null ? { context, ...effect.call } : null
-      const request = { run, task, id, generation, index: state.appliedIndex, call }
+      const call = tries === 0 && effect.call !== null ? { context, isSealed: spec.isSealed, ...effect.call } : null
+      const request = { run, task, id, generation, index: state.appliedIndex, call, wantsTask }
       const sentAt = clock.monotonic()
       const outcome = await rpc.request(node, executeAttempt, request, { timeoutMs: requestTimeoutMs }).then(
-        (answer) => this.#withResult(run, node, answer),
+        async (answer) => (answer.kind === 'task' ? answer : this.#withResult(run, node, answer)),
         (error: OperatingError) => (call !== null && undeliveredCodes.has(error.code) ? notSent(error) : null),
       )
-      if (outcome !== null) return outcome
+      if (outcome?.kind === 'task') {
+        wantsTask = undefined
+        report(outcome)
+      } else if (outcome !== null) return outcome
       await pause(Math.max(0, sentAt + Math.min(1000, 100 * tries) - clock.monotonic()), { clock })
     }
     return null

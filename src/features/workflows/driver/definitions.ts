@@ -8,6 +8,7 @@ import { applyRequirements, compileWorkflow, type CompiledWorkflow } from '../de
 import { requirementsAmong, type Requirements } from '../definition/graph.ts'
 import { expressionSize } from '../definition/lint.ts'
 import { DefinitionError } from '../definition/problems.ts'
+import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { RunSpec, Workflow } from '../state/records.ts'
 import type { RuntimeOptions } from './options.ts'
 import { ValueCache } from './value-cache.ts'
@@ -66,6 +67,7 @@ export class Definitions {
       digest: workflow.digest,
       requirements,
       createdAt: this.#options.clock.now(),
+      isSealed: (hasSecretInputs(compiled.definition) && this.#options.state.featureLevel >= 3) || undefined,
       isReversible: compiled.isReversible,
       finallySteps: [...compiled.edges.finally.keys()],
       concurrency: asBadRequest(name, () => concurrencyOf(compiled, inputs)),

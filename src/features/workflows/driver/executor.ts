@@ -7,8 +7,9 @@ import { describeError, type OperatingError } from '../../../model/operating-err
 import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
-import type { AttemptOutcome } from '../core/ports.ts'
-import type { AttemptRequest } from './messages.ts'
+import type { AttemptOutcome, TaskStarted } from '../core/ports.ts'
+import { CallReports } from './call-reports.ts'
+import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
 import { failure, lost, notSent, toAttemptOutcome } from './outcomes.ts'
 import { StateLease } from './state-lease.ts'
@@ -18,6 +19,7 @@ type Execution = {
   readonly index: number
   readonly cancelled: LightSignal
   readonly outcome: Promise<AttemptOutcome>
+  readonly reports: CallReports
   /** Until when it holds up a drain. Null: it no longer does. */
   holdsDrainUntil: number | null
 }
@@ -44,7 +46,7 @@ export class Executor {
   }
 
   /** Never rejects: the owner takes some errors of a request as proof that nothing ran. */
-  handle(request: AttemptRequest, { from }: { from: NodeId }): AttemptOutcome | Promise<AttemptOutcome> {
+  handle(request: AttemptRequest, { from }: { from: NodeId }): AttemptOutcome | Promise<AttemptOutcome | TaskStarted> {
     const { self, traffic, clock } = this.#options
     const { id, index, call } = request
     if (request.generation !== self.generation)
@@ -52,16 +54,25 @@ export class Executor {
     const key = `${request.run}/${request.task}`
     const executions = this.#executions.get(key) ?? []
     const known = executions.find((execution) => execution.id === id)
-    if (known !== undefined) return known.outcome
+    if (known !== undefined) return answerOf(known, request)
     if (this.#isSuperseded(key, request)) return lost('the attempt was superseded')
 
     const cancelled = new LightSignal()
-    const outcome = call === null ? Promise.resolve(this.#notStarted()) : this.#execute(request, call, from, cancelled)
-    const execution: Execution = { id, index, cancelled, outcome, holdsDrainUntil: Infinity }
+    const reports = new CallReports(this.#options.state.tables, key)
+    const outcome =
+      call === null ? Promise.resolve(this.#notStarted()) : this.#execute(request, call, from, cancelled, reports)
+    const execution: Execution = { id, index, cancelled, outcome, reports, holdsDrainUntil: Infinity }
     this.#executions.set(key, [...executions, execution])
     traffic.begin()
     void outcome.then(() => (execution.holdsDrainUntil &&= clock.monotonic() + collectMs))
-    return outcome
+    return answerOf(execution, request)
+  }
+
+  progress({ run, attempts }: ProgressRequest): ProgressAnswer {
+    return attempts.flatMap(([task, id]) => {
+      const latest = this.#executions.get(`${run}/${task}`)?.find((execution) => execution.id === id)?.reports.latest
+      return latest === undefined ? [] : [[task, latest] as const]
+    })
   }
 
   /** Forgets and cancels the attempts that these tasks have left behind. */
@@ -110,6 +121,7 @@ export class Executor {
     call: ToolCall,
     owner: NodeId,
     cancelled: LightSignal,
+    reports: CallReports,
   ): Promise<AttemptOutcome> {
     const { tools, clock, self, isDraining } = this.#options
     if (isDraining(self.node)) return notSent({ code: 'draining', message: `node ${self.node} is draining` })
@@ -128,8 +140,13 @@ export class Executor {
       if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
       if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
       const startedAt = clock.monotonic()
-      const outcome = await tools.call(call, text, cancelled)
-      return await toAttemptOutcome(outcome, Math.round(clock.monotonic() - startedAt), { run, tag }, this.#blobs)
+      const outcome = await tools.call(call, text, cancelled, reports)
+      return await toAttemptOutcome(
+        outcome,
+        Math.round(clock.monotonic() - startedAt),
+        { run, tag, isSealed: call.isSealed },
+        this.#blobs,
+      )
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }
@@ -162,4 +179,11 @@ export class Executor {
     execution.holdsDrainUntil = null
     this.#options.traffic.end()
   }
+}
+
+function answerOf(
+  { outcome, reports }: Execution,
+  { wantsTask }: AttemptRequest,
+): Promise<AttemptOutcome | TaskStarted> {
+  return wantsTask ? reports.taskOr(outcome) : outcome
 }

@@ -3,13 +3,14 @@ import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc } from '../../../net/peers/rpc.ts'
+import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
 import type { WorkflowState } from '../state/module.ts'
-import type { Incarnation, RunSpec, RunUpdate } from '../state/records.ts'
-import type { AttemptRequest } from './messages.ts'
+import type { Incarnation, RunSpec, RunUpdate, ToolTask } from '../state/records.ts'
+import type { AttemptRequest, ToolProgress } from './messages.ts'
 import type { RunAffinity } from './run-affinity.ts'
 import type { TurnMarks } from './turn-marks.ts'
 
@@ -18,6 +19,9 @@ export type RuntimeOptions = {
   readonly state: WorkflowState
   readonly rpc: Pick<Rpc, 'request'>
   readonly blobs: BlobStore
+  readonly sealer: Pick<Sealer, 'hasKey' | 'prepare' | 'seal' | 'sealSync' | 'open' | 'sign' | 'verify'>
+  /** Where outside systems reach the API, without a final slash. */
+  readonly publicUrl: () => string
   readonly turnMarks: TurnMarks
   readonly tools: Tools
   readonly members: () => readonly Incarnation[]
@@ -50,6 +54,14 @@ export type ToolCall = NonNullable<AttemptRequest['call']>
 /** Resources that a polled step holds between its calls. */
 export type Reservation = { readonly kind: 'reserved'; release(): void }
 
+export type CallObserver = {
+  progress(update: ToolProgress): void
+  /** The server runs the call as a task that any node can follow. */
+  taskStarted(task: ToolTask): void
+  /** Whether the run still wants the task's result, although this attempt has been stopped. */
+  isFollowedElsewhere(task: ToolTask): boolean
+}
+
 /** Tools by their public names. */
 export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   route(...step: [...Parameters<EnginePorts['route']>, affinity: RunAffinity]): ReturnType<EnginePorts['route']>
@@ -60,5 +72,5 @@ export type Tools = Pick<EnginePorts, 'isIdempotent'> & {
   track(node: NodeId, call: StepCall): (outcome: AttemptOutcome | null) => void
   reserve(call: ToolCall, signal: Signal): Promise<Reservation | Outcome>
   /** Calls this node's replica once. A polled call takes no resources beyond its reservation. */
-  call(call: ToolCall, argumentsText: string, signal: Signal): Promise<Outcome>
+  call(call: ToolCall, argumentsText: string, signal: Signal, observer: CallObserver): Promise<Outcome>
 }

@@ -28,18 +28,19 @@ export const lost = (message: string): AttemptOutcome => ({ kind: 'lost', error:
 export async function toAttemptOutcome(
   outcome: Outcome,
   ms: number,
-  { run, tag }: { run: string; tag?: string | undefined },
+  { run, tag, isSealed }: { run: string; tag?: string | undefined; isSealed?: true | undefined },
   blobs: RunBlobs,
 ): Promise<AttemptOutcome> {
   switch (outcome.kind) {
     case 'result': {
-      const result = toPayload(outcome.result, tag)
+      const text = isSealed ? blobs.seal(outcome.result) : outcome.result
+      const result = toPayload(text, tag)
       const isError = jsonScalarAt(outcome.result, 'isError') === true
       if (sizeOf(result) > limits.valueBytes) {
         const message = `the call ${isError ? 'failed' : 'finished'}, and its result exceeds ${limits.valueBytes} bytes; return a resource link instead`
         return { kind: 'error', error: failure(isError ? 'tool-error' : 'too-large', message), ms }
       }
-      if (typeof result !== 'string') await blobs.write(blobKey(run, result), outcome.result)
+      if (typeof result !== 'string') await blobs.write(blobKey(run, result), text)
       if (!isError) return { kind: 'result', result, ms }
       const error = failure('tool-error', textOf(parseObject(outcome.result)) || 'the tool returned isError')
       return { kind: 'error', error, result, ms }

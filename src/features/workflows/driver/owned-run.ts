@@ -7,7 +7,8 @@ import type { RunBlobs } from '../blobs/run-blobs.ts'
 import { isRunInDoubt } from '../core/compensation.ts'
 import { RunEngine, type Turn } from '../core/engine.ts'
 import { checkNesting, depthOf } from '../core/nesting.ts'
-import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent } from '../core/ports.ts'
+import type { AttemptOutcome, ChildOutcome, Effect, EnginePorts, RunEvent, TaskStarted } from '../core/ports.ts'
+import { signalTarget } from '../definition/signal-target.ts'
 import { limits } from '../limits.ts'
 import { isQuarantined } from '../state/probation.ts'
 import {
@@ -20,6 +21,7 @@ import {
   type RunSpec,
   type WorkflowTables,
 } from '../state/records.ts'
+import { signalRound } from '../state/signals.ts'
 import type { Attempts } from './attempts.ts'
 import type { Committer } from './committer.ts'
 import type { Definitions } from './definitions.ts'
@@ -30,8 +32,10 @@ import { RunAffinity } from './run-affinity.ts'
 import type { Probation } from './probation.ts'
 import { RunClock } from './run-clock.ts'
 import { prepareRetry } from './retries.ts'
+import type { RunMasks } from './run-masks.ts'
 import { RunValues } from './run-values.ts'
 import type { RunWatchers } from './run-watchers.ts'
+import { signalUrl } from './signal-url.ts'
 import type { TurnPacer } from './turn-pacer.ts'
 import type { ValueCache } from './value-cache.ts'
 
@@ -47,6 +51,7 @@ export type RunServices = {
   readonly attempts: Attempts
   readonly liveness: Liveness
   readonly watchers: RunWatchers
+  readonly masks: RunMasks
 }
 
 /** Probation ends when a step finishes, or after this many turns. After a quarantine it always lasts for all of them. */
@@ -77,8 +82,10 @@ export class OwnedRun {
 
   /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
   async drive(): Promise<void> {
-    const { options, committer, probation, pacer } = this.#services
+    const { options, committer, probation, pacer, masks } = this.#services
     await this.#values.fetchAll()
+    if (this.#spec.isSealed) await options.sealer.prepare()
+    const mask = this.#spec.isSealed ? await masks.of(this.#spec) : null
     for (let run = this.#current(); run !== undefined; run = this.#current()) {
       if (isQuarantined(run) || this.#engine?.hasWork(run) === false) {
         if (run.progress.status !== 'running') this.#values.release()
@@ -95,7 +102,8 @@ export class OwnedRun {
         ? await probation.guard({ run: this.#spec.id, epoch: this.epoch }, () => this.#turn())
         : this.#turn()
       if (turn === undefined) continue
-      const { update, weight, effects } = turn
+      const { weight, effects } = turn
+      const update = turn.update && (mask?.update(turn.update) ?? turn.update)
       if (isOnProbation) {
         const hasFinishedStep = update?.tasks.some(([, { finishedAt }]) => finishedAt !== undefined)
         this.#probationTurns = hasFinishedStep && !this.#wasQuarantined ? 0 : this.#probationTurns - 1
@@ -143,7 +151,7 @@ export class OwnedRun {
     const spec = this.#spec
     const affinity = new RunAffinity(spec, tables)
     const ports: EnginePorts = {
-      host: { now: () => this.#turnTime },
+      host: { now: () => this.#turnTime, signalUrl: (step) => this.#signalUrl(step) },
       store: (value) => this.#values.store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),
@@ -163,10 +171,18 @@ export class OwnedRun {
     return new RunEngine({ spec, run, tasks, workflow: definitions.compiled(spec), ports, now: options.clock.now() })
   }
 
-  #prepareChild(workflow: string, given: unknown): NewRun {
-    const { definitions, liveness, tables } = this.#services
+  #signalUrl(step: string): string {
+    const { options, definitions, tables } = this.#services
     const { id } = this.#spec
-    const context = this.#services.options.contextOf?.(this.#spec) ?? this.#spec.context
+    signalTarget(definitions.compiled(this.#spec), step)
+    if (!options.sealer.hasKey) throw new ValueError('the signing key is gone; apply the workflow again')
+    return signalUrl(options, { id, step, round: signalRound(tables, id, step) })
+  }
+
+  #prepareChild(workflow: string, given: unknown): NewRun {
+    const { definitions, liveness, tables, options } = this.#services
+    const { id } = this.#spec
+    const context = options.contextOf?.(this.#spec) ?? this.#spec.context
     const parent = { run: id, depth: depthOf(this.#spec) + 1 }
     if (tables.unfinished.size >= limits.unfinishedRuns)
       throw new ValueError(`the cluster has reached the limit of ${limits.unfinishedRuns} unfinished runs`)
@@ -174,8 +190,9 @@ export class OwnedRun {
       checkNesting(workflow, { parent, context })
       const { spec, inputs } = definitions.prepareRun(workflow, given)
       this.#checkRoomFor(spec)
+      const isSealed = this.#spec.isSealed ?? (options.sealer.hasKey ? spec.isSealed : undefined)
       return {
-        spec: { ...spec, context, parent, inputs: this.#values.store(inputs, spec.id) },
+        spec: { ...spec, context, parent, isSealed, inputs: this.#values.store(inputs, spec.id, isSealed) },
         owner: liveness.nextOwner(),
       }
     } catch (error) {
@@ -224,7 +241,7 @@ export class OwnedRun {
     const { attempts, options } = this.#services
     const { task } = effect
     if (effect.kind === 'attempt') {
-      const report = (outcome: AttemptOutcome): void =>
+      const report = (outcome: AttemptOutcome | TaskStarted): void =>
         this.#push({ kind: 'attempt', task, id: effect.attempt.id, outcome })
       void attempts.follow({ spec: this.#spec, effect, stopped: this.#stopped, report })
     } else if (effect.kind === 'child') {

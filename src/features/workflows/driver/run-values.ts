@@ -42,8 +42,10 @@ export class RunValues {
       })
   }
 
-  store(value: unknown, run = this.#run): Payload {
-    const text = withinBudget(() => stringifyJson(value))
+  store(value: unknown, run = this.#run, isSealed = this.#shared.blobs.isSealed(run)): Payload {
+    const json = withinBudget(() => stringifyJson(value))
+    const text = isSealed ? this.#shared.blobs.seal(json) : json
+    checkSize(text.length)
     const payload = toPayload(text)
     if (typeof payload === 'string') return payload
     this.#reader.work += text.length / 8
@@ -52,7 +54,7 @@ export class RunValues {
   }
 
   read(payload: Payload): unknown {
-    if (typeof payload === 'string') return this.#reader.parse(payload)
+    if (typeof payload === 'string') return this.#reader.parse(this.#text(payload))
     return this.cached(payload.hash, (values) => values.read(payload))
   }
 
@@ -111,6 +113,15 @@ export class RunValues {
   }
 
   #text(payload: Payload, run = this.#run): string {
+    const stored = this.#stored(payload, run)
+    try {
+      return this.#shared.blobs.open(stored)
+    } catch {
+      throw new ValueError('the key of the sealed values of this run is gone; start a new run')
+    }
+  }
+
+  #stored(payload: Payload, run: string): string {
     if (typeof payload === 'string') return payload
     const key = blobKey(run, payload)
     const text = this.#unwritten.get(key) ?? this.#shared.blobs.store.files.readSync(key)?.toString()

@@ -17,6 +17,7 @@ import type { RuntimeOptions } from './options.ts'
 import { OwnedRun, type RunServices } from './owned-run.ts'
 import { Probation } from './probation.ts'
 import { deleteExpiredRuns } from './retention.ts'
+import { RunMasks } from './run-masks.ts'
 import { RunWatchers } from './run-watchers.ts'
 import { Schedules } from './schedules.ts'
 import { TurnPacer } from './turn-pacer.ts'
@@ -38,6 +39,7 @@ export class WorkflowRuntime implements RunServices {
   readonly liveness: Liveness
   readonly watchers: RunWatchers
   readonly executor: Executor
+  readonly masks = new RunMasks(this)
   readonly schedules = new Schedules(this)
   readonly #assignments: Assignments
   readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention', Job>
@@ -49,7 +51,7 @@ export class WorkflowRuntime implements RunServices {
     const { state } = options
     this.options = options
     this.tables = state.tables
-    this.blobs = new RunBlobs(options.blobs)
+    this.blobs = new RunBlobs(options)
     this.definitions = new Definitions(options)
     this.committer = new Committer(options, this.#stopped)
     this.pacer = new TurnPacer(options)

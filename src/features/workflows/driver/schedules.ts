@@ -77,7 +77,7 @@ export class Schedules {
     if (this.#skipsOverlap(name, record)) return null
     try {
       const { spec, inputs } = definitions.prepareRun(name, schedule.inputs ?? {})
-      const stored = await blobs.put(spec.id, JSON.stringify(inputs))
+      const stored = await blobs.put(spec.id, JSON.stringify(inputs), spec.isSealed)
       return { spec: { ...spec, context: record.context, scheduledAt, inputs: stored }, owner: liveness.nextOwner() }
     } catch (error) {
       if (!(error instanceof OperatingError) || error.code !== 'bad-request') throw error

@@ -1,24 +1,32 @@
 /** Connects steps to the catalog, routing, breakers and admission that every other call uses. */
 import type { Admission } from '../../../mcp/calls/admission.ts'
-import type { Call, Outcome } from '../../../mcp/calls/call.ts'
+import type { Call, CallEvent, Outcome } from '../../../mcp/calls/call.ts'
 import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
+import { tasksExtension, type ClientEnvelope } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { isRepeatable } from '../../../mcp/routing/demand.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { asJsonText, toJsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, StepCall } from '../core/ports.ts'
-import type { RuntimeOptions, Tools } from './options.ts'
+import { limits } from '../limits.ts'
+import type { ToolTask } from '../state/records.ts'
+import type { CallObserver, Reservation, RuntimeOptions, ToolCall, Tools } from './options.ts'
 import { notSent } from './outcomes.ts'
 import { requiredTools, type RegisteredServers } from './required-tools.ts'
+import { progressOf } from './tool-progress.ts'
+import { createdTask, followTask, needsTasksExtension, type TaskPorts } from './tool-tasks.ts'
 
-export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining'> & {
+export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining' | 'clock'> & {
   readonly catalog: () => Catalog
   readonly registered: () => RegisteredServers
   readonly calls: Dispatch
   readonly admission: Admission
   readonly nextCallId: () => CallId
+  /** Whether the server is at a URL, so that every node reaches the same one. */
+  readonly isRemote: (server: ServerName) => boolean
   /** Whether the server publishes the exposed workflows. */
   readonly isWorkflowServer: (server: string) => boolean
 }
@@ -51,6 +59,78 @@ export function makeTools(options: ToolsOptions): Tools {
     return new OperatingError(isListed ? 'not-found' : 'server-unavailable', `no server offers the tool "${tool}"`)
   }
 
+  async function reserve(step: ToolCall, signal: Signal): Promise<Reservation | Outcome> {
+    const call = callOf(step)
+    const release =
+      call === null ? notListedHere(step) : await admission.reserve({ ...call, context: step.context }, signal)
+    return typeof release === 'function' ? { kind: 'reserved', release } : release
+  }
+
+  /** With `era`, it asks for a task. A task and a polled call have reserved their resources. */
+  function callTool(
+    step: ToolCall,
+    { argumentsText, cancelled, observer }: Attempt,
+    era?: ToolTask['era'],
+  ): Promise<Outcome> {
+    const { tool, timeoutMs } = step
+    const isReserved = step.isPolled || era !== undefined
+    const resources = isReserved ? zeroed({ ...toolPolicy(tool)?.resources, ...step.resources }) : step.resources
+    const meta = `{"quorate/idempotencyKey":${JSON.stringify(step.idempotencyKey)},"progressToken":1}`
+    const task = era === 'legacy' ? `,"task":{"ttl":${timeoutMs ?? limits.toolTaskMs}}` : ''
+    const call = callOf({ tool, timeoutMs, resources }, `,"arguments":${argumentsText}${task},"_meta":${meta}`)
+    if (call === null) return Promise.resolve(notListedHere(step))
+    const onEvent = ({ message }: CallEvent): void => {
+      const progress = progressOf(message)
+      if (progress !== null) observer.progress(progress)
+    }
+    const sent = { context: step.context, ...call }
+    return calls.callOn(self.node, era === 'modern' ? { ...sent, client: taskClient } : sent, {
+      onEvent,
+      cancelled,
+      left: null,
+    })
+  }
+
+  /** Starts the step's task unless an earlier attempt did, and holds the step's resources until the task ends. */
+  async function callAsTask(
+    step: ToolCall,
+    server: ServerName,
+    era: ToolTask['era'],
+    attempt: Attempt,
+  ): Promise<Outcome> {
+    const { cancelled, observer } = attempt
+    const reservation = step.isPolled ? undefined : await reserve(step, cancelled)
+    if (reservation !== undefined && reservation.kind !== 'reserved') return reservation
+    try {
+      let task = step.toolTask ?? null
+      if (task === null) {
+        if (cancelled.aborted) return { kind: 'cancelled' }
+        // Only the answer names the task that a cancellation has to stop.
+        const outcome = await callTool(step, { ...attempt, cancelled: new LightSignal() }, era)
+        task = createdTask(outcome)
+        if (task === null) return outcome
+        // Each replica of any other server has tasks of its own, which end with its node.
+        if (options.isRemote(server)) observer.taskStarted(task)
+      }
+      const call = {
+        server,
+        params: toJsonText({ taskId: task.id }),
+        origin: null,
+        context: step.context,
+        ...(task.era === 'modern' && { client: taskClient }),
+      }
+      const request: TaskPorts['request'] = (method, timeoutMs, signal) =>
+        calls.callOn(
+          self.node,
+          { ...call, id: nextCallId(), method, timeoutMs },
+          { onEvent: () => undefined, cancelled: signal, left: null },
+        )
+      return await followTask(task, step.timeoutMs, { request, observer, cancelled, clock: options.clock })
+    } finally {
+      reservation?.release()
+    }
+  }
+
   return {
     has: (tool) => find(tool) !== undefined,
     isIdempotent: (tool) => isRepeatable(toolPolicy(tool)),
@@ -80,30 +160,24 @@ export function makeTools(options: ToolsOptions): Tools {
       const end = call && calls.track(node, call)
       return (outcome) => end?.(toCallOutcome(outcome))
     },
-    async reserve(step, signal) {
-      const call = callOf(step)
-      const release =
-        call === null ? notListedHere(step) : await admission.reserve({ ...call, context: step.context }, signal)
-      return typeof release === 'function' ? { kind: 'reserved', release } : release
-    },
-    call(step, argumentsText, cancelled) {
-      const resources = step.isPolled
-        ? zeroed({ ...toolPolicy(step.tool)?.resources, ...step.resources })
-        : step.resources
-      const meta = `{"quorate/idempotencyKey":${JSON.stringify(step.idempotencyKey)}}`
-      const call = callOf(
-        { tool: step.tool, timeoutMs: step.timeoutMs, resources },
-        `,"arguments":${argumentsText},"_meta":${meta}`,
-      )
-      if (call === null) return Promise.resolve(notListedHere(step))
-      return calls.callOn(
-        self.node,
-        { context: step.context, ...call },
-        { onEvent: () => undefined, cancelled, left: null },
-      )
+    reserve,
+    async call(step, argumentsText, cancelled, observer) {
+      const entry = catalog().all.tools.find(step.tool)
+      if (entry === undefined) return notListedHere(step)
+      const attempt = { argumentsText, cancelled, observer }
+      const { text } = entry
+      const isTask = text.includes('"taskSupport"') && jsonScalarAt(text, 'execution', 'taskSupport') === 'required'
+      if (step.toolTask !== undefined) return callAsTask(step, entry.server, step.toolTask.era, attempt)
+      const outcome = await (isTask ? callAsTask(step, entry.server, 'legacy', attempt) : callTool(step, attempt))
+      return needsTasksExtension(outcome) ? callAsTask(step, entry.server, 'modern', attempt) : outcome
     },
   }
 }
+
+type Attempt = { readonly argumentsText: string; readonly cancelled: Signal; readonly observer: CallObserver }
+
+/** Declared only to a server that demands it, because a stateless envelope changes how other servers are reached. */
+const taskClient: ClientEnvelope = { capabilities: toJsonText({ extensions: { [tasksExtension]: {} } }) }
 
 function zeroed(amounts: Record<string, number>): Record<string, number> {
   return Object.fromEntries(Object.keys(amounts).map((name) => [name, 0]))

@@ -143,7 +143,9 @@ export class ExposedServer {
         .join(': ')
       return { isError: true, content: [{ type: 'text', text }], _meta }
     }
-    const value: unknown = parseExact(await runtime.blobs.text(id, outputs))
+    const stored: unknown = parseExact(await runtime.blobs.text(id, outputs))
+    const mask = await runtime.masks.of(runs.find(id).spec)
+    const value = mask === null ? stored : mask.value(stored)
     return {
       content: [{ type: 'text', text: toText(value) }],
       structuredContent: isObject(value) ? value : undefined,

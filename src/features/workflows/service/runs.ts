@@ -7,15 +7,18 @@ import { checkValue as checkBudget, stringifyJson } from '../../../std/json-budg
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
 import { runTraceId } from '../../observability/tracing/run-spans.ts'
+import type { Mask } from '../core/mask.ts'
 import { checkNesting } from '../core/nesting.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
+import { collectProgress } from '../driver/tool-progress.ts'
 import { limits } from '../limits.ts'
 import { isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
-import { loadValues, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
+import { maskedRun, maskedTask } from '../views/masked.ts'
+import { loadValues, openOrOmit, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
 import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 
@@ -104,7 +107,7 @@ export class RunService {
     const { definitions, blobs, liveness, options, pacer } = this.#runtime
     const prepared = await pacer.run(() => definitions.prepareRun(name, given))
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
-    const inputs = await blobs.put(prepared.spec.id, text)
+    const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
     const spec = { ...prepared.spec, inputs, context: request, ...(idempotency && { idempotency }) }
     const result = await options.state.propose('start', { spec, owner: liveness.nextOwner() }, { timeoutMs })
     if ('id' in result) return result.id
@@ -202,20 +205,38 @@ export class RunService {
     }
   }
 
-  async show(id: string, { values }: { values: boolean }): Promise<RunView> {
-    const snapshot = this.snapshot(id)
-    return runView(snapshot, values ? await loadValues(this.#runtime.blobs, id, payloadsOf(snapshot)) : undefined)
+  async show(id: string, { values, reader }: { values: boolean; reader?: RequestContext }): Promise<RunView> {
+    const { snapshot, mask } = await this.#prepareView(this.snapshot(id), reader)
+    const view = runView(snapshot, values ? await loadValues(this.#runtime.blobs, id, payloadsOf(snapshot)) : undefined)
+    return mask === null ? view : maskedRun(view, snapshot.workflow.definition, mask)
   }
 
-  async step(id: string, key: string): Promise<TaskView & { result: unknown }> {
-    const snapshot = this.snapshot(id)
+  /** A signed URL is the right to signal, so a reader who lacks that right does not see it. */
+  async #prepareView(
+    snapshot: RunSnapshot,
+    reader: RequestContext | undefined,
+  ): Promise<{ snapshot: RunSnapshot; mask: Mask | null }> {
+    const { options, masks, blobs } = this.#runtime
+    const { spec, tasks } = snapshot
+    const principal = reader?.principal ?? null
+    const hidesSignalUrls = principal !== null && !isRunOf(spec, principal) && !this.#access(principal, 'operate')
+    const [progress, mask] = await Promise.all([
+      collectProgress(options, spec.id, tasks),
+      masks.of(spec, { hidesSignalUrls }),
+    ])
+    return { snapshot: { ...snapshot, progress, open: (stored) => openOrOmit(blobs, stored) }, mask }
+  }
+
+  async step(id: string, key: string, reader?: RequestContext): Promise<TaskView & { result: unknown }> {
+    const { snapshot, mask } = await this.#prepareView(this.snapshot(id), reader)
     const place = parseTaskKey(key)
     const step = snapshot.workflow.steps.get(place.step)
     const task = snapshot.tasks.get(key)
     if (step === undefined || (task === undefined && key !== step.name))
       throw new OperatingError('not-found', `run ${id} has no step ${JSON.stringify(key)}`)
     const read = await loadValues(this.#runtime.blobs, id, [task?.result, task?.input])
-    return { ...taskView(snapshot, { ...place, step }, read), result: read(task?.result) }
+    const [view, result] = [taskView(snapshot, { ...place, step }, read), read(task?.result)]
+    return mask === null ? { ...view, result } : { ...maskedTask(view, mask), result: mask.value(result) }
   }
 
   report(id: string, resourcesOf: ResourcesOf): ReportView {

@@ -4,11 +4,15 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { stringifyJson } from '../../../std/json-budget.ts'
+import { isJson } from '../../../std/json-syntax.ts'
 import { LightSignal } from '../../../std/signal.ts'
+import { ValueReader } from '../core/value-reader.ts'
 import type { InputAction } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import { signalTarget } from '../definition/signal-target.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
+import { verifySignalToken } from '../driver/signal-url.ts'
+import { invalidSignalUrl } from '../run-owner.ts'
 import { isQuarantined } from '../state/probation.ts'
 import { signalOf } from '../state/signals.ts'
 import { checkValue, type RunService } from './runs.ts'
@@ -57,6 +61,17 @@ export class RunSignals {
     throw new OperatingError('conflict', `cannot signal step "${task}" of run ${id}: ${reason}`)
   }
 
+  /** Every invalid URL gets the same answer, so that it reveals nothing about a run. */
+  async receive(
+    { id, step, token, body }: { id: string; step: string; token: string; body: string },
+    context: OperationContext,
+  ): Promise<{ accepted: true; repeated: boolean }> {
+    const round = verifySignalToken(this.#runtime.options.sealer, { id, step, token })
+    if (round === null) throw invalidSignalUrl()
+    const data = body.trim() === '' ? undefined : asBadRequest('', () => parseBody(body))
+    return { accepted: true, ...(await this.send({ id, step, data, round }, context)) }
+  }
+
   /** If the owner is being replaced, the next one finds the signal in the run's record. */
   async #processed(id: string, task: string, timeoutMs: number): Promise<void> {
     const { options, watchers } = this.#runtime
@@ -80,6 +95,11 @@ export function checkedData({ checkData }: InputAction, task: string, data: unkn
   )
   checkValue('data', checked)
   return checked
+}
+
+function parseBody(body: string): unknown {
+  if (!isJson(body)) throw new ValueError('the body of a signal must be JSON, or empty')
+  return new ValueReader().parse(body)
 }
 
 function onlySignalStep({ steps, definition }: CompiledWorkflow): string {

@@ -3,10 +3,11 @@ import { parseDocumentOffThread } from '../../../config/document/thread.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { hashOf } from '../../../blobs/keys.ts'
-import type { CompiledWorkflow } from '../definition/compile.ts'
+import { usesSignalUrl, type CompiledWorkflow } from '../definition/compile.ts'
 import type { Definition } from '../definition/schema.ts'
 import { parseWorkflow } from '../definition/parse.ts'
 import { scheduleOf, upcomingFirings } from '../definition/schedule.ts'
+import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
 import type { PlanView, WorkflowView } from '../schemas.ts'
@@ -41,6 +42,8 @@ export class WorkflowService {
     )
     const [newest] = compiled.level3Uses
     if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
+    const needsKey = usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= 3)
+    if (needsKey) await this.#runtime.options.sealer.prepare()
     const { description = '', concurrencyMax = defaultConcurrencyMax, expose = false, schedule } = compiled.definition
     const text = JSON.stringify(compiled.definition)
     const workflow = { name, digest: hashOf(text), description, steps: compiled.steps.size, concurrencyMax, expose }

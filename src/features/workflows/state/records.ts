@@ -99,6 +99,8 @@ export type RunSpec = {
   readonly parent?: { readonly run: string; readonly depth: number }
   readonly idempotency?: { readonly key: string; readonly inputsHash: string }
   readonly scheduledAt?: number
+  /** Level 3. The run or an ancestor has secret inputs, so its values are stored encrypted. */
+  readonly isSealed?: true | undefined
   /** Level 3. `group` is a hash of the workflow's name and the key. */
   readonly concurrency?: { readonly group: string; readonly max: number } | undefined
 }
@@ -218,6 +220,9 @@ export type Task = { readonly status: TaskStatus } & {
   readonly [Field in keyof TaskFields]?: TaskFields[Field] | undefined
 }
 
+/** The MCP task as which a server runs a call. */
+export type ToolTask = { readonly id: string; readonly era: 'legacy' | 'modern' }
+
 type TaskFields = {
   input: Payload
   result: Payload
@@ -229,6 +234,8 @@ type TaskFields = {
   wakeAt: number
   /** The attempt in flight, or the one whose outcome is unknown. Only this process may execute it. */
   attempt: Incarnation & { readonly id: string }
+  /** Level 3. An attempt that replaces a lost one follows this task instead of calling the tool again. */
+  toolTask: ToolTask
   /** Where the latest attempt went. */
   node: NodeId
   server: string

@@ -1,6 +1,6 @@
 /** Accepts at most one signal per step. The owner gets it as a control request, so it survives a change of owner. */
 import { limits } from '../limits.ts'
-import { isFinished, type Context, type Payload, type Run, type Task } from './records.ts'
+import { isFinished, type Context, type Payload, type Run, type Task, type WorkflowTables } from './records.ts'
 import { retainBlob } from './runs.ts'
 import { parseTaskKey } from './task-key.ts'
 
@@ -30,7 +30,7 @@ export function signalRun(context: Context, { run: id, task: key, data, digest, 
   if (spec === undefined || run === undefined) return 'not-found'
   if (spec.digest !== digest) return 'definition-changed'
   const task = tables.tasks.get(`${id}/${key}`)
-  if (round !== undefined && round !== (task?.round ?? 0)) return 'stale-url'
+  if (round !== undefined && round !== signalRound(tables, id, key)) return 'stale-url'
   const earlier = signalOf(run, key, task)
   if (earlier !== undefined) return isSamePayload(earlier, data) ? 'repeated' : 'other-data'
 
@@ -44,6 +44,12 @@ export function signalRun(context: Context, { run: id, task: key, data, digest, 
   retainBlob(context, id, data)
   tables.runs.set(id, { ...run, controls: [...run.controls, { kind: 'signal', task: key, result: data }] })
   return 'accepted'
+}
+
+/** An item counts the rounds of its step too, because it may have had no record when the step was repeated. */
+export function signalRound({ tasks }: Pick<WorkflowTables, 'tasks'>, run: string, key: string): number {
+  const keys = new Set([key, parseTaskKey(key).step])
+  return [...keys].reduce((sum, each) => sum + (tasks.get(`${run}/${each}`)?.round ?? 0), 0)
 }
 
 /** The data that a signal step has received, whether it is queued, kept or consumed. */

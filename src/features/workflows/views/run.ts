@@ -7,6 +7,8 @@ import { ValueReader } from '../core/value-reader.ts'
 import { outputOf, publicStatus } from '../core/values.ts'
 import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
+import type { ToolProgress } from '../driver/messages.ts'
+import { unlessKeyIsGone } from '../driver/run-masks.ts'
 import { limits } from '../limits.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isQuarantined, quarantineReason } from '../state/probation.ts'
@@ -23,6 +25,10 @@ export type RunSnapshot = {
   readonly run: Run
   readonly tasks: ReadonlyMap<string, Task>
   readonly workflow: CompiledWorkflow
+  /** What the running tools have reported, by task. */
+  readonly progress?: ReadonlyMap<string, ToolProgress>
+  /** The JSON text of an inline payload, which may be sealed. */
+  readonly open?: (stored: string) => string | undefined
 }
 
 /** Undefined: there is no such value, or it was not loaded. With `output`, the payload is a tool result. */
@@ -68,7 +74,7 @@ export async function loadValues(
     if (typeof payload !== 'object' || bytes + payload.bytes > viewBytes) continue
     bytes += payload.bytes
     const text = await blobs.text(run, payload).catch((error: { code?: string }) => {
-      if (error.code !== 'not-found') throw error as Error
+      if (error.code !== 'not-found') unlessKeyIsGone(error)
     })
     if (text !== undefined)
       loaded.set(
@@ -79,10 +85,19 @@ export async function loadValues(
   return (payload, field) =>
     unlessTooLarge(() => {
       // Constants such as `null` stay readable after the limit is reached.
-      const parse = (text: string): unknown => (text.length <= 5 ? JSON.parse(text) : reader.parse(text))
-      const value = typeof payload === 'string' ? parse(payload) : payload && loaded.get(payload)
+      const parse = (json: string): unknown => (json.length <= 5 ? JSON.parse(json) : reader.parse(json))
+      const text = typeof payload === 'string' ? openOrOmit(blobs, payload) : undefined
+      const value = text === undefined ? payload && loaded.get(payload) : parse(text)
       return field === 'output' && value !== undefined ? outputOf(value, reader) : value
     })
+}
+
+export function openOrOmit(blobs: RunBlobs, stored: string): string | undefined {
+  try {
+    return blobs.open(stored)
+  } catch (error) {
+    return unlessKeyIsGone(error)
+  }
 }
 
 function unlessTooLarge(read: () => unknown): unknown {
@@ -140,7 +155,11 @@ export function taskView(
     read?.(task.result ?? 'null', kind === 'tool' ? 'output' : undefined),
   ]
   const request: unknown =
-    kind !== 'approval' && kind !== 'signal' ? null : typeof task.input === 'string' ? parseExact(task.input) : input
+    kind !== 'approval' && kind !== 'signal'
+      ? null
+      : typeof task.input === 'string'
+        ? parseExact(snapshot.open?.(task.input) ?? 'null')
+        : input
   const { message } = (request ?? {}) as { message?: unknown }
   return {
     key,
@@ -154,6 +173,7 @@ export function taskView(
     finishedAt,
     wakeAt,
     message: message === undefined ? undefined : toText(message),
+    progress: snapshot.progress?.get(key),
     signalled: task.signal === undefined ? undefined : true,
     input,
     output: result,

@@ -1,0 +1,49 @@
+/** What the executor learns about a call before its outcome: the tool's progress, and the MCP task that it started. */
+import type { AttemptOutcome, TaskStarted } from '../core/ports.ts'
+import { limits } from '../limits.ts'
+import type { ToolTask, WorkflowTables } from '../state/records.ts'
+import type { ToolProgress } from './messages.ts'
+import type { CallObserver } from './options.ts'
+
+/** A longer id would not fit into the step's record, so only this node follows that task. */
+const taskIdLengthMax = 1024
+
+export class CallReports implements CallObserver {
+  latest: ToolProgress | undefined
+  readonly #tables: WorkflowTables
+  readonly #key: string
+  #started: TaskStarted | undefined
+  #answer: Promise<AttemptOutcome | TaskStarted> | undefined
+  #onStarted: ((started: TaskStarted) => void) | undefined
+
+  /** `key` is `RUN/TASK`. */
+  constructor(tables: WorkflowTables, key: string) {
+    this.#tables = tables
+    this.#key = key
+  }
+
+  progress(update: ToolProgress): void {
+    const { message } = update
+    this.latest = message === undefined ? update : { ...update, message: message.slice(0, limits.progressLength) }
+  }
+
+  taskStarted(toolTask: ToolTask): void {
+    if (toolTask.id.length > taskIdLengthMax) return
+    this.#started = { kind: 'task', toolTask }
+    this.#onStarted?.(this.#started)
+  }
+
+  isFollowedElsewhere({ id }: ToolTask): boolean {
+    const task = this.#tables.tasks.get(this.#key)
+    return task?.toolTask?.id === id && task.finishedAt === undefined
+  }
+
+  /** Resolves with whichever comes first. */
+  taskOr(outcome: Promise<AttemptOutcome>): Promise<AttemptOutcome | TaskStarted> {
+    if (this.#started !== undefined) return Promise.resolve(this.#started)
+    return (this.#answer ??= new Promise((resolve) => {
+      this.#onStarted = resolve
+      void outcome.then(resolve)
+    }))
+  }
+}

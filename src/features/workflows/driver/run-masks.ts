@@ -1,0 +1,39 @@
+/** Collects the secrets of a run: its own secret inputs, and those of its ancestors, which may pass them on. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import { Mask } from '../core/mask.ts'
+import { ValueReader } from '../core/value-reader.ts'
+import { usesSignalUrl } from '../definition/compile.ts'
+import { hasSecretInputs, splitSecrets } from '../definition/secret-inputs.ts'
+import type { RunSpec } from '../state/records.ts'
+import type { RunServices } from './owned-run.ts'
+import { signalTokens } from './signal-url.ts'
+
+export class RunMasks {
+  readonly #services: Pick<RunServices, 'tables' | 'blobs' | 'definitions'>
+
+  constructor(services: Pick<RunServices, 'tables' | 'blobs' | 'definitions'>) {
+    this.#services = services
+  }
+
+  /** Null: there is nothing to hide. */
+  async of(run: RunSpec, { hidesSignalUrls = false } = {}): Promise<Mask | null> {
+    const { tables, blobs, definitions } = this.#services
+    const secrets: unknown[][] = []
+    let pattern: RegExp | undefined
+    for (let spec: RunSpec | undefined = run; spec; spec = spec.parent && tables.specs.get(spec.parent.run)) {
+      const workflow = definitions.compiled(spec)
+      if (hidesSignalUrls && usesSignalUrl(workflow)) pattern = signalTokens
+      if (!hasSecretInputs(workflow.definition)) continue
+      const text = await blobs.text(spec.id, spec.inputs).catch(unlessKeyIsGone)
+      if (text !== undefined) secrets.push(splitSecrets(workflow.definition, new ValueReader().parse(text)).secrets)
+    }
+    return secrets.length === 0 && pattern === undefined ? null : new Mask(secrets, pattern)
+  }
+}
+
+/** After a restore that discarded the secrets, no sealed value can be read, so none can be shown. */
+export function unlessKeyIsGone(error: unknown): undefined {
+  if (error instanceof OperatingError && (error.code === 'wrong-secret' || error.message.startsWith('cannot decrypt')))
+    return undefined
+  throw error
+}
