@@ -16,7 +16,7 @@ export const meter = { budget: new Budget() }
 export type Evaluator = {
   run(node: ASTNode, context: unknown): unknown
   tryEval(node: ASTNode, context: unknown): unknown
-  debugType(value: unknown): unknown
+  debugType: (value: unknown) => unknown
   debugTypeDeep(value: unknown): unknown
 }
 

@@ -16,7 +16,7 @@ const folder = mkdtempSync(path.join(tmpdir(), 'quorate-consensus-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 const done = (): void => undefined
-const consensus: Consensus = {
+const thread: Consensus = {
   propose: done,
   read: done,
   transfer: done,
@@ -39,7 +39,7 @@ async function start(commitIndex: number | null): Promise<{ consensus: Consensus
       events = given
       const raft = commitIndex === null ? null : { commitIndex, leader: null, configuration: { voters: [] } }
       given.status({ raft } as unknown as ConsensusStatus)
-      return Promise.resolve({ consensus, node: 'n1' as NodeId, generation: 1, boot: '', raftAddress: '' })
+      return Promise.resolve({ consensus: thread, node: 'n1' as NodeId, generation: 1, boot: '', raftAddress: '' })
     },
     clock: realClock,
     random: new Random(1),

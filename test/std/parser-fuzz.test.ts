@@ -19,7 +19,7 @@ import { bySuite } from '../suite.ts'
 
 const rounds = bySuite(300, 20_000)
 const fragments = [
-  ...'{}[]()"\'\\,:.-+*?&!|#%0 \n\t\0é😀',
+  ...Array.from('{}[]()"\'\\,:.-+*?&!|#%0 \n\t\0é😀'),
   '${{',
   '}}',
   '\\u00',

@@ -97,7 +97,7 @@ export function textOf(budget: Budget, value: unknown): string {
   if (typeof value === 'string') return value
   const json = toJson(value, budget)
   budget.charge(1)
-  if (typeof json !== 'object') return String(json)
+  if (typeof json === 'string' || typeof json === 'number' || typeof json === 'boolean') return String(json)
   const text = toText(json)
   budget.charge(4 + text.length / 8)
   return text

@@ -138,7 +138,7 @@ export type Trial = {
   /** Resolves with null once the server has been healthy for `healthyMs`, or else with the cause. */
   verify(healthyMs: number): Promise<string | null>
   /** Its own last lines, masked. */
-  stderr(): readonly string[]
+  readonly stderr: () => readonly string[]
   /** Makes it the replica. Resolves when the previous definition serves no more sessions. */
   accept(times: DrainTimes): Promise<void>
   /** Stops it, unless it has taken the place of the previous definition. */

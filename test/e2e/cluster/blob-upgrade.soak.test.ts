@@ -34,7 +34,8 @@ it('keeps large run values and keyed answers through an upgrade from 0.2.0', { t
       answers.set(key, (await keyed(node, key)).result)
     }
     for (const node of nodes) {
-      for (const id of runs) expect((await api(node, `GET /v1/runs/${id}`)).steps.a.output.data).toHaveLength(1_500_000)
+      for (const id of runs)
+        expect((await api(node, `GET /v1/runs/${String(id)}`)).steps.a.output.data).toHaveLength(1_500_000)
       for (const [key, result] of answers) expect((await keyed(node, key)).result).toEqual(result)
     }
   }

@@ -329,7 +329,7 @@ describe('affinity: auto', () => {
   it('keeps a session on one replica of a shared server, and spreads sessions and sessionless calls', async () => {
     const { callAll, pins } = cluster('shared', auto)
     expect(new Set(await callAll(sixTimes('s')))).toEqual(new Set([pins.get('s')]))
-    expect(new Set(await callAll([...'abcdefghijkl'])).size).toBeGreaterThan(2)
+    expect(new Set(await callAll(Array.from('abcdefghijkl'))).size).toBeGreaterThan(2)
     expect(new Set(await callAll(sixTimes(null))).size).toBe(5)
   })
 

@@ -144,7 +144,7 @@ export const serverUpdate = defineOperation({
     dryRun: z.boolean().optional().describe('Change nothing, and return the `plan`.'),
     force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
   }),
-  output: changedServer.extend({ rolloutId, plan: updatePlan.optional() }),
+  output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional() }),
   permission: 'operate',
   mutates: true,
 })

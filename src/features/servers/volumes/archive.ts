@@ -143,7 +143,9 @@ async function* parse(archive: AsyncIterable<Uint8Array>, bytesMax: number): Asy
   parser.on('entry', (member: ReadEntry) => {
     // The parser would return the map of a sparse file as its content.
     events.push(
-      /(?:^|\/)GNUSparseFile\.\d+\//.test(member.path) ? unsupported({ ...member, type: 'SparseFile' }) : member,
+      /(?:^|\/)GNUSparseFile\.\d+\//.test(member.path)
+        ? unsupported({ path: member.path, type: 'SparseFile' })
+        : member,
     )
     member.on('data', (data: Buffer) => events.push(data))
   })

@@ -13,7 +13,7 @@ export type PreparedRetry = {
   readonly rerun: readonly string[]
   /** The inputs under the latest definition, which the caller stores. Undefined: the definition stays. */
   readonly inputs: unknown
-  plan(inputs: Payload | undefined): RetryPlan
+  readonly plan: (inputs: Payload | undefined) => RetryPlan
 }
 
 /** Throws `bad-request`, `not-found` or `conflict`. */
