@@ -4,7 +4,7 @@ import { parseTaskKey } from '../../../src/features/workflows/state/task-key.ts'
 import { bySuite } from '../../suite.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
-// Random workflows under kills, partitions, message loss and operator actions, judged by what the servers saw.
+// Random workflows under kills, freezes, partitions, message loss and operator actions, judged by what the servers saw.
 // WORKFLOW_SEED=N replays one seed.
 const seeds = process.env.WORKFLOW_SEED
   ? [Number(process.env.WORKFLOW_SEED)]
@@ -53,7 +53,7 @@ async function simulate(seed) {
   const accepted = []
   function send(name, input, options = {}) {
     const node = pick(nodes)
-    if (!node.process) return
+    if (!node.process || node.backlog) return
     cluster.invoke(name, input, { node, ...options }).then(
       ({ id }) => name === 'workflow.run' && accepted.push({ id, key: options.idempotencyKey }),
       (error) => error.code ?? cluster.errors.push(error),
@@ -62,6 +62,7 @@ async function simulate(seed) {
   function heal() {
     for (const node of nodes) {
       node.isCut = false
+      cluster.thaw(node.id)
       if (!node.process) cluster.restart(node.id)
     }
   }
@@ -71,6 +72,7 @@ async function simulate(seed) {
     () => cluster.kill(pick(nodes).id),
     () => (pick(nodes).isCut = true),
     () => cluster.restart(pick(nodes).id),
+    () => cluster.freeze(pick(nodes).id),
     () => nodes.forEach(({ id }) => cluster.restart(id)),
   ]
   for (let round = 0; round < 50; round++) {
