@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { StuckRuns } from '../../../src/features/observability/alerts/core/stuck-runs.ts'
 import { latestFiring, upcomingFirings } from '../../../src/features/workflows/definition/schedule.ts'
+import { onRoute } from './on-route.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
 let cluster
@@ -8,28 +9,38 @@ let cluster
 let failing
 beforeEach(() => {
   cluster = new SimulatedCluster()
-  failing = new Set(["fail"])
+  failing = new Set(['fail'])
   cluster.serve = ({ tool, args }) =>
     failing.has(tool) || args.fail === true
-      ? { content: [{ type: "text", text: args.message ?? "broken" }], isError: true }
+      ? { content: [{ type: 'text', text: args.message ?? 'broken' }], isError: true }
       : { structuredContent: { ...args, serial: callsOf(tool).length } }
 })
 
 const callsOf = (tool) => cluster.effects.filter((effect) => effect.tool === tool)
 const tools = () => cluster.effects.map(({ tool }) => tool)
-const compensate = { tool: "undo" }
+const compensate = { tool: 'undo' }
 
 const failsAfter = (undo) => ({ a: { tool: 'a', compensate: undo }, b: { tool: 'fail', dependsOn: 'a' } })
 
 describe('a frozen node', () => {
   it('does not make a call that was retried elsewhere and rolled back', async () => {
     let frozen
-    cluster.onRoute = (target, owner) => {
+    onRoute(cluster, (target, owner) => {
       if (frozen === undefined && target !== owner) cluster.freeze((frozen = target))
       cluster.serverNodes = ['n1', 'n2', 'n3']
-    }
+    })
     cluster.serverNodes = ['n3']
-    const run = await cluster.run({ steps: { ...failsAfter(compensate), a: { tool: 'a', idempotent: true, compensate } } })
+    const run = await cluster.run({
+      steps: {
+        ...failsAfter(compensate),
+        nap: { sleepMs: 1000 },
+        a: { tool: 'a', idempotent: true, compensate, dependsOn: 'nap' },
+      },
+    })
+    // It reads the old request before any log entry.
+    const { process } = cluster.node(frozen)
+    process.isApplying = true
+    cluster.after(100, () => (process.isApplying = false))
     cluster.thaw(frozen)
     await cluster.advance(10_000)
     expect([frozen, run.status, tools()]).toEqual(['n3', 'compensated', ['a', 'fail', 'undo']])
@@ -46,7 +57,10 @@ describe('run terminate', () => {
     await cluster.advance(1000)
     const ended = await cluster.call('run.terminate', { id })
     expect(ended).toMatchObject({ status: 'cancelled', terminated: true })
-    expect(ended.leftUndone).toEqual([{ step: 'a', reason: 'not-compensated' }, { step: 'z', reason: 'not-run' }])
+    expect(ended.leftUndone).toEqual([
+      { step: 'a', reason: 'not-compensated' },
+      { step: 'z', reason: 'not-run' },
+    ])
     expect(await cluster.call('run.terminate', { id })).toEqual(ended)
     await expect(cluster.call('run.retry', { id })).rejects.toThrow(/cancelled/)
     await cluster.advance(7_200_000)
@@ -54,14 +68,20 @@ describe('run terminate', () => {
   })
 
   it('ends children and calls in flight, and frees their slots', async () => {
-    await cluster.apply({ name: 'child', concurrency: { max: 1 }, steps: { a: { tool: 'a', arguments: { ms: 60_000 }, compensate } } })
+    await cluster.apply({
+      name: 'child',
+      concurrency: { max: 1 },
+      steps: { a: { tool: 'a', arguments: { ms: 60_000 }, compensate } },
+    })
     const id = await cluster.start({ steps: { child: { workflow: 'child', forEach: [1, 2] } } })
     await cluster.until(() => cluster.effects.length > 0)
     const [child] = cluster.tables.children.values()
     await expect(cluster.call('run.terminate', { id: child })).rejects.toThrow(/terminate its parent/)
     expect((await cluster.call('run.terminate', { id })).leftUndone[0]).toMatchObject({ childRun: child })
     await cluster.advance(1000)
-    expect((await cluster.call('run.show', { id: child })).leftUndone).toEqual([{ step: 'a', reason: 'outcome-unknown' }])
+    expect((await cluster.call('run.show', { id: child })).leftUndone).toEqual([
+      { step: 'a', reason: 'outcome-unknown' },
+    ])
     expect(cluster.effects).toMatchObject([{ isCancelled: true }])
     const { unfinished, slots, queue, groupSizes, groupQueue } = cluster.tables
     expect([unfinished, slots, queue, groupSizes, groupQueue].map(({ size }) => size)).toEqual([0, 0, 0, 0, 0])
@@ -79,7 +99,9 @@ describe('the compensation_failed alert', () => {
     ['run.resolve', { outcome: 'succeeded' }],
   ])('fires until %s settles the run', async (operation, input) => {
     const alerts = () => new StuckRuns(cluster.tables).failedCompensations()
+    cluster.retention.retentionMs = 10_000
     const { id } = await cluster.run({ steps: failsAfter({ tool: 'fail' }) })
+    await cluster.advance(60_000)
     expect(alerts()).toMatchObject([{ rule: 'compensation_failed', subject: id }])
     await cluster.call(operation, { id, ...input })
     await cluster.reach(id)
@@ -95,7 +117,10 @@ describe('the deadline of a run', () => {
 
   it.each(['its own', "a child's"])('holds while %s step has an unknown outcome', async (whose) => {
     await cluster.apply({ name: 'child', steps })
-    const run = await cluster.run({ timeoutMs: 5000, steps: whose === 'its own' ? steps : { child: { workflow: 'child' } } })
+    const run = await cluster.run({
+      timeoutMs: 5000,
+      steps: whose === 'its own' ? steps : { child: { workflow: 'child' } },
+    })
     expect(run).toMatchObject({ error: { code: 'timeout' }, status: whose === 'its own' ? 'compensated' : 'failed' })
     expect(run.finishedAt - run.createdAt).toBeLessThan(6000)
     expect(tools()).toEqual(['a', 'hang', 'undo'])
@@ -128,7 +153,12 @@ describe('concurrency', () => {
   it('admits one run per key from its start to its end, across a fail-over and a restore', async () => {
     const ids = [await start('a'), await start('a'), await start('a'), await start('b')]
     await cluster.advance(1000)
-    expect(ids.map((id) => cluster.tables.runs.get(id).progress.status)).toEqual(['waiting', 'queued', 'queued', 'waiting'])
+    expect(ids.map((id) => cluster.tables.runs.get(id).progress.status)).toEqual([
+      'waiting',
+      'queued',
+      'queued',
+      'waiting',
+    ])
     cluster.restoreBackup()
     for (const id of ids.toReversed()) await cluster.call('run.resume', { id })
     cluster.restart('n1')
@@ -146,7 +176,9 @@ describe('concurrency', () => {
   it('refuses a key that cannot be evaluated, and a child that would wait for its parent', async () => {
     await expect(cluster.call('workflow.run', { name: 'w' })).rejects.toThrow(/inputs\.customer/)
     const steps = { again: { workflow: 'w' } }
-    await expect(cluster.apply({ steps, concurrency: { max: 1, key: '${{ run.id }}' } })).rejects.toThrow(/only "inputs"/)
+    await expect(cluster.apply({ steps, concurrency: { max: 1, key: '${{ run.id }}' } })).rejects.toThrow(
+      /only "inputs"/,
+    )
     expect((await cluster.run({ steps, concurrency: { max: 1 } })).error.message).toMatch(/its own parent/)
   })
 })
@@ -155,7 +187,8 @@ describe('an idempotency key', () => {
   it('holds for its time after retention has deleted the run', async () => {
     Object.assign(cluster.retention, { retainedRunsMax: 1, idempotencyTtlMs: 60_000 })
     await cluster.apply({ steps: { a: { tool: 'a' } } })
-    const start = (inputs = {}) => cluster.call('workflow.run', { name: 'w', inputs, wait: true }, { idempotencyKey: 'k' })
+    const start = (inputs = {}) =>
+      cluster.call('workflow.run', { name: 'w', inputs, wait: true }, { idempotencyKey: 'k' })
     const { id, traceId } = await start()
     await cluster.run({ name: 'other', steps: { b: { tool: 'b' } } })
     await cluster.until(() => !cluster.tables.runs.has(id))
@@ -170,7 +203,9 @@ describe('an idempotency key', () => {
 describe('schedules', () => {
   const day = 86_400_000
   const firings = (cron, from, count) =>
-    upcomingFirings({ cron, timezone: 'Europe/Oslo' }, Date.parse(from), count).map((at) => new Date(at).toISOString().slice(8, 16))
+    upcomingFirings({ cron, timezone: 'Europe/Oslo' }, Date.parse(from), count).map((at) =>
+      new Date(at).toISOString().slice(8, 16),
+    )
 
   it('report the latest tick that an outage missed', async () => {
     const midnight = cluster.now
@@ -191,7 +226,9 @@ describe('schedules', () => {
   it('accept 0/5, show the next ticks on apply, and warn of a pattern with a year', async () => {
     const apply = (schedule) => cluster.apply({ schedule, steps: { a: { tool: 'a' } } })
     const start = cluster.now
-    expect((await apply('0/5 * * * *')).schedule.upcoming).toEqual([5, 10, 15].map((minutes) => start + minutes * 60_000))
+    expect((await apply('0/5 * * * *')).schedule.upcoming).toEqual(
+      [5, 10, 15].map((minutes) => start + minutes * 60_000),
+    )
     expect((await apply('0 12 * * ? *')).warnings).toEqual([expect.stringContaining('write "0 12 * * ?"')])
     expect((await apply('0 0 12 * * ?')).warnings).toEqual([])
   })

@@ -6,16 +6,16 @@ let cluster
 let failing
 beforeEach(() => {
   cluster = new SimulatedCluster()
-  failing = new Set(["fail"])
+  failing = new Set(['fail'])
   cluster.serve = ({ tool, args }) =>
     failing.has(tool) || args.fail === true
-      ? { content: [{ type: "text", text: args.message ?? "broken" }], isError: true }
+      ? { content: [{ type: 'text', text: args.message ?? 'broken' }], isError: true }
       : { structuredContent: { ...args, serial: callsOf(tool).length } }
 })
 
 const callsOf = (tool) => cluster.effects.filter((effect) => effect.tool === tool)
 const tools = () => cluster.effects.map(({ tool }) => tool)
-const compensate = { tool: "undo" }
+const compensate = { tool: 'undo' }
 
 describe('continueOnError', () => {
   it('lets later steps branch on the failure of every kind of step', async () => {
@@ -39,7 +39,10 @@ describe('continueOnError', () => {
         archive: { tool: 'archive', when: 'steps.review.status == "failed"' },
       },
       finally: { cleanup: { tool: 'fail', continueOnError: true } },
-      outputs: { codes: Object.keys(kinds).map((name) => `\${{ steps.${name}.error.code }}`), output: '${{ steps.call.output }}' },
+      outputs: {
+        codes: Object.keys(kinds).map((name) => `\${{ steps.${name}.error.code }}`),
+        output: '${{ steps.call.output }}',
+      },
     })
     await cluster.reach(id, 'waiting')
     await cluster.call('run.reject', { id })
@@ -57,7 +60,8 @@ describe('continueOnError', () => {
       outputs: {
         status: '${{ steps.send.status }}',
         sent: '${{ steps.send.output.map(each, each != null) }}',
-        failed: '${{ steps.send.items.filter(each, each.status == "failed").map(each, [each.item, each.error.message]) }}',
+        failed:
+          '${{ steps.send.items.filter(each, each.status == "failed").map(each, [each.item, each.error.message]) }}',
       },
     })
     expect(run.outputs).toEqual({ status: 'failed', sent: [true, false, true], failed: [[2, 'broken']] })
@@ -65,7 +69,13 @@ describe('continueOnError', () => {
 
   it('undoes the items that succeeded when a later step fails, and does not cover a compensation', async () => {
     failing.add('undo')
-    const send = { tool: 'send', forEach: [1, 2], arguments: { fail: '${{ item == 2 }}' }, continueOnError: true, compensate }
+    const send = {
+      tool: 'send',
+      forEach: [1, 2],
+      arguments: { fail: '${{ item == 2 }}' },
+      continueOnError: true,
+      compensate,
+    }
     const run = await cluster.run({ steps: { send, last: { tool: 'fail', dependsOn: 'send' } } })
     expect([run.status, cluster.keys().at(-1)]).toEqual(['compensation-failed', 'send[0]:compensate'])
   })
@@ -133,7 +143,11 @@ describe('run retry', () => {
 
   it('keeps a step on request, but not one that was undone, failed or does not exist', async () => {
     const { id } = await cluster.run({ steps: provision })
-    for (const [step, message] of [['create', /was undone/], ['publish', /did not finish/], ['hardn', /"harden"/]])
+    for (const [step, message] of [
+      ['create', /was undone/],
+      ['publish', /did not finish/],
+      ['hardn', /"harden"/],
+    ])
       await expect(cluster.call('run.retry', { id, keep: [step] })).rejects.toThrow(message)
     expect(await retry(id, { keep: ['harden'] })).toMatchObject({ status: 'succeeded', rerun: ['create', 'publish'] })
     expect(callsOf('harden')).toHaveLength(1)
@@ -156,7 +170,11 @@ describe('run retry', () => {
         last: { tool: 'fail', dependsOn: 'fallback' },
       },
     })
-    expect(await retry(id)).toMatchObject({ status: 'succeeded', rerun: ['last'], steps: { notify: { status: 'failed' } } })
+    expect(await retry(id)).toMatchObject({
+      status: 'succeeded',
+      rerun: ['last'],
+      steps: { notify: { status: 'failed' } },
+    })
   })
 
   it('drops an early signal about a result that it replaces', async () => {
@@ -184,7 +202,12 @@ describe('run retry', () => {
       const same = { tool: 'same' }
       const changed = { tool: 'changed', dependsOn: 'same' }
       const { id } = await cluster.run({ steps: { same, changed, gone: { tool: 'gone' }, last: broken } })
-      const steps = { same: { ...same, timeoutMs: 99 }, changed: { ...changed, forEach: [1] }, added: { tool: 'added' }, last: mended }
+      const steps = {
+        same: { ...same, timeoutMs: 99 },
+        changed: { ...changed, forEach: [1] },
+        added: { tool: 'added' },
+        last: mended,
+      }
       await cluster.apply({ inputs, steps })
       expect(await retry(id)).toMatchObject({ status: 'failed', version: 1 })
       const run = await retry(id, { version: 'latest' })

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { tasksOf } from '../../../src/features/workflows/state/records.ts'
 import { bySuite } from '../../suite.ts'
+import { onRoute } from './on-route.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
 
 // Random workflows that fail and are retried, while nodes freeze just as a call is sent to them. Every call returns a new
@@ -35,11 +36,11 @@ async function simulate(seed) {
   await cluster.apply(definition)
   let token = 0
   cluster.serve = () => ({ structuredContent: { token: ++token }, isError: random.below(100) < 12 })
-  cluster.onRoute = (target, owner) => {
+  onRoute(cluster, (target, owner) => {
     if (target === owner || random.below(100) >= 12 || nodes.some(({ backlog }) => backlog)) return
     cluster.freeze(target)
     cluster.after(random.below(9000), () => cluster.thaw(target))
-  }
+  })
   const ids = []
   for (let count = 0; count < 3; count++) ids.push((await cluster.call('workflow.run', { name: 'w' })).id)
 

@@ -140,7 +140,7 @@ describe('rollback', () => {
     finally: { z: call({ was: '${{ run.status }}' }) },
   }
 
-  it('undoes in reverse order; a retry redoes only what failed or was undone', async () => {
+  it('undoes in reverse order; a retry redoes what failed, was undone or depends on that', async () => {
     failWhere(/d$/)
     const run = await cluster.run(saga)
     expect(statuses(run)).toEqual(['compensated', 'succeeded', 'compensated', 'failed', 'succeeded'])
@@ -148,7 +148,9 @@ describe('rollback', () => {
     failWhere(/never/)
     await cluster.call('run.retry', { id: run.id })
     await cluster.reach(run.id, 'succeeded')
-    expect(cluster.keys().join(' ')).toBe('a b c d c:compensate a:compensate z a/round-1 c/round-1 d z/round-1')
+    expect(cluster.keys().join(' ')).toBe(
+      'a b c d c:compensate a:compensate z a/round-1 b/round-1 c/round-1 d z/round-1',
+    )
   })
 
   it.each([
@@ -177,10 +179,10 @@ describe('rollback', () => {
     expect(cluster.effects.filter(({ isCancelled }) => isCancelled).map(({ key }) => key)).toEqual([`${id}/b`])
   })
 
-  it('refuses to reuse a finished item when a retry changes the list', async () => {
+  it('refuses to keep a finished item when a retry changes the list', async () => {
     cluster.serve = ({ key }) => ({ structuredContent: { key }, isError: key.endsWith('b[1]') })
     const { id } = await cluster.run({ steps: { a: undoable(), b: call({}, { forEach: '[steps.a.output.key, 2]' }) } })
-    await cluster.call('run.retry', { id })
+    await cluster.call('run.retry', { id, keep: ['b'] })
     expect((await cluster.reach(id)).error.message).toMatch(/item 0 .* has changed/)
   })
 

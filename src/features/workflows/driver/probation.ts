@@ -82,7 +82,10 @@ export class Probation {
       for (const { run: id, epoch, settle } of batch) {
         while (this.#pacer.resting !== undefined) await this.#pacer.resting
         const run = state.tables.runs.get(id)
-        settle(run?.epoch === epoch && run.probe?.epoch === epoch && run.probe.round === round ? round : null)
+        const isOpen = run?.probe?.epoch === epoch && run.probe.round === round
+        // The run moved on before its turn began. Left open, the probe would blame the run for it.
+        if (isOpen && run.epoch !== epoch) this.#ended.push({ run: id, epoch, round, isStalled: false })
+        settle(isOpen && run.epoch === epoch ? round : null)
       }
     }
     this.#isBusy = false

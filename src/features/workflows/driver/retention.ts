@@ -18,11 +18,13 @@ export async function deleteExpiredRuns({ state, isLeader, retention, clock }: R
   let mayTrim = true
   for (const prefix of Object.values(retentionClasses)) {
     const oldest = tables.finished.values({ prefix, limit: batch.runs })
+    // Age does not settle a failed rollback.
+    const ageMaxMs = prefix === retentionClasses.last ? Infinity : retention.retentionMs
     for (const id of oldest) {
       const isExcess =
         tables.finished.size - expired.length > retention.retainedRunsMax ||
         tables.tasks.size - tasks > retention.retainedStepsMax
-      const keepMs = isExcess && mayTrim ? keepAtLeastMs : Math.max(keepAtLeastMs, retention.retentionMs)
+      const keepMs = isExcess && mayTrim ? keepAtLeastMs : Math.max(keepAtLeastMs, ageMaxMs)
       const leftMs = (tables.runs.get(id)?.updatedAt ?? 0) + keepMs - clock.now()
       delayMs = Math.min(delayMs, leftMs)
       if (leftMs > 0 || tasks > batch.tasks) break
