@@ -269,6 +269,6 @@ describe('feature level 2', () => {
     })
     await expect(cluster.call('run.retry', { id })).rejects.toThrow(/step "b".*needs level 3/)
     await cluster.call('run.retry', { id, keep: ['b'] })
-    expect(cluster.log.map(({ command }) => command).filter((name) => /^re/.test(name))).toEqual(['request'])
+    expect(cluster.log.map(({ command }) => command).filter((name) => name?.startsWith('re'))).toEqual(['request'])
   })
 })
