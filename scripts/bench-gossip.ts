@@ -88,11 +88,12 @@ async function overSockets(nodes: number): Promise<Figures> {
     const labels: number[] = []
     const gauges: number[] = []
     for (const { id, driver } of gossip.nodes.slice(0, 3)) {
-      const said = (): ReturnType<typeof driver.said>[] => gossip.nodes.map((other) => other.driver.said(id))
+      const published = (): ReturnType<typeof driver.published>[] =>
+        gossip.nodes.map((other) => other.driver.published(id))
       driver.setState('label.zone', 'new')
-      labels.push(await since('the label', () => said().every(({ state }) => state.get('label.zone') === 'new')))
+      labels.push(await since('the label', () => published().every(({ state }) => state.get('label.zone') === 'new')))
       driver.setGauges(new Map([['cpu', 0.5]]))
-      gauges.push(await since('the gauge', () => said().every(({ gauges: all }) => all.get('cpu') === 0.5)))
+      gauges.push(await since('the gauge', () => published().every(({ gauges: all }) => all.get('cpu') === 0.5)))
     }
     return {
       'start to all known to all (ms)': [formedMs],

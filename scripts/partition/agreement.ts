@@ -21,18 +21,18 @@ type View = {
 /** As in /v1/members. */
 type Seen = { readonly id: string; readonly status: string; readonly disagrees: string | null }
 
-const lookMs = 200
+const checkIntervalMs = 200
 
 /** What is still amiss when the deadline passes, one sentence each; empty at the first moment when nothing is. */
 export async function waitForAgreement(
-  look: () => Promise<readonly string[]>,
+  check: () => Promise<readonly string[]>,
   { deadlineMs, signal }: { deadlineMs: number; signal: AbortSignal | null },
 ): Promise<readonly string[]> {
   const deadline = performance.now() + deadlineMs
   for (;;) {
-    const amiss = await look()
+    const amiss = await check()
     if (amiss.length === 0 || performance.now() > deadline) return amiss
-    await sleep(lookMs, undefined, signal === null ? {} : { signal })
+    await sleep(checkIntervalMs, undefined, signal === null ? {} : { signal })
   }
 }
 

@@ -95,7 +95,7 @@ export class Player {
       } catch (error) {
         this.#failures.push(failure(due, error))
       }
-      this.#look()
+      this.#check()
     }
     await sleep(Math.max(0, scenario.endMs - now()))
   }
@@ -108,7 +108,7 @@ export class Player {
     for (const { id } of this.#in('down')) this.#restart(id)
     for (const id of this.#draining) this.#undrain(id)
     await this.#underDone()
-    this.#look()
+    this.#check()
   }
 
   async #underDone(): Promise<void> {
@@ -119,7 +119,7 @@ export class Player {
   async lose(id: string): Promise<void> {
     await this.#node(id).kill('SIGKILL')
     this.#lives.set(id, 'down')
-    this.#look()
+    this.#check()
   }
 
   /** Ends are expected from now on. */
@@ -285,7 +285,7 @@ export class Player {
       .catch((error: unknown) => void this.#failures.push(failure(at, error)))
       .finally(() => {
         this.#under.delete(tracked)
-        this.#look()
+        this.#check()
       })
     this.#under.add(tracked)
   }
@@ -296,7 +296,7 @@ export class Player {
     this.#tellProcess(id, 'ended', { how, isExpected })
     this.#lives.set(id, life === 'leaving' ? 'left' : 'down')
     void this.#options.links.setRunning(id, false)
-    this.#look()
+    this.#check()
   }
 
   #tellProcess(
@@ -308,7 +308,7 @@ export class Player {
   }
 
   /** Whether everything is in order again, or no longer. */
-  #look(): void {
+  #check(): void {
     const isWhole =
       this.#options.links.isWhole &&
       this.#restless === 0 &&

@@ -134,12 +134,12 @@ async function play({ scenario, seed, weaken, cluster, links, recorder, random }
 async function waitForRecovery(parts: { workload: Workload; player: Player; recorder: Recorder }): Promise<void> {
   const { workload, player, recorder } = parts
   const serving = player.members().flatMap(({ id }) => (player.draining.has(id) ? [] : [id]))
-  const look = (): Promise<readonly string[]> => {
+  const check = (): Promise<readonly string[]> => {
     const { timeline } = recorder
     const took = recoveryMs({ timeline, history: workload.history(), members: serving })
     return Promise.resolve(took === null ? ['clients have not got everything from every member'] : [])
   }
-  await waitForAgreement(look, { deadlineMs: recoverMs, signal: null })
+  await waitForAgreement(check, { deadlineMs: recoverMs, signal: null })
 }
 
 /** In the middle of the scenario. */
@@ -190,11 +190,11 @@ class AgreementWatch {
 
   async #watch(signal: AbortSignal): Promise<Agreed> {
     const begunUs = this.#recorder.now()
-    const look = (): Promise<readonly string[]> => {
+    const check = (): Promise<readonly string[]> => {
       const player = this.#player()
       return amissInMembership({ members: player.members(), draining: player.draining })
     }
-    const amiss = await waitForAgreement(look, { deadlineMs: agreeMs, signal })
+    const amiss = await waitForAgreement(check, { deadlineMs: agreeMs, signal })
     signal.throwIfAborted()
     this.#recorder.phase(amiss.length === 0 ? 'converged' : 'not-converged')
     return { amiss, tookMs: (this.#recorder.now() - begunUs) / 1000 }

@@ -16,7 +16,7 @@ const kinds = [
   { prefix: 'c', clients: 2, make: (parts: ClientParts) => new Caller(parts) },
 ]
 /** How soon a node that is new gets its clients. */
-const lookMs = 50
+const checkIntervalMs = 50
 
 export const createWorkload: CreateWorkload = (options) => new Load(options)
 
@@ -67,7 +67,7 @@ class Load implements Workload {
           done.then(() => void busy.delete(id)),
         )
       }
-      await sleep(lookMs, undefined, { signal: this.#stop.signal }).catch(() => undefined)
+      await sleep(checkIntervalMs, undefined, { signal: this.#stop.signal }).catch(() => undefined)
     }
     await Promise.all(busy.values())
   }

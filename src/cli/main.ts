@@ -59,12 +59,12 @@ process.exitCode = await runProgram({
   terminal,
   version: ownVersion(),
   async startNode(config, options) {
-    letTerminalStandStill()
+    makeTerminalNonBlocking()
     // A whole node is loaded for `start` alone: no other command has to wait for it.
     const { startNode } = await import('../node/node.ts')
     const node = await startNode(config, options)
     // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
-    letHeapsGrow()
+    tuneHeapGrowth()
     return node
   },
 })
@@ -78,12 +78,12 @@ setInterval(() => {
  * A heap is marked when it has become four times what lived after the last time. V8 lets small heaps grow by half only: that
  * of the consensus thread, where 15 MB live, was marked twice a second under load, and stood still for some 10 ms each time.
  */
-function letHeapsGrow(): void {
+function tuneHeapGrowth(): void {
   setFlagsFromString('--heap-growing-percent=300')
 }
 
 /** Each write waits for a terminal that does not read (Ctrl-S, a lost ssh), and the node with it. As to a pipe, none does now. */
-function letTerminalStandStill(): void {
+function makeTerminalNonBlocking(): void {
   const { isTTY, _handle: handle } = process.stderr as { isTTY?: boolean; _handle?: TerminalHandle }
   if (isTTY === true) handle?.setBlocking?.(false)
 }

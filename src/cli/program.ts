@@ -32,7 +32,7 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
     await program.parseAsync(args, { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()
   } catch (error) {
-    if (error instanceof CommanderError) return isAsked(error, args) ? exitCodes.done : exitCodes.badUsage
+    if (error instanceof CommanderError) return wasRequested(error, args) ? exitCodes.done : exitCodes.badUsage
     printError(terminal, error)
     return error instanceof OperatingError ? exitCodeOf[error.code] : exitCodes.failed
   }
@@ -77,7 +77,7 @@ function checkPlatform(command: Command): void {
 }
 
 /** Help and version that were asked for; help that is shown because a command is missing is bad usage. */
-function isAsked(error: CommanderError, args: readonly string[]): boolean {
+function wasRequested(error: CommanderError, args: readonly string[]): boolean {
   if (error.code === 'commander.version' || error.code === 'commander.helpDisplayed') return true
   return error.code === 'commander.help' && args[0] === 'help'
 }

@@ -61,7 +61,7 @@ export function startAlerts(
       .map(([name, record]) => [name, volumeView(record, views.registry.entries.get(name)?.policy.volume)])
   const limits = machineLimits()
   const isOtherSender = (id: NodeId): boolean =>
-    peers.reachable(id) && peers.gossip.said(id).state.get(senderKey) === 'true'
+    peers.reachable(id) && peers.gossip.published(id).state.get(senderKey) === 'true'
 
   const alerts = new Alerts({
     ...parts,

@@ -16,10 +16,10 @@ export function startAutopilot({ config, consensus, gossip, ...ports }: StartAut
     change: (...change) => cluster.change(...change),
     ...ports,
   })
-  const look = (): void => autopilot.look()
-  consensus.onStatus(look)
-  consensus.onNews(look)
-  gossip.onMember(look)
+  const reconcile = (): void => autopilot.reconcile()
+  consensus.onStatus(reconcile)
+  consensus.onNews(reconcile)
+  gossip.onMember(reconcile)
   autopilot.start()
   return autopilot
 }

@@ -33,7 +33,7 @@ export function wireDraining(
     },
     successors: () => leadership.successors((other) => drainingMembers.has(other)),
     handOver: (to) => leadership.transfer(to, changeMs),
-    said(how) {
+    publish(how) {
       parts().selfReport.draining(how)
       events.drainingChanged(node, how)
     },

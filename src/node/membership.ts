@@ -4,7 +4,7 @@ import { Directory } from '../features/cluster/membership/directory.ts'
 import { NamingDifferences } from '../features/cluster/membership/naming-differences.ts'
 import { NodeCommands } from '../features/cluster/membership/node-commands.ts'
 import { Publisher } from '../features/servers/registry/publisher.ts'
-import { goneByGossip } from '../features/cluster/membership/removal.ts'
+import { evictedByGossip } from '../features/cluster/membership/removal.ts'
 import { SelfReport } from '../features/cluster/membership/self-report.ts'
 import type { MembershipParts, Parts } from './parts.ts'
 
@@ -69,7 +69,7 @@ export function wireMembership(
   const autopilot = startAutopilot({ config, consensus, gossip: peers.gossip, events, clock, random, log })
   stops.add('autopilot', () => autopilot.stop())
   drainingMembers.follow(peers.gossip, (member, how) => events.drainingChanged(member, how))
-  peers.gossip.onEnded((phase) => failed(goneByGossip(node, phase)))
+  peers.gossip.onEnded((phase) => failed(evictedByGossip(node, phase)))
   const nodeCommands = new NodeCommands({
     self: node,
     raft: () => consensus.status().raft,

@@ -100,7 +100,7 @@ function nodeStatus(
       ...alerts.warnings,
       ...auditWarnings(
         parts.cluster.state.members().map(({ node }) => node),
-        (node) => peers.gossip.said(node).state,
+        (node) => peers.gossip.published(node).state,
       ),
       ...parts.access.policies.warnings(),
     ],

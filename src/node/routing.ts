@@ -46,7 +46,7 @@ export function wireRouting(
     servesSessions: (other) =>
       cluster.state.featureLevel >= 3 &&
       drainingMembers.servesSessions(other) &&
-      (other !== node || draining.takesCalls),
+      (other !== node || draining.acceptsCalls),
     leaving: servers.isLeaving,
     liveness(other) {
       const found = peers.gossip.members().find((known) => known.node === other)?.status
@@ -56,8 +56,8 @@ export function wireRouting(
   const router = new Router({
     view,
     policyOf: routingPolicies((server) => servers.policyOf(server), config.orchestration),
-    capacityOf: (other) => gossipedAmounts(peers.gossip.said(other).state),
-    headroomOf: (other) => headroomOf(peers.gossip.said(other).gauges),
+    capacityOf: (other) => gossipedAmounts(peers.gossip.published(other).state),
+    headroomOf: (other) => headroomOf(peers.gossip.published(other).gauges),
     breakerChanged(server, replica, breaker) {
       log[breaker === 'open' ? 'warn' : 'info']('breaker-changed', { server, replica, breaker })
       events.publish('server-breaker', { server, node: replica, breaker })

@@ -40,8 +40,8 @@ export function startServers(
   // The stored state may say that a server is disabled or placed elsewhere.
   void consensus.regained.then(() => stops.isRunning || runner.start())
   consensus.onNews(() => runner.reconcile())
-  parts.sessions.onEnded(() => draining.look())
-  placement.watch(() => draining.look())
+  parts.sessions.onEnded(() => draining.reconcile())
+  placement.watch(() => draining.reconcile())
   reloader.handle(reloadableKeys, (config) => {
     registry.checkReload(config)
     return () => registry.configure(config)
@@ -80,7 +80,7 @@ function startScheduler(
     replicas,
     isLinked: (other) => peers.reachable(other),
     isDraining: (other) => isDraining(parts, other),
-    load: (other) => peers.gossip.said(other).gauges.get('cpu') ?? 0,
+    load: (other) => peers.gossip.published(other).gauges.get('cpu') ?? 0,
     deleteReplica: ({ node, generation, server }) =>
       cluster.propose({ kind: 'replica-delete', node, generation, server }, 5000),
     clock,

@@ -82,7 +82,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
       await consensus.levels.reconcile(timeoutMs)
       await ignoreRefusal(access.policies.publish())
     },
-    done: () => draining.look(),
+    done: () => draining.reconcile(),
   })
   const events = new ClusterEvents(() => clock.now())
   stops.add('events', () => events.stop())
@@ -140,8 +140,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     cluster,
     sessions,
     traffic,
-    takesCalls: () => draining.takesCalls,
-    awaitsSessions: () => draining.takesCalls && !draining.isStopping,
+    acceptsCalls: () => draining.acceptsCalls,
+    awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
     publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
     publisher: () => publisher,
@@ -188,13 +188,13 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   await startFeatures(parts)
   builtin.publish()
   stops.add('draining', () => draining.close())
-  consensus.onStatus(() => draining.look())
-  consensus.onNews(() => draining.look())
-  consensus.onStatus(() => void catchUp.look())
+  consensus.onStatus(() => draining.reconcile())
+  consensus.onNews(() => draining.reconcile())
+  consensus.onStatus(() => void catchUp.check())
   const front = wireApi(parts, authentication)
   // A drain request and the leader may have become known before we subscribed.
-  draining.look()
-  void catchUp.look()
+  draining.reconcile()
+  void catchUp.check()
   if (config.orchestration.failFast.connect) {
     const { failure } = foundation
     // A fatal error ends the wait and takes precedence over its result.

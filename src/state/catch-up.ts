@@ -16,7 +16,7 @@ export class CatchUp {
   }
 
   /** Called on every Raft status update, at least once a second, which also retries a failed read. */
-  async look(): Promise<void> {
+  async check(): Promise<void> {
     const { hasLeader, read, done } = this.#options
     if (this.#isDone || this.#isReading || !hasLeader()) return
     this.#isReading = true

@@ -44,7 +44,7 @@ export class SimAutopilot {
       const { id } = this.#simulation.node(node)
       world.at(atMs * 1000, `${id} asks to be taken in`, () => this.#waiting.add(id))
     }
-    this.#look()
+    this.#check()
   }
 
   /** While all is being healed it decides nothing: what is to be seen then is what is there. Gossip is right from then on. */
@@ -66,7 +66,7 @@ export class SimAutopilot {
     return voters.length >= (most % 2 === 1 ? most : most - 1)
   }
 
-  #look(): void {
+  #check(): void {
     const { world, nodes } = this.#simulation
     for (const viewer of nodes) for (const other of nodes) this.#listen(viewer, other)
     if (!this.#isPaused) {
@@ -74,7 +74,7 @@ export class SimAutopilot {
       if (leader !== undefined) this.#takeIn(leader)
       for (const node of nodes) this.#decide(node)
     }
-    world.after(lookMs * 1000, 'autopilot looks', () => this.#look())
+    world.after(checkIntervalMs * 1000, 'autopilot looks', () => this.#check())
   }
 
   #listen(viewer: SimNode, other: SimNode): void {
@@ -209,7 +209,7 @@ export class SimAutopilot {
       if (silentMs < this.#plan.deadVoterMs) return fail(`it gave a sign of life ${Math.round(silentMs)} ms ago`)
       if (changed.voters.length < 3) return fail(`only ${changed.voters.join(' ')} would be left`)
     }
-    const answering = changed.voters.filter((voter) => !isSilent(voter, this.#plan.silenceMs + 2 * lookMs))
+    const answering = changed.voters.filter((voter) => !isSilent(voter, this.#plan.silenceMs + 2 * checkIntervalMs))
     if (2 * answering.length <= changed.voters.length) return fail(`of the voters only ${answering.join(' ')} answer`)
   }
 }
@@ -221,7 +221,7 @@ type Decided = {
   readonly silentMs: number
 }
 
-const lookMs = 50
+const checkIntervalMs = 50
 const pendingMsMax = 2000
 
 function pairOf(viewer: NodeId, other: NodeId): string {

@@ -19,10 +19,10 @@ export class Operator {
   tend(node: SimNode): void {
     if (this.#tended.has(node)) return
     this.#tended.add(node)
-    this.#look(node)
+    this.#check(node)
   }
 
-  #look(node: SimNode): void {
+  #check(node: SimNode): void {
     const { world, conditions } = this.#simulation
     // Whether it is back is known by asking.
     if (conditions.atlas.isSound(node.id) || !node.disk.isWiped) {
@@ -30,7 +30,7 @@ export class Operator {
       return
     }
     this.#help(node)
-    world.after(lookMs * 1000, `operator of ${node.id}`, () => this.#look(node))
+    world.after(checkIntervalMs * 1000, `operator of ${node.id}`, () => this.#check(node))
   }
 
   #help(node: SimNode): void {
@@ -61,4 +61,4 @@ export class Operator {
   }
 }
 
-const lookMs = 150
+const checkIntervalMs = 150

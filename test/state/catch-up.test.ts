@@ -15,13 +15,13 @@ describe('CatchUp', () => {
       },
       done: () => did.push('done'),
     })
-    await catchUp.look()
+    await catchUp.check()
     expect([catchUp.isDone, did]).toEqual([false, []])
     leader = true
-    await Promise.all([catchUp.look(), catchUp.look()])
+    await Promise.all([catchUp.check(), catchUp.check()])
     expect([catchUp.isDone, did]).toEqual([false, ['read']])
-    await catchUp.look()
-    await catchUp.look()
+    await catchUp.check()
+    await catchUp.check()
     expect([catchUp.isDone, did]).toEqual([true, ['read', 'read', 'done']])
   })
 })

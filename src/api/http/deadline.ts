@@ -49,7 +49,7 @@ export class Deadline {
 export class StepLimits {
   readonly #options: StepOptions
   #abort: AbortController | null = null
-  #why: OperatingError | null = null
+  #reason: OperatingError | null = null
   readonly #onGone = (): void => this.#abort?.abort()
 
   constructor(options: StepOptions) {
@@ -67,7 +67,7 @@ export class StepLimits {
     if (this.#abort !== null) return this.#abort.signal
     this.#abort = new AbortController()
     const { client } = this.#options
-    if (this.#why !== null) this.#abort.abort(this.#why)
+    if (this.#reason !== null) this.#abort.abort(this.#reason)
     else if (client.destroyed) this.#onGone()
     else client.once('close', this.#onGone)
     return this.#abort.signal
@@ -75,11 +75,11 @@ export class StepLimits {
 
   /** The timeout error, once the step has expired. */
   get over(): OperatingError | null {
-    return this.#why
+    return this.#reason
   }
 
   abort(why: OperatingError): void {
-    this.#why = why
+    this.#reason = why
     this.#abort?.abort(why)
   }
 

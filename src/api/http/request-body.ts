@@ -4,7 +4,7 @@ import { refusingOverBudget } from '../../model/over-budget.ts'
 import { parseJson } from '../../std/json-budget.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { asJsonText } from '../../std/json-text.ts'
-import { Pieces } from '../../std/pieces.ts'
+import { ChunkBuffer } from '../../std/chunk-buffer.ts'
 import type { JsonText } from '../../std/json-text.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { smallBodyBytes, type BodyAllowance } from './large-bodies.ts'
@@ -44,7 +44,7 @@ export function checkedJson(text: string): JsonText {
 
 function readBytes(incoming: IncomingMessage, bytesMax: number, allowance: BodyAllowance | undefined): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const pieces = new Pieces()
+    const buffer = new ChunkBuffer()
     let length = 0
     let isSettled = false
     const fail = (code: 'too-large' | 'cancelled'): void => {
@@ -59,16 +59,16 @@ function readBytes(incoming: IncomingMessage, bytesMax: number, allowance: BodyA
       if (isSettled) return
       try {
         allowance?.take(chunk.length)
-        pieces.add(chunk)
+        buffer.add(chunk)
       } catch (error) {
         isSettled = true
-        pieces.clear()
+        buffer.clear()
         reject(error as Error)
       }
     })
     incoming.on('end', () => {
       isSettled = true
-      resolve(pieces.take())
+      resolve(buffer.take())
     })
     incoming.on('close', () => fail('cancelled'))
     if (incoming.destroyed) fail('cancelled')

@@ -55,7 +55,7 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   const count = wholeNumberOption('--nodes', options.nodes, 1)
   if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
   const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
-  const { base, singles } = withClientDefaults(options.config === undefined ? withOwnPrograms(given) : given)
+  const { base, singles } = withClientDefaults(options.config === undefined ? withBundledServers(given) : given)
   const nodes = deriveDevNodes({
     base,
     count,
@@ -93,7 +93,7 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
 }
 
 /** The example names its servers as seen from the package's folder; `dev` may be called from any. */
-function withOwnPrograms(example: LoadedConfig): LoadedConfig {
+function withBundledServers(example: LoadedConfig): LoadedConfig {
   const found = (_: string, value: unknown): unknown =>
     typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageRoot, value)) : value
   return { ...example, written: JSON.parse(JSON.stringify(example.written), found) as LoadedConfig['written'] }

@@ -25,7 +25,7 @@ import { say } from '../printers/terminal.ts'
 type DrainOptions = NodeOptions & { readonly cancel?: boolean; readonly wait?: boolean }
 type RemoveOptions = NodeOptions & { readonly force?: boolean }
 
-export function addNodeLife(node: Command, context: CommandContext): void {
+export function addNodeLifecycle(node: Command, context: CommandContext): void {
   talksToNode(node.command('drain <id>').description('stop sending new work to a node and let its calls finish'))
     .option('--cancel', 'cancel the drain and return the node to service')
     .option('--no-wait', 'do not wait for the drain to finish')
@@ -51,11 +51,11 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
     }
     if (!isAwaited) return tell(context, { options, body, text: `${id} is draining; to cancel: ${again}` })
     say(terminal, `${id} is draining; waiting for calls in flight`)
-    const wish = new Wish({ id, what: 'drain', next: (words) => onward(terminal, options, words) })
+    const request = new DrainRequest({ id, what: 'drain', next: (words) => onward(terminal, options, words) })
     await until(context, client, (members) => {
       const member = members.find((each) => each.id === id)
       if (member === undefined || member.status === 'left') throw refused(`${id} stopped before the drain finished`)
-      wish.check(member)
+      request.check(member)
       return member.draining === 'drained'
     })
     const text = `${id} is drained and stays drained across restarts; next: stop or upgrade it, or ${again}`
@@ -75,7 +75,8 @@ async function servesAgain(context: CommandContext, client: ApiClient, id: strin
       return true
     }
     if (member.draining === 'no') return true
-    if (performance.now() - askedAtMs > unheardMsMax) throw refused(`${id} is not back in service yet: ${unheard}`)
+    if (performance.now() - askedAtMs > unacknowledgedMsMax)
+      throw refused(`${id} is not back in service yet: ${unheard}`)
     return false
   })
   return how
@@ -97,11 +98,11 @@ function leave(context: CommandContext, given: string | undefined, options: Node
     say(terminal, `${id} is draining and will leave when its calls finish`)
     const others = before.filter((each) => each.id !== id && each.status === 'alive')
     const witness = asked === id ? witnessOf(client, others) : client
-    const wish = new Wish({ id, what: 'leave', next: (words) => onward(terminal, witness, words) })
+    const request = new DrainRequest({ id, what: 'leave', next: (words) => onward(terminal, witness, words) })
     try {
       await until(context, witness, (members) => {
         const member = countedOf(members, id)
-        if (member !== undefined) wish.check(member)
+        if (member !== undefined) request.check(member)
         return member === undefined
       })
       const rest = await restOf(witness)
@@ -145,39 +146,39 @@ async function restOf(client: ApiClient): Promise<string> {
 }
 
 /** What is wanted of a node, and waited for: it may die before, be told to stay as it was, or not hear of it. */
-class Wish {
-  readonly #of: WishOptions
+class DrainRequest {
+  readonly #options: DrainRequestOptions
   #wasSeen = false
-  #heardAtMs = performance.now()
+  #acknowledgedAtMs = performance.now()
 
-  constructor(of: WishOptions) {
-    this.#of = of
+  constructor(options: DrainRequestOptions) {
+    this.#options = options
   }
 
   check(member: MemberView): void {
-    const { id, what, next } = this.#of
+    const { id, what, next } = this.#options
     const { status, draining } = member
     if (status === 'dead')
       throw refused(`${id} died before finishing its ${what}; to remove it: ${next(`node remove ${id}`)}`)
     // Who is asked may not know of the wish yet.
     if (draining !== 'no') this.#wasSeen = true
     else if (this.#wasSeen) throw refused(`${id} is back in service: its ${what} was cancelled`)
-    if (draining !== 'wanted') this.#heardAtMs = performance.now()
-    else if (performance.now() - this.#heardAtMs > unheardMsMax) {
+    if (draining !== 'wanted') this.#acknowledgedAtMs = performance.now()
+    else if (performance.now() - this.#acknowledgedAtMs > unacknowledgedMsMax) {
       const back = next(`node drain ${id} --cancel`)
       throw refused(`${id} has not received the request to ${what}: ${unheard}; to cancel: ${back}`)
     }
   }
 }
 
-type WishOptions = {
+type DrainRequestOptions = {
   readonly id: string
   readonly what: 'drain' | 'leave'
   /** The command to run next, of its words. */
   readonly next: (words: string) => string
 }
 
-const unheardMsMax = 10_000
+const unacknowledgedMsMax = 10_000
 const unheard = 'the request is still pending; run "quorate status" on that node to find the cause, such as a full disk'
 
 function refused(message: string): OperatingError {

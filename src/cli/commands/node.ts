@@ -8,7 +8,7 @@ import { fieldText, objectOf } from '../client.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import type { ServerEvent } from '../../api/client/event-stream.ts'
 import type { ExitCode } from '../exit-codes.ts'
-import { addNodeLife } from './node-lifecycle.ts'
+import { addNodeLifecycle } from './node-lifecycle.ts'
 import { printJson, printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
 import { oneLine, type Terminal } from '../printers/terminal.ts'
 import { addNodeMetrics } from './node-metrics.ts'
@@ -25,7 +25,7 @@ export function addNode(program: Command, context: CommandContext): void {
     (id: string, options: NodeOptions) => context.run(() => show(context, id, options)),
   )
   addNodeMetrics(node, context)
-  addNodeLife(node, context)
+  addNodeLifecycle(node, context)
 }
 
 function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {

@@ -66,8 +66,8 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
   const place = placeOf(terminal, options)
   const isForced = options.forceNewCluster === true
   if (isForced) {
-    const { finishFounding } = await import('../../features/cluster/backup/bootstrap-files.ts')
-    const finished = await finishFounding(place.dataDir)
+    const { finishBootstrap } = await import('../../features/cluster/backup/bootstrap-files.ts')
+    const finished = await finishBootstrap(place.dataDir)
     if (finished !== null) {
       say(terminal, 'completed an interrupted recovery')
       return report(context, options, { place, founded: finished })
@@ -79,7 +79,7 @@ async function recover(context: CommandContext, options: RecoverOptions): Promis
     if (options.json !== true || !isForced) show(terminal, options, survivor.facts)
     if (!isForced) return advise(context, place, survivor.facts)
     sayPlan(terminal, place, survivor.facts)
-    await refuseLed(terminal, { place, options, facts: survivor.facts })
+    await refuseIfLeaderExists(terminal, { place, options, facts: survivor.facts })
     if (options.yes !== true) await confirm(terminal, place, survivor.facts)
     return report(context, options, { place, founded: await survivor.found() })
   } finally {
@@ -140,7 +140,7 @@ function sayPlan(terminal: Terminal, place: Place, facts: SurvivorFacts): void {
   for (const line of lines) say(terminal, oneLine(line))
 }
 
-async function refuseLed(
+async function refuseIfLeaderExists(
   terminal: Terminal,
   { place, options, facts }: { place: Place; options: RecoverOptions; facts: SurvivorFacts },
 ): Promise<void> {

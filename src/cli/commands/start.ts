@@ -67,7 +67,7 @@ async function runNode(context: CommandContext, options: StartOptions, startNode
     stopped.abort()
     end.tell({ kind: how })
   }
-  const forget = onStopAsked(terminal, { withStdin: options.stopWithStdin === true, ask })
+  const forget = onStopRequested(terminal, { withStdin: options.stopWithStdin === true, ask })
   try {
     const node = await startNode(config, {
       version,
@@ -147,7 +147,7 @@ class EndOfNode {
   }
 }
 
-function onStopAsked(
+function onStopRequested(
   terminal: Terminal,
   { withStdin, ask }: { readonly withStdin: boolean; readonly ask: (how: 'asked' | 'at-once') => void },
 ): () => void {

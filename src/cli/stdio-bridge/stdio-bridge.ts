@@ -6,14 +6,14 @@ import type { Random } from '../../std/random.ts'
 import { parseObject, rpcCodes, resultText, errorText, notificationText } from '../../mcp/protocol/json-rpc.ts'
 import { batchRevision } from '../../mcp/protocol/revisions.ts'
 import { BatchAnswers } from './stdio-batch.ts'
-import { Deliveries, listening, sessionHeader, type Delivered, type Parcel } from './stdio-delivery.ts'
+import { Deliveries, listening, sessionHeader, type Delivered, type OutgoingMessage } from './stdio-delivery.ts'
 import {
   readClientLine,
   readNodeLine,
   withId,
   type ClientMessage,
   type ClientRequest,
-  type ClientTell,
+  type OneWayMessage,
   type NodeLine,
 } from './stdio-lines.ts'
 import { BridgedNodes, type NodeExchange, type Silence } from './stdio-nodes.ts'
@@ -42,7 +42,7 @@ export type BridgeOptions = {
 type Session = { readonly id: string; readonly protocolVersion: string }
 
 /** A request of the client that has no answer yet. */
-type RequestUnderWay = {
+type PendingRequest = {
   readonly id: JsonText
   isCancelled: boolean
   /** Its present try. */
@@ -54,7 +54,7 @@ type RequestUnderWay = {
 /** More than a session may have on a node, which then says so itself. */
 const requestsMax = 512
 /** Notifications and answers that wait for a node; beyond, no more lines are read until one is delivered. */
-const tellsMax = 256
+const oneWayQueueMax = 256
 /** Subscriptions to make again in a new session: as many as a session may have. */
 const subscriptionsMax = 256
 /** A cancel waits so long for a sign that its request has come in: they travel on different connections. */
@@ -83,7 +83,7 @@ export class StdioBridge {
   readonly #stopping = new AbortController()
   readonly #deliveries: Deliveries
   readonly #modern: ModernRequests
-  readonly #requests = new Map<RequestUnderWay, Promise<void>>()
+  readonly #requests = new Map<PendingRequest, Promise<void>>()
   /** Requests to make again in a new session, by what they set. */
   readonly #settings = new Map<string, string>()
   #initialize: string | null = null
@@ -93,8 +93,8 @@ export class StdioBridge {
   #listensTo: Session | null = null
   #renewal: Promise<JsonText | null> | null = null
   #renewals = 0
-  #tells: Promise<void> = Promise.resolve()
-  #tellsWaiting = 0
+  #oneWayQueue: Promise<void> = Promise.resolve()
+  #oneWayQueued = 0
 
   constructor(options: BridgeOptions) {
     this.#options = options
@@ -124,7 +124,7 @@ export class StdioBridge {
         return undefined
       case 'cancel':
       case 'tell':
-        return this.#takeTell(line)
+        return this.#enqueueOneWay(line)
     }
   }
 
@@ -136,7 +136,7 @@ export class StdioBridge {
   /** Settles when every request has its answer, or after so long. */
   async finish(limitMs: number): Promise<void> {
     const waiting = new AbortController()
-    const answered = Promise.all([...this.#requests.values(), ...this.#modern.pending, this.#tells]).then(() =>
+    const answered = Promise.all([...this.#requests.values(), ...this.#modern.pending, this.#oneWayQueue]).then(() =>
       waiting.abort(),
     )
     await Promise.race([answered, pause(limitMs, { signal: waiting.signal })])
@@ -191,14 +191,14 @@ export class StdioBridge {
     const answered: Promise<void>[] = []
     for (const message of messages)
       if (message.kind === 'request') answered.push(this.#begin(message, (answer) => answers.add(message.id, answer)))
-      else await this.#takeTell(message)
+      else await this.#enqueueOneWay(message)
     void Promise.all(answered).then(() => {
       if (answers.line !== null) this.#write(answers.line)
     })
   }
 
   /** Settles when it has its answer, or needs none any more. */
-  #begin(line: ClientRequest, reply: RequestUnderWay['reply']): Promise<void> {
+  #begin(line: ClientRequest, reply: PendingRequest['reply']): Promise<void> {
     const { id } = line
     if (this.#session === null) {
       // The one request that may come before.
@@ -215,13 +215,13 @@ export class StdioBridge {
       reply(errorText(id, toJsonText({ code: rpcCodes.overloaded, message })))
       return Promise.resolve()
     }
-    const request: RequestUnderWay = { id, isCancelled: false, exchange: null, reply }
-    const carried = this.#carry(request, line, this.#tells).finally(() => this.#requests.delete(request))
+    const request: PendingRequest = { id, isCancelled: false, exchange: null, reply }
+    const carried = this.#relay(request, line, this.#oneWayQueue).finally(() => this.#requests.delete(request))
     this.#requests.set(request, carried)
     return carried
   }
 
-  async #carry(request: RequestUnderWay, line: ClientRequest, before: Promise<void>): Promise<void> {
+  async #relay(request: PendingRequest, line: ClientRequest, before: Promise<void>): Promise<void> {
     await before
     const delivered = await this.#deliver({
       text: line.text,
@@ -239,7 +239,7 @@ export class StdioBridge {
   }
 
   /** In the present session; once more in a new one when it is lost. */
-  async #deliver(parcel: Omit<Parcel, 'headers'>): Promise<Delivered> {
+  async #deliver(parcel: Omit<OutgoingMessage, 'headers'>): Promise<Delivered> {
     const session = this.#session
     const delivered = await this.#deliveries.deliver({ ...parcel, headers: headersOf(session) })
     if (delivered.kind !== 'session-lost' || session === null) return delivered
@@ -252,19 +252,19 @@ export class StdioBridge {
   }
 
   /** Notifications and answers leave in their order, one after the other. */
-  async #takeTell(tell: ClientTell): Promise<void> {
+  async #enqueueOneWay(tell: OneWayMessage): Promise<void> {
     if (tell.kind === 'cancel') return this.#cancel(tell.requestId, tell.text)
     const { text, method } = tell
-    this.#tellsWaiting += 1
-    this.#tells = this.#tells.then(async () => {
-      await this.#tell(text)
-      this.#tellsWaiting -= 1
+    this.#oneWayQueued += 1
+    this.#oneWayQueue = this.#oneWayQueue.then(async () => {
+      await this.#sendOneWay(text)
+      this.#oneWayQueued -= 1
       if (method === 'notifications/initialized' && this.#session !== null) void this.#listen(this.#session)
     })
-    if (this.#tellsWaiting >= tellsMax) await this.#tells
+    if (this.#oneWayQueued >= oneWayQueueMax) await this.#oneWayQueue
   }
 
-  async #tell(text: string): Promise<void> {
+  async #sendOneWay(text: string): Promise<void> {
     const delivered = await this.#deliver({
       text,
       isRepeatable: true,
@@ -280,13 +280,13 @@ export class StdioBridge {
     for (const request of this.#requests.keys()) {
       if (request.id !== id || request.isCancelled) continue
       request.isCancelled = true
-      if (request.exchange !== null && !request.exchange.withdraw()) void this.#tellCancel(request.exchange, text)
+      if (request.exchange !== null && !request.exchange.withdraw()) void this.#sendCancel(request.exchange, text)
     }
   }
 
-  async #tellCancel(exchange: NodeExchange, text: string): Promise<void> {
+  async #sendCancel(exchange: NodeExchange, text: string): Promise<void> {
     if (!exchange.hasHead) await pause(cancelDelayMs, { signal: this.#stopping.signal })
-    await this.#tell(text)
+    await this.#sendOneWay(text)
   }
 
   /** What belongs to no request, for as long as the session is this one. Once: two streams would displace each other. */

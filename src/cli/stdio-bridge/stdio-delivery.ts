@@ -13,7 +13,7 @@ import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
  * from where its stream broke off when that can be resumed. What may have been done is done again only where that is
  * harmless; otherwise its outcome is unknown.
  */
-export type Parcel = {
+export type OutgoingMessage = {
   readonly text: string
   readonly headers: Readonly<Record<string, string>>
   /** Twice is as good as once. */
@@ -67,7 +67,7 @@ export class Deliveries {
     this.#nodes = options.nodes
   }
 
-  async deliver(parcel: Parcel): Promise<Delivered> {
+  async deliver(parcel: OutgoingMessage): Promise<Delivered> {
     const backoff = this.backoff()
     let resumeFrom: string | null = null
     let failingSince: number | null = null
@@ -124,7 +124,7 @@ export class Deliveries {
     return new Backoff({ minMs: retryMinMs, maxMs: retryMaxMs }, this.#options.random)
   }
 
-  #judge(end: ExchangeEnd, { parcel, resumeFrom }: { parcel: Parcel; resumeFrom: string | null }): Judgement {
+  #judge(end: ExchangeEnd, { parcel, resumeFrom }: { parcel: OutgoingMessage; resumeFrom: string | null }): Judgement {
     const mayBeRepeated = resumeFrom !== null || parcel.isRepeatable
     switch (end.kind) {
       case 'done':
@@ -147,7 +147,7 @@ export class Deliveries {
 
   #judgeRefusal(
     { status, body }: Extract<ExchangeEnd, { kind: 'refused' }>,
-    at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: Parcel },
+    at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: OutgoingMessage },
   ): Judgement {
     const theirs = errorIn(body)
     // Said only when nothing was begun.
@@ -177,7 +177,7 @@ export class Deliveries {
 
 export const sessionHeader = 'mcp-session-id'
 
-function posted({ text, headers, isRequest }: Parcel) {
+function posted({ text, headers, isRequest }: OutgoingMessage) {
   return {
     method: 'POST' as const,
     body: text,
@@ -190,7 +190,7 @@ function posted({ text, headers, isRequest }: Parcel) {
   }
 }
 
-function resumed({ headers }: Parcel, lastEventId: string) {
+function resumed({ headers }: OutgoingMessage, lastEventId: string) {
   return { method: 'GET' as const, body: null, headers: listening(headers, lastEventId), limitMs: 0 }
 }
 

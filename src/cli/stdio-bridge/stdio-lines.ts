@@ -20,7 +20,7 @@ export type ClientLine =
   | { readonly kind: 'batch'; readonly messages: readonly ClientMessage[] }
   | BadLine
 
-export type ClientMessage = ClientRequest | ClientTell
+export type ClientMessage = ClientRequest | OneWayMessage
 
 export type ClientRequest = {
   readonly kind: 'request'
@@ -31,7 +31,7 @@ export type ClientRequest = {
 }
 
 /** What is not answered. */
-export type ClientTell =
+export type OneWayMessage =
   | { readonly kind: 'cancel'; readonly text: string; readonly requestId: JsonText }
   /** A notification or an answer; null: an answer. */
   | { readonly kind: 'tell'; readonly text: string; readonly method: string | null }

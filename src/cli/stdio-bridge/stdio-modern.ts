@@ -14,7 +14,7 @@ import {
 import { errorCodeOf } from '../../mcp/protocol/server-messages.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
 import { pause } from '../../std/pause.ts'
-import type { Delivered, Deliveries, Parcel } from './stdio-delivery.ts'
+import type { Delivered, Deliveries, OutgoingMessage } from './stdio-delivery.ts'
 import type { ClientRequest } from './stdio-lines.ts'
 import type { NodeExchange } from './stdio-nodes.ts'
 
@@ -42,7 +42,7 @@ export class ModernRequests {
     const request: OpenRequest = { id, method, text, params, isCancelled: false, exchange: null }
     if (this.#open.size >= requestsMax)
       this.#write(errorText(id, rpcError(rpcCodes.overloaded, `${requestsMax} requests are already in flight`)))
-    else this.#open.set(request, this.#carry(request))
+    else this.#open.set(request, this.#relay(request))
     return true
   }
 
@@ -54,7 +54,7 @@ export class ModernRequests {
     }
   }
 
-  async #carry(request: OpenRequest): Promise<void> {
+  async #relay(request: OpenRequest): Promise<void> {
     const delivered = await (request.method === listenMethod ? this.#listen(request) : this.#call(request))
     this.#open.delete(request)
     if (delivered.kind === 'failed') this.#write(errorText(request.id, delivered.error))
@@ -93,7 +93,7 @@ export class ModernRequests {
   async #listen(request: OpenRequest): Promise<Delivered> {
     let isAcknowledged = false
     let isRefused = false
-    const hear: Parcel['hear'] = (text, line) => {
+    const hear: OutgoingMessage['hear'] = (text, line) => {
       if (line.kind === 'answer' && line.result !== null) return
       isRefused = line.kind === 'answer'
       const isRepeated = isAcknowledged && jsonScalarAt(text, 'method') === acknowledgedMethod
@@ -109,7 +109,7 @@ export class ModernRequests {
     }
   }
 
-  #deliver(request: OpenRequest, hear: Parcel['hear']): Promise<Delivered> {
+  #deliver(request: OpenRequest, hear: OutgoingMessage['hear']): Promise<Delivered> {
     const { method, params, text } = request
     const revision = jsonScalarAt(params, '_meta', metaKeys.protocolVersion)
     const declared = method === 'tools/call' ? this.#headerParams.get(jsonScalarAt(params, 'name')) : undefined

@@ -71,7 +71,7 @@ export type BridgedNodesOptions = {
 export class BridgedNodes {
   readonly #nodes: readonly { readonly url: URL; readonly pool: Pool }[]
   /** With how to give it up. */
-  readonly #underWay = new Map<HttpExchange, () => void>()
+  readonly #inFlight = new Map<HttpExchange, () => void>()
   readonly #headers: Readonly<Record<string, string>>
   #at = 0
 
@@ -109,7 +109,7 @@ export class BridgedNodes {
     const ended = deferred<NodeAnswer>()
     const settle = (end: ExchangeEnd): void => {
       limit?.cancel()
-      this.#underWay.delete(exchange)
+      this.#inFlight.delete(exchange)
       ended.resolve({ end, node, lastEventId: exchange.lastEventId, retryMs: exchange.retryMs })
     }
     const { method, body, limitMs } = request
@@ -134,7 +134,7 @@ export class BridgedNodes {
       settle({ kind: exchange.isSent ? 'broken' : 'not-sent', reason })
     }
     const limit = limitMs === 0 ? null : realClock.after(limitMs, () => giveUp('timed out'))
-    this.#underWay.set(exchange, () => giveUp('aborted'))
+    this.#inFlight.set(exchange, () => giveUp('aborted'))
     exchange.start()
     return {
       get hasHead() {
@@ -152,7 +152,7 @@ export class BridgedNodes {
 
   /** Ends all that is under way. */
   abort(): void {
-    for (const giveUp of this.#underWay.values()) giveUp()
+    for (const giveUp of this.#inFlight.values()) giveUp()
   }
 
   async close(): Promise<void> {

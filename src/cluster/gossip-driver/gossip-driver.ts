@@ -131,7 +131,10 @@ export class GossipDriver {
   }
 
   /** The values that a node publishes. It may be this node. */
-  said(node: NodeId): { readonly state: ReadonlyMap<string, string>; readonly gauges: ReadonlyMap<string, number> } {
+  published(node: NodeId): {
+    readonly state: ReadonlyMap<string, string>
+    readonly gauges: ReadonlyMap<string, number>
+  } {
     return { state: this.#core.state(node), gauges: this.#core.gauges(node) }
   }
 

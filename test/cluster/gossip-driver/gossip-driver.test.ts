@@ -145,7 +145,7 @@ describe('nodes that gossip', () => {
     all[4]?.driver.setGauges(new Map([['cpu', 0.5]]))
     lab.run(10_000)
     for (const each of all.slice(0, 4)) {
-      const { state, gauges } = each.driver.said(n(5))
+      const { state, gauges } = each.driver.published(n(5))
       expect([state.get('role'), gauges.get('cpu')]).toEqual(['learner', 0.5])
     }
   })

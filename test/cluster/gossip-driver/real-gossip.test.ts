@@ -51,7 +51,7 @@ describe('ten nodes over real sockets', () => {
     last.driver.setGauges(new Map([['cpu', 0.5]]))
     await waitFor('the label and the gauge at all', () =>
       nodes.every(({ driver }) => {
-        const { state, gauges } = driver.said(last.id)
+        const { state, gauges } = driver.published(last.id)
         return state.get('label.zone') === 'z' && gauges.get('cpu') === 0.5
       }),
     )

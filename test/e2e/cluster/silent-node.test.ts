@@ -147,15 +147,15 @@ class Meter {
   readonly #begunAt = performance.now()
   #stalledMs = 0
   #seenAt = performance.now()
-  readonly #beats = setInterval(() => this.#look(), beatMs)
+  readonly #beats = setInterval(() => this.#check(), beatMs)
 
   elapsedMs(): number {
-    this.#look()
+    this.#check()
     clearInterval(this.#beats)
     return performance.now() - this.#begunAt - this.#stalledMs
   }
 
-  #look(): void {
+  #check(): void {
     const now = performance.now()
     this.#stalledMs += Math.max(0, now - this.#seenAt - 2 * beatMs)
     this.#seenAt = now

@@ -203,4 +203,3 @@ export function resume(from: RigNode, to: RigNode, id: CallId, after = 0): Recor
 
 export const result = (text: string): Outcome => ({ kind: 'result', result: asJsonText(text) })
 export const progress = (seq: number): CallEvent => ({ seq, message: asJsonText(`{"progress":${seq}}`) })
-export { forward as ask }

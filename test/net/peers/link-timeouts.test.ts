@@ -5,7 +5,16 @@ import type { NodeId } from '../../../src/model/ids.ts'
 import { ManualClock } from '../../cluster/consensus/manual-clock.ts'
 import { Relay } from '../transport/strangers.ts'
 import { waitFor } from '../../wait.ts'
-import { ask, linked, makeCall, origin, result, resume, startNode, stopNodes } from '../../mcp/forwarding/lane-rig.ts'
+import {
+  forward,
+  linked,
+  makeCall,
+  origin,
+  result,
+  resume,
+  startNode,
+  stopNodes,
+} from '../../mcp/forwarding/lane-rig.ts'
 
 afterEach(stopNodes)
 
@@ -87,7 +96,7 @@ describe('a silent node', () => {
       await linked(a, b)
       await linked(a, c)
       const call = makeCall({}, { origin })
-      const [there, alive] = [ask(a, b, call), ask(a, c, makeCall({}, { origin }))]
+      const [there, alive] = [forward(a, b, call), forward(a, c, makeCall({}, { origin }))]
       await waitFor('the calls', () => b.serving.length + c.serving.length === 2)
       for (const { relay } of relays) relay.swallow(true)
       lost.add(b.node)

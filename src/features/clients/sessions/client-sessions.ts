@@ -114,7 +114,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
   }
 
   catchUp(withinMs = seekMs): Promise<void> {
-    return this.#insist(withinMs, (timeoutMs) => this.#options.cluster.barrier(timeoutMs))
+    return this.#retry(withinMs, (timeoutMs) => this.#options.cluster.barrier(timeoutMs))
   }
 
   async close(id: SessionId): Promise<boolean> {
@@ -173,7 +173,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     this.#pins.set(name, node)
     const command = { kind: 'session-pin', id: session, server, node } as const
     // What can not be told is no pin: the next call chooses again. Nor is one that a later one has taken the place of.
-    void this.#insist(changeMs, async (timeoutMs) => {
+    void this.#retry(changeMs, async (timeoutMs) => {
       if (this.#pins.get(name) === node) await this.#options.cluster.propose(command, timeoutMs)
     })
       .catch((error: unknown) => this.#options.log.debug('session-pin-lost', { server, node, error }))
@@ -201,11 +201,11 @@ export class ClientSessions implements ClusterSessions, CallSessions {
   }
 
   #change(command: Command): Promise<CommandResult> {
-    return this.#insist(changeMs, (timeoutMs) => this.#options.cluster.propose(command, timeoutMs))
+    return this.#retry(changeMs, (timeoutMs) => this.#options.cluster.propose(command, timeoutMs))
   }
 
   /** Tries again what may pass by itself, until the time is up. */
-  async #insist<Result>(withinMs: number, attempt: (timeoutMs: number) => Promise<Result>): Promise<Result> {
+  async #retry<Result>(withinMs: number, attempt: (timeoutMs: number) => Promise<Result>): Promise<Result> {
     if (this.#attempts >= attemptsMax)
       throw full(`this node has reached its limit of ${attemptsMax} pending session updates and lookups`)
     const { clock } = this.#options

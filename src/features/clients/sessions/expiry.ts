@@ -19,7 +19,7 @@ export class SessionExpiry {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(lookMs, () => void this.#look())
+    this.#timer = this.#options.clock.after(checkIntervalMs, () => void this.#check())
   }
 
   stop(): void {
@@ -27,7 +27,7 @@ export class SessionExpiry {
     this.#timer?.cancel()
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { state, logTime, isLeader, propose, clock, log } = this.#options
     const endsAt = state.nextSessionEnd
     // Where it is ahead of the clock it goes on more slowly: then it takes a few entries.
@@ -50,5 +50,5 @@ export type SessionExpiryOptions = {
   readonly log: Log
 }
 
-const lookMs = 1000
+const checkIntervalMs = 1000
 const proposeTimeoutMs = 5000

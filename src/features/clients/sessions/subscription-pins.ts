@@ -14,15 +14,15 @@ export class SubscriptionPins {
   readonly #options: SubscriptionPinsOptions
   #timer: Timer | null = null
   /** Whose node could not keep them at the last look: at most all sessions that are subscribed to something. */
-  #doubtful: ReadonlySet<string> = new Set()
+  #suspect: ReadonlySet<string> = new Set()
 
   constructor(options: SubscriptionPinsOptions) {
     this.#options = options
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(lookMs, () => {
-      this.#look()
+    this.#timer = this.#options.clock.after(checkIntervalMs, () => {
+      this.#check()
       this.start()
     })
   }
@@ -31,16 +31,16 @@ export class SubscriptionPins {
     this.#timer?.cancel()
   }
 
-  #look(): void {
+  #check(): void {
     const { state, isLeader } = this.#options
-    const doubtful = new Set<string>()
+    const suspect = new Set<string>()
     const sessions = isLeader() ? state.clientSessions() : []
     for (const { id, subscriptions } of sessions) {
       if (subscriptions.length === 0) continue
       for (const server of new Set(subscriptions.map((subscription) => subscription.server)))
-        if (!this.#isKept(id, server)) doubtful.add(`${id} ${server}`)
+        if (!this.#isKept(id, server)) suspect.add(`${id} ${server}`)
     }
-    this.#doubtful = doubtful
+    this.#suspect = suspect
   }
 
   /** Pins the session anew where it was not kept at the last look either. */
@@ -49,7 +49,7 @@ export class SubscriptionPins {
     const pin = sessions.pinOf(session, server)
     const best = homeOf(view, server, { key: session, pin })
     if (best === undefined || best === pin || (pin !== undefined && view.awayOf(server, pin) === 'alive')) return true
-    if (this.#doubtful.has(`${session} ${server}`)) sessions.pin(session, server, best)
+    if (this.#suspect.has(`${session} ${server}`)) sessions.pin(session, server, best)
     return false
   }
 }
@@ -62,4 +62,4 @@ export type SubscriptionPinsOptions = {
   readonly clock: Pick<Clock, 'after'>
 }
 
-const lookMs = 2000
+const checkIntervalMs = 2000

@@ -16,7 +16,7 @@ export class SessionTouches {
   /** Used sessions, and when the cluster is to be told, in the clock's monotonic time. At most as many as there are. */
   readonly #dueAt = new Map<SessionId, number>()
   #next: { readonly at: number; readonly timer: Timer } | null = null
-  #isTelling = false
+  #isFlushing = false
   #isStopped = false
   #told = 0
 
@@ -51,18 +51,18 @@ export class SessionTouches {
   }
 
   #wake(at: number): void {
-    if (this.#isTelling || this.#isStopped || (this.#next !== null && this.#next.at <= at)) return
+    if (this.#isFlushing || this.#isStopped || (this.#next !== null && this.#next.at <= at)) return
     const { clock } = this.#options
     this.#next?.timer.cancel()
     // A little later, so that what falls due meanwhile goes with it.
     const inMs = Math.max(at - clock.monotonic(), 0) + gatherMs
-    this.#next = { at, timer: clock.after(inMs, () => void this.#tell()) }
+    this.#next = { at, timer: clock.after(inMs, () => void this.#flush()) }
   }
 
-  async #tell(): Promise<void> {
+  async #flush(): Promise<void> {
     const { propose, clock, log } = this.#options
     this.#next = null
-    this.#isTelling = true
+    this.#isFlushing = true
     const now = clock.monotonic()
     const due = [...this.#dueAt].filter(([, dueAt]) => dueAt <= now).map(([id]) => id)
     const ids = due.slice(0, touchesMax)
@@ -74,7 +74,7 @@ export class SessionTouches {
       log.debug('session-touches-deferred', { sessions: ids.length, error })
       for (const id of ids) if (this.#dueAt.has(id)) this.#dueAt.set(id, clock.monotonic() + againMs)
     }
-    this.#isTelling = false
+    this.#isFlushing = false
     const next = [...this.#dueAt.values()].reduce((first, dueAt) => Math.min(first, dueAt), Infinity)
     if (next < Infinity) this.#wake(next)
   }

@@ -19,7 +19,7 @@ export function sessionViews(sessions: readonly SessionRecord[]): readonly Sessi
 }
 
 function clientText(clientInfo: JsonText): string {
-  const said: unknown = JSON.parse(clientInfo)
-  if (!isObject(said)) return ''
-  return [said['name'], said['version']].filter((part) => typeof part === 'string').join(' ')
+  const info: unknown = JSON.parse(clientInfo)
+  if (!isObject(info)) return ''
+  return [info['name'], info['version']].filter((part) => typeof part === 'string').join(' ')
 }

@@ -25,10 +25,10 @@ import { secretsFileName } from '../../security/tls/held-secrets.ts'
  * founded from the same state, with the same cluster id and voters, has the same.
  *
  * It is built in a folder of its own within the data directory, and moved into its place when it is whole; what stood there
- * before is moved aside. Interrupted anywhere, the directory is either as it was, or `finishFounding` completes it; until
+ * before is moved aside. Interrupted anywhere, the directory is either as it was, or `finishBootstrap` completes it; until
  * then no node starts from it (see data-dir).
  */
-export async function foundCluster(options: Founding): Promise<Founded> {
+export async function bootstrapCluster(options: Founding): Promise<Founded> {
   const { dataDir, nodeId, clusterId, voters, image, term, aside } = options
   const index = image.appliedIndex + revisionGap
   const snapshot = { index, term, time: image.time, configuration: makeConfiguration(clusterId, voters) }
@@ -85,7 +85,7 @@ export type Founded = Pick<Founding, 'nodeId' | 'clusterId' | 'voters' | 'aside'
 export const revisionGap = 1_000_000_000
 
 /** Completes what was interrupted when it was whole already; null: there is nothing to complete. */
-export async function finishFounding(dataDir: string): Promise<Founded | null> {
+export async function finishBootstrap(dataDir: string): Promise<Founded | null> {
   const staging = path.join(dataDir, stagingName)
   const text = (await readIfThere(path.join(staging, 'built'))) ?? (await readIfThere(path.join(staging, 'placing')))
   if (text === null) return null

@@ -16,7 +16,7 @@ import { SnapshotFileStore } from '../../../cluster/storage/snapshot-file-store.
 import type { SnapshotStore } from '../../../cluster/storage/snapshot-store.ts'
 import type { Recovered } from '../../../cluster/consensus/recovery.ts'
 import { namesIn, stagingName } from '../membership/data-dir.ts'
-import { asidePrefix, foundCluster, removeStaging } from './bootstrap-files.ts'
+import { asidePrefix, bootstrapCluster, removeStaging } from './bootstrap-files.ts'
 import type { Founded } from './bootstrap-files.ts'
 
 /**
@@ -74,7 +74,7 @@ export class Survivor {
   async found(): Promise<Founded> {
     const { nodeId, cluster } = this.facts
     try {
-      return await foundCluster({
+      return await bootstrapCluster({
         dataDir: this.#dataDir,
         nodeId,
         clusterId: randomUUID() as ClusterId,

@@ -8,7 +8,7 @@ import { namesIn } from '../membership/data-dir.ts'
 import { readBlobs } from '../../../blobs/backup.ts'
 import type { BlobFiles } from '../../../blobs/files.ts'
 import { blobsIn } from './backed-up-blobs.ts'
-import { foundCluster } from './bootstrap-files.ts'
+import { bootstrapCluster } from './bootstrap-files.ts'
 import type { Founded } from './bootstrap-files.ts'
 import { readSnapshotFile } from './snapshot-file.ts'
 import type { SnapshotFacts } from './snapshot-file.ts'
@@ -58,7 +58,7 @@ export async function restoreSnapshot(options: {
     )
   const copyBlobs = (target: BlobFiles): Promise<unknown> => readBlobs(file, blobsIn(image.rows), target)
   const founding = { dataDir, nodeId, voters, image, copyBlobs, term: snapshot.term, aside: null }
-  const founded = await foundCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
+  const founded = await bootstrapCluster({ ...founding, clusterId: clusterId ?? newClusterId(mark) })
   return { founded, facts }
 }
 

@@ -7,53 +7,53 @@ import type { NodeId } from '../../../model/ids.ts'
  * of those that are about to stop and how far each is.
  */
 export class DrainingMembers {
-  readonly #wanted: () => ReadonlyMap<NodeId, Drain>
-  readonly #said = new Map<NodeId, SaidDraining>()
+  readonly #requested: () => ReadonlyMap<NodeId, Drain>
+  readonly #statuses = new Map<NodeId, DrainStatus>()
 
   constructor(wanted: () => ReadonlyMap<NodeId, Drain>) {
-    this.#wanted = wanted
+    this.#requested = wanted
   }
 
   /** Whether an operator's drain of the node is still under way, so that the sessions pinned to it can go on. */
   servesSessions(node: NodeId): boolean {
-    return this.#wanted().has(node) && this.#said.get(node) !== 'drained'
+    return this.#requested().has(node) && this.#statuses.get(node) !== 'drained'
   }
 
   has(node: NodeId): boolean {
-    return this.#said.has(node) || this.#wanted().has(node)
+    return this.#statuses.has(node) || this.#requested().has(node)
   }
 
   /** Takes note of what the others have said by now, and of what they say; `changed` is told of what is new from now on. */
-  follow(gossip: HeardGossip, changed: (node: NodeId, how: SaidDraining) => void): void {
+  follow(gossip: GossipSource, changed: (node: NodeId, how: DrainStatus) => void): void {
     for (const { node: owner, generation } of gossip.members()) {
-      const value = gossip.said(owner).state.get(drainingKey) ?? null
-      this.told({ owner, generation, class: 'state', key: drainingKey, value })
+      const value = gossip.published(owner).state.get(drainingKey) ?? null
+      this.record({ owner, generation, class: 'state', key: drainingKey, value })
     }
     gossip.onChange((change) => {
-      const said = this.told(change)
-      if (said !== null) changed(change.owner, said)
+      const status = this.record(change)
+      if (status !== null) changed(change.owner, status)
     })
   }
 
   /** Takes note of what a node says; answers what is new in that, null: nothing. */
-  told({ owner, class: of, key, value }: KeyChange): SaidDraining | null {
+  record({ owner, class: of, key, value }: KeyChange): DrainStatus | null {
     if (of !== 'state' || key !== drainingKey) return null
-    const before = this.#said.get(owner) ?? 'serving'
+    const before = this.#statuses.get(owner) ?? 'serving'
     const now = value === 'draining' || value === 'drained' ? value : 'serving'
-    if (now === 'serving') this.#said.delete(owner)
-    else this.#said.set(owner, now)
+    if (now === 'serving') this.#statuses.delete(owner)
+    else this.#statuses.set(owner, now)
     // Who is gone says nothing.
     return now === before || value === null ? null : now
   }
 }
 
-export type HeardGossip = {
+export type GossipSource = {
   members(): readonly Pick<MemberView, 'node' | 'generation'>[]
-  said(node: NodeId): { readonly state: ReadonlyMap<string, string> }
+  published(node: NodeId): { readonly state: ReadonlyMap<string, string> }
   onChange(listener: (change: KeyChange) => void): void
 }
 
-export type SaidDraining = 'serving' | 'draining' | 'drained'
+export type DrainStatus = 'serving' | 'draining' | 'drained'
 
 /** Of gossip's state. Its value is `false`, `draining` or `drained`. */
 export const drainingKey = 'draining'

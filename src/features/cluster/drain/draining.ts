@@ -5,19 +5,19 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Accepts } from '../../../mcp/gateway/shared/gateway-options.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Drain } from '../../../model/member.ts'
-import type { SaidDraining } from './draining-members.ts'
-import { firstLife, lookAgainMs, nextLife } from '../membership/lifecycle.ts'
-import type { Life, Phase, Sight, Wish } from '../membership/lifecycle.ts'
+import type { DrainStatus } from './draining-members.ts'
+import { initialState, nextCheckInMs, nextState } from '../membership/lifecycle.ts'
+import type { LifecycleState, Phase, Observation, DesiredState } from '../membership/lifecycle.ts'
 import type { Traffic } from './traffic.ts'
 
 /**
- * Drives a node's life (life.ts): looks at what is wanted of it and what is in flight, tells everybody of each new phase,
+ * Drives a node's state (state.ts): looks at what is wanted of it and what is in flight, tells everybody of each new phase,
  * hands leadership over while it drains, answers what is left at the end of the time, and leaves the cluster when it is to.
  */
 export class Draining {
   readonly #options: DrainingOptions
   readonly #drained = deferred<void>()
-  #life: Life = firstLife
+  #state: LifecycleState = initialState
   #isStopping = false
   #isClosed = false
   #isHandingOver = false
@@ -26,9 +26,9 @@ export class Draining {
   #leaveRetry: Timer | null = null
   #hasLeft = false
   /** Whether a removal of this node may be under way, or have been made without its knowledge. */
-  #mayBeOut = false
+  #mayBeRemoved = false
   /** Why this node has not left yet. */
-  #whyHere: string | null = null
+  #leaveBlocker: string | null = null
 
   constructor(options: DrainingOptions) {
     this.#options = options
@@ -40,23 +40,23 @@ export class Draining {
   }
 
   get phase(): Phase {
-    return this.#life.phase
+    return this.#state.phase
   }
 
   get accepts(): Accepts {
-    return takesIn[this.#life.phase]
+    return acceptsIn[this.#state.phase]
   }
 
   /** Whether calls of other nodes are performed; what was sent before they knew of the drain is. */
-  get takesCalls(): boolean {
+  get acceptsCalls(): boolean {
     return this.accepts === 'everything' || this.accepts === 'known-sessions'
   }
 
   /** A stop now would break something off, or may. */
   get isBusy(): boolean {
     const { limitMs } = this.#options
-    const sight: Sight = { ...this.#sight(), wish: 'stop' }
-    return nextLife({ phase: 'draining', sinceMs: sight.nowMs }, sight, limitMs).phase !== 'drained'
+    const observed: Observation = { ...this.#observe(), desired: 'stop' }
+    return nextState({ phase: 'draining', sinceMs: observed.nowMs }, observed, limitMs).phase !== 'drained'
   }
 
   /** Why this node is not ready; null: it does not drain. */
@@ -66,29 +66,29 @@ export class Draining {
     if (phase === 'serving') return null
     if (this.#isStopping) return 'this node is stopping: it accepts no new sessions and exits when its calls finish'
     if (phase === 'leaving') {
-      if (this.#whyHere === null) return 'this node is leaving the cluster'
-      return `this node cannot leave the cluster yet: ${this.#whyHere}; to cancel: quorate node drain ${node} --cancel`
+      if (this.#leaveBlocker === null) return 'this node is leaving the cluster'
+      return `this node cannot leave the cluster yet: ${this.#leaveBlocker}; to cancel: quorate node drain ${node} --cancel`
     }
     const how = phase === 'drained' ? 'is drained: it accepts no calls' : 'is being drained: it accepts no new sessions'
     return `this node ${how}; to cancel: quorate node drain ${node} --cancel`
   }
 
   /** What is wanted of this node may be another, or who leads, or what is in flight. */
-  look(): void {
+  reconcile(): void {
     if (this.#isClosed) return
     const { limitMs, clock } = this.#options
-    for (let life = this.#next(); life !== this.#life; life = this.#next()) this.#enter(life)
+    for (let state = this.#next(); state !== this.#state; state = this.#next()) this.#enter(state)
     this.#timer?.cancel()
-    const againMs = lookAgainMs(this.#life, this.#sight(), limitMs)
-    this.#timer = againMs === null ? null : clock.after(Math.max(1, againMs), () => this.look())
-    if (this.#isStopping && takesIn[this.phase] === 'nothing') this.#drained.resolve()
+    const againMs = nextCheckInMs(this.#state, this.#observe(), limitMs)
+    this.#timer = againMs === null ? null : clock.after(Math.max(1, againMs), () => this.reconcile())
+    if (this.#isStopping && acceptsIn[this.phase] === 'nothing') this.#drained.resolve()
     else if (this.phase !== 'serving') void this.#handOver()
   }
 
   /** Drains because the process is to stop; resolves when it may. */
   async stop(): Promise<void> {
     this.#isStopping = true
-    this.look()
+    this.reconcile()
     await this.#drained.promise
   }
 
@@ -109,36 +109,44 @@ export class Draining {
     this.#drained.resolve()
   }
 
-  #next(): Life {
-    return nextLife(this.#life, this.#sight(), this.#options.limitMs)
+  #next(): LifecycleState {
+    return nextState(this.#state, this.#observe(), this.#options.limitMs)
   }
 
-  #sight(): Sight {
+  #observe(): Observation {
     const { clock, traffic, sessions, successors } = this.#options
     const { lastEndMs } = traffic
     const isMoving = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
     const inFlight = traffic.active + Number(isMoving)
-    const hasToHandOver = successors().length > 0
+    const mustTransferLeadership = successors().length > 0
     const nowMs = clock.monotonic()
-    const mayStay = !this.#mayBeOut
-    return { nowMs, wish: this.#wish(), inFlight, lastEndMs, sessions: sessions(), hasToHandOver, mayStay }
+    const canCancelLeave = !this.#mayBeRemoved
+    return {
+      nowMs,
+      desired: this.#desired(),
+      inFlight,
+      lastEndMs,
+      sessions: sessions(),
+      mustTransferLeadership,
+      canCancelLeave,
+    }
   }
 
-  #wish(): Wish | null {
+  #desired(): DesiredState | null {
     return this.#isStopping ? 'stop' : this.#options.wanted()
   }
 
-  #enter(life: Life): void {
-    const { traffic, log, said, abandon, limitMs } = this.#options
-    const before = this.#life.phase
-    this.#life = life
-    const { phase } = life
-    traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.look() : null)
-    log.info(`node-${phase}`, { before, wish: this.#wish(), inFlight: traffic.active, limitMs })
-    if (saidIn[phase] !== saidIn[before]) said(saidIn[phase])
+  #enter(state: LifecycleState): void {
+    const { traffic, log, publish, abandon, limitMs } = this.#options
+    const before = this.#state.phase
+    this.#state = state
+    const { phase } = state
+    traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.reconcile() : null)
+    log.info(`node-${phase}`, { before, wish: this.#desired(), inFlight: traffic.active, limitMs })
+    if (statusIn[phase] !== statusIn[before]) publish(statusIn[phase])
     if (before === 'leaving') {
       this.#leaveRetry?.cancel()
-      this.#whyHere = null
+      this.#leaveBlocker = null
     } else if (phase === 'drained') abandon()
     if (phase === 'leaving') void this.#leave()
   }
@@ -160,18 +168,18 @@ export class Draining {
 
   #handedOver(): void {
     this.#isHandingOver = false
-    this.look()
+    this.reconcile()
   }
 
   /** Until it is done, or taken back: whoever is asked to leave leaves. */
   async #leave(): Promise<void> {
-    const mayHaveBeenOut = this.#mayBeOut
-    this.#mayBeOut = true
+    const mayHaveBeenRemoved = this.#mayBeRemoved
+    this.#mayBeRemoved = true
     try {
       await this.#options.leave()
     } catch (error) {
       // Once the outcome of one try is not known, what is said of another says nothing about that one.
-      this.#mayBeOut = mayHaveBeenOut || !isUndone(error)
+      this.#mayBeRemoved = mayHaveBeenRemoved || !wasNeverStarted(error)
       return this.#leaveLater(error)
     }
     this.#left()
@@ -183,10 +191,10 @@ export class Draining {
     const why = error instanceof OperatingError ? error.message : 'internal error'
     const isRefused = error instanceof OperatingError && error.code === 'change-refused'
     // Each reason once for as long as it lasts.
-    if (why !== this.#whyHere) log[isRefused ? 'warn' : 'info']('leave-deferred', { error, retryMs })
-    this.#whyHere = why
+    if (why !== this.#leaveBlocker) log[isRefused ? 'warn' : 'info']('leave-deferred', { error, retryMs })
+    this.#leaveBlocker = why
     this.#leaveRetry = clock.after(retryMs, () => void this.#leave())
-    this.look()
+    this.reconcile()
   }
 
   #left(): void {
@@ -197,7 +205,7 @@ export class Draining {
   }
 }
 
-const takesIn: Readonly<Record<Phase, Accepts>> = {
+const acceptsIn: Readonly<Record<Phase, Accepts>> = {
   serving: 'everything',
   draining: 'known-sessions',
   closing: 'endings',
@@ -205,7 +213,7 @@ const takesIn: Readonly<Record<Phase, Accepts>> = {
   leaving: 'nothing',
 }
 
-const saidIn: Readonly<Record<Phase, SaidDraining>> = {
+const statusIn: Readonly<Record<Phase, DrainStatus>> = {
   serving: 'serving',
   draining: 'draining',
   closing: 'draining',
@@ -216,11 +224,11 @@ const saidIn: Readonly<Record<Phase, SaidDraining>> = {
 const retryMs = 1000
 
 /** A removal that was refused before it was begun. */
-function isUndone(error: unknown): boolean {
-  return error instanceof OperatingError && undone.has(error.code)
+function wasNeverStarted(error: unknown): boolean {
+  return error instanceof OperatingError && rejectedBeforeStart.has(error.code)
 }
 
-const undone: ReadonlySet<OperatingError['code']> = new Set([
+const rejectedBeforeStart: ReadonlySet<OperatingError['code']> = new Set([
   'change-refused',
   'change-under-way',
   'no-quorum',
@@ -241,7 +249,7 @@ export type DrainingOptions = {
   readonly successors: () => readonly NodeId[]
   readonly handOver: (to: NodeId) => Promise<unknown>
   /** Tells the other nodes. */
-  readonly said: (how: SaidDraining) => void
+  readonly publish: (how: DrainStatus) => void
   /** Ends the sessions, and answers what is still in flight as of unknown outcome. */
   readonly abandon: () => void
   /** Resolves when this node counts no more in the cluster's configuration. */

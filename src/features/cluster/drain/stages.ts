@@ -13,13 +13,13 @@ export function countCalls(traffic: Pick<Traffic, 'during'>): Stage<Receive> {
 /** Applies each operation's `drain` declaration. */
 export function drainOperations(
   node: string,
-  draining: Pick<Draining, 'takesCalls'>,
+  draining: Pick<Draining, 'acceptsCalls'>,
   traffic: Pick<Traffic, 'during'>,
 ): Stage<Invoke> {
   return (next) => (invocation) => {
     const { drain } = invocation.operation
     if (drain === undefined) return next(invocation)
-    if (draining.takesCalls) return drain === 'wait' ? traffic.during(() => next(invocation)) : next(invocation)
+    if (draining.acceptsCalls) return drain === 'wait' ? traffic.during(() => next(invocation)) : next(invocation)
     const message = `node ${node} is drained; send the request to another node`
     return Promise.reject(new OperatingError('draining', message, { retry: 'elsewhere', retryAfterMs: 1000 }))
   }

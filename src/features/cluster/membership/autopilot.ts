@@ -25,7 +25,7 @@ export class AutopilotDriver {
   readonly #counters: AutopilotCounters = { promotions: 0, removals: 0, refusals: 0 }
   #verdict: Verdict | null = null
   /** The sentences that were logged and still hold. */
-  #told: ReadonlySet<string> = new Set()
+  #logged: ReadonlySet<string> = new Set()
   #beat: Timer | null = null
   #pause: Timer | null = null
   #isChanging = false
@@ -47,21 +47,21 @@ export class AutopilotDriver {
   }
 
   start(): void {
-    this.look()
+    this.reconcile()
     this.#arm()
   }
 
   /** After a new status of Raft, news of gossip, or a change of what the nodes agree on. */
-  look(): void {
+  reconcile(): void {
     if (this.#isStopped) return
     const raft = this.#options.raft()
-    if (raft === null || raft.role !== 'leader') return this.#rest()
+    if (raft === null || raft.role !== 'leader') return this.#reset()
     this.#verdict = this.#core.observe(this.#observe(raft))
-    this.#tell(this.#verdict)
+    this.#logVerdict(this.#verdict)
     const { decision } = this.#verdict
     if (decision === null || this.#isChanging || this.#pause !== null) return
     // Raft's status comes from another thread: the configuration has to be as new as what is applied here.
-    if (raft.commitIndex >= this.#options.state.appliedIndex) void this.#carryOut(decision)
+    if (raft.commitIndex >= this.#options.state.appliedIndex) void this.#execute(decision)
   }
 
   stop(): void {
@@ -72,16 +72,16 @@ export class AutopilotDriver {
 
   #arm(): void {
     this.#beat = this.#options.clock.after(beatMs, () => {
-      this.look()
+      this.reconcile()
       if (!this.#isStopped) this.#arm()
     })
   }
 
-  #rest(): void {
+  #reset(): void {
     if (this.#verdict === null) return
     this.#core.reset()
     this.#verdict = null
-    this.#told = new Set()
+    this.#logged = new Set()
   }
 
   #observe(raft: RaftStatus): Observation {
@@ -93,27 +93,28 @@ export class AutopilotDriver {
     for (const node of [raft.id, ...known.keys()]) {
       const status = known.get(node)
       if (status === 'dead' || status === 'left') continue
-      const said = gossip.said(node).state.get(drainingKey) ?? 'false'
-      if (said !== 'false') draining.set(node, 'drain')
+      const status = gossip.published(node).state.get(drainingKey) ?? 'false'
+      if (status !== 'false') draining.set(node, 'drain')
     }
     for (const [node, drain] of state.drains()) draining.set(node, drain)
     return { nowMs: clock.monotonic(), raft, gossip: known, draining }
   }
 
   /** Each decision, and each reason for none, once for as long as it lasts. */
-  #tell({ decision, holds, voterTarget }: Verdict): void {
+  #logVerdict({ decision, holds, voterTarget }: Verdict): void {
     const told = new Set<string>()
     const tell = (decided: string, { node, why }: { readonly node: NodeId | null; readonly why: string }): void => {
       const key = `${decided} ${node} ${why}`
       told.add(key)
-      if (!this.#told.has(key)) this.#options.log.info('autopilot-decides', { decided, member: node, why, voterTarget })
+      if (!this.#logged.has(key))
+        this.#options.log.info('autopilot-decides', { decided, member: node, why, voterTarget })
     }
     if (decision !== null) tell(decision.kind, decision)
     for (const hold of holds) tell('nothing', hold)
-    this.#told = told
+    this.#logged = told
   }
 
-  async #carryOut(decision: Decision): Promise<void> {
+  async #execute(decision: Decision): Promise<void> {
     const { change, events, gossip, log } = this.#options
     const { kind, node, why } = decision
     this.#isChanging = true
@@ -133,14 +134,14 @@ export class AutopilotDriver {
       this.#defer()
     }
     this.#isChanging = false
-    this.look()
+    this.reconcile()
   }
 
   #defer(): void {
     if (this.#isStopped) return
     this.#pause = this.#options.clock.after(this.#backoff.next(), () => {
       this.#pause = null
-      this.look()
+      this.reconcile()
     })
   }
 }
@@ -151,7 +152,7 @@ export type AutopilotCounters = { promotions: number; removals: number; refusals
 export type AutopilotDriverOptions = AutopilotOptions & {
   /** Null before the cluster has formed. */
   readonly raft: () => RaftStatus | null
-  readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'remove'>
+  readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'remove'>
   readonly state: Pick<StateReader, 'drains' | 'appliedIndex'>
   /** As the cluster does it. */
   readonly change: (change: ConfigurationChange, timeoutMs: number) => Promise<void>

@@ -26,12 +26,12 @@ export function gossipedAmounts(state: ReadonlyMap<string, string>): Amounts | n
 }
 
 /** What a member said; null: nothing. What is no amount counts as not said. */
-export function saidCapacity(state: ReadonlyMap<string, string>): MemberView['capacity'] {
-  const said = (name: (typeof amountNames)[number]): number | null => {
+export function publishedCapacity(state: ReadonlyMap<string, string>): MemberView['capacity'] {
+  const amount = (name: (typeof amountNames)[number]): number | null => {
     const text = state.get(keyOf(name)) ?? ''
     return /^\d{1,16}$/.test(text) ? Number(text) : null
   }
-  const capacity = { cpu: said('cpu'), gpu: said('gpu'), memoryBytes: said('memoryBytes') }
+  const capacity = { cpu: amount('cpu'), gpu: amount('gpu'), memoryBytes: amount('memoryBytes') }
   return amountNames.every((name) => capacity[name] === null) ? null : capacity
 }
 

@@ -22,7 +22,7 @@ export class Directory {
   readonly #options: DirectoryOptions
   readonly #reconciler: CommandReconciler
   /** Raft addresses of learners by an operator's word, while they are not in the directory. */
-  readonly #told = new Map<NodeId, string>()
+  readonly #announced = new Map<NodeId, string>()
   /** Who is dead to gossip and Raft, with the last status of Raft that said so. */
   #missed: ReadonlyMap<NodeId, RaftStatus> = new Map()
 
@@ -38,9 +38,9 @@ export class Directory {
 
   /** Where the raft listener is of a node that is or becomes a learner, until somebody knows more of it. */
   introduce(learner: NodeId, raftAddress: string): void {
-    const [oldest] = this.#told.keys()
-    if (oldest !== undefined && this.#told.size >= toldMax) this.#told.delete(oldest)
-    this.#told.set(learner, raftAddress)
+    const [oldest] = this.#announced.keys()
+    if (oldest !== undefined && this.#announced.size >= announcedMax) this.#announced.delete(oldest)
+    this.#announced.set(learner, raftAddress)
     this.trigger()
   }
 
@@ -57,8 +57,8 @@ export class Directory {
     const isUnknown = (node: NodeId): boolean =>
       learners.includes(node) && !members.some((member) => member.node === node)
     const newcomers = linked().filter(({ node }) => isUnknown(node))
-    for (const { node } of [...members, ...newcomers]) this.#told.delete(node)
-    const told = [...this.#told].filter(([node]) => isUnknown(node))
+    for (const { node } of [...members, ...newcomers]) this.#announced.delete(node)
+    const told = [...this.#announced].filter(([node]) => isUnknown(node))
     return [
       ...this.#departed(status),
       ...this.#down(status),
@@ -113,7 +113,7 @@ export type DirectoryOptions = {
 }
 
 /** Learners that operators have told of and nobody else yet. */
-const toldMax = 64
+const announcedMax = 64
 /** Any start of the node itself is newer. */
 const toldOf = { generation: 0, version: '' }
 

@@ -72,7 +72,7 @@ export class Joins {
     const { key, request, cluster, from, signal } = joiner
     const { log, secret, clusterName, cluster: state } = this.#options
     this.#refuseEarlier(request)
-    await this.#untilDone(() => this.#letIn(request), signal)
+    await this.#untilDone(() => this.#admit(request), signal)
     const peers = state.state.members().flatMap(({ addresses: { peer } }) => (peer === '' ? [] : [peer]))
     const grant: JoinGrant = { clusterId: cluster, clusterName, secret, peers: peers.slice(0, peersMax) }
     const answer = welcomeJoiner(encodeJoinGrant(grant), { key, sent: { bytes: sent.bytes, request } })
@@ -92,7 +92,7 @@ export class Joins {
   }
 
   /** Once; refused for good, or with what may be otherwise at the next try. */
-  async #letIn({ node, tokenId, featureLevel }: JoinRequest): Promise<void> {
+  async #admit({ node, tokenId, featureLevel }: JoinRequest): Promise<void> {
     const { cluster } = this.#options
     await cluster.barrier(stepMs)
     const outdated = refuseOutdated({ node, featureLevel }, cluster.state.featureLevel)

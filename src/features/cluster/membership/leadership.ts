@@ -55,7 +55,7 @@ export class Leadership {
    */
   async transfer(to: NodeId | null, timeoutMs: number): Promise<NodeId> {
     const { node, handOver } = this.#options
-    const { configuration, leader } = this.#led()
+    const { configuration, leader } = this.#requireLeader()
     if (leader !== node) throw this.#notLeader(leader)
     if (to === node) return node
     const voters = configuration.voters.filter((voter) => voter !== node)
@@ -69,7 +69,7 @@ export class Leadership {
     return this.#newLeader(Math.min(timeoutMs, transferElectionTimeouts * this.#options.electionTimeoutMs))
   }
 
-  #led(): RaftStatus & { readonly leader: NodeId } {
+  #requireLeader(): RaftStatus & { readonly leader: NodeId } {
     const status = this.#options.raft()
     if (status === null || status.leader === null)
       throw new OperatingError('no-leader', 'transfer: no leader is known; an election may be in progress', {
@@ -94,7 +94,7 @@ export class Leadership {
   async #newLeader(timeoutMs: number): Promise<NodeId> {
     const { node, raft, clock } = this.#options
     const found = deferred<NodeId>()
-    const look = (): void => {
+    const check = (): void => {
       const leader = raft()?.leader ?? null
       if (leader !== null && leader !== node) found.resolve(leader)
     }
@@ -103,13 +103,13 @@ export class Leadership {
         new OperatingError('timeout', `transfer: no voter became leader within ${timeoutMs} ms`, { retry: 'after' }),
       ),
     )
-    this.#listeners.add(look)
+    this.#listeners.add(check)
     this.#waiting.add(found)
-    look()
+    check()
     try {
       return await found.promise
     } finally {
-      this.#listeners.delete(look)
+      this.#listeners.delete(check)
       this.#waiting.delete(found)
       timer.cancel()
     }

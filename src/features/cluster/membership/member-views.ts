@@ -5,7 +5,7 @@ import type { MemberView as GossipMember } from '../../../cluster/gossip/effects
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import type { Drain, Member } from '../../../model/member.ts'
-import { saidCapacity } from './capacity.ts'
+import { publishedCapacity } from './capacity.ts'
 import { drainingKey } from '../drain/draining-members.ts'
 
 /**
@@ -22,7 +22,7 @@ export function memberViews(sources: MemberSources): MemberView[] {
     const seen = gossiped.get(id)
     const status = id === self ? 'alive' : (seen?.status ?? 'unknown')
     const role = roleOf(id, raft)
-    const says = gossip.said(id).state.get('role') ?? null
+    const says = gossip.published(id).state.get('role') ?? null
     const isSilent = id !== self && raft?.progress?.find(({ node }) => node === id)?.isActive === false
     return {
       id,
@@ -32,7 +32,7 @@ export function memberViews(sources: MemberSources): MemberView[] {
       draining: drainingOf(id, sources),
       ...describe(id, { sources, listed: listed.get(id), seen }),
       incarnation: id === self ? gossip.status().incarnation : (seen?.incarnation ?? 0),
-      metrics: Object.fromEntries(gossip.said(id).gauges),
+      metrics: Object.fromEntries(gossip.published(id).gauges),
     }
   })
   return views.filter(({ id, status, raft: role }) => status !== 'left' || role !== 'none' || listed.has(id))
@@ -46,7 +46,7 @@ export type MemberSources = {
   readonly drains: ReadonlyMap<NodeId, Drain>
   /** Null before the cluster has formed. */
   readonly raft: RaftStatus | null
-  readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status'>
+  readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status'>
 }
 
 type Known = {
@@ -59,7 +59,7 @@ function describe(
   id: NodeId,
   { sources, listed, seen }: Known,
 ): Pick<MemberView, 'addresses' | 'generation' | 'labels' | 'capacity' | 'version' | 'startedAt'> {
-  const { state } = sources.gossip.said(id)
+  const { state } = sources.gossip.published(id)
   const generation = id === sources.self ? sources.generation : (seen?.generation ?? listed?.generation ?? 0)
   const of = (name: 'http' | 'peer' | 'raft'): string =>
     state.get(`address.${name}`) ?? (name === 'peer' ? seen?.address : undefined) ?? listed?.addresses[name] ?? ''
@@ -70,14 +70,14 @@ function describe(
     addresses: { http: of('http'), peer: of('peer'), raft: of('raft') },
     generation,
     labels: state.size > 0 ? Object.fromEntries(labels) : (listed?.labels ?? {}),
-    capacity: saidCapacity(state),
+    capacity: publishedCapacity(state),
     version: state.get('version') ?? listed?.version ?? '',
     startedAt: Number(state.get('startedAt') ?? listed?.startedAt ?? 0),
   }
 }
 
 function drainingOf(id: NodeId, { drains, gossip }: MemberSources): MemberView['draining'] {
-  const says = gossip.said(id).state.get(drainingKey)
+  const says = gossip.published(id).state.get(drainingKey)
   if (says === 'draining' || says === 'drained') return says
   return drains.has(id) ? 'wanted' : 'no'
 }

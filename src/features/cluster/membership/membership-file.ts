@@ -14,7 +14,7 @@ import { decodeJoinGrant } from '../../../net/wire/join-codec.ts'
  * What a node that joins by a token keeps in its data directory: its id from before it asks anybody, so that every try is of
  * one node, and what the cluster gave it once it was let in. It holds the cluster's secret: its owner alone may read it.
  */
-export type KeptMembership = {
+export type StoredMembership = {
   readonly node: NodeId
   /** Null: not let in yet. */
   readonly joined: JoinGrant | null
@@ -23,7 +23,7 @@ export type KeptMembership = {
 }
 
 /** Null: there is none. Error: `storage-failed`. */
-export async function readMembership(dataDir: string): Promise<KeptMembership | null> {
+export async function readMembership(dataDir: string): Promise<StoredMembership | null> {
   const file = path.join(dataDir, membershipFileName)
   let bytes: Buffer
   try {
@@ -46,7 +46,7 @@ export async function readMembership(dataDir: string): Promise<KeptMembership | 
  */
 export async function writeMembership(
   dataDir: string,
-  { node, joined, addresses }: KeptMembership,
+  { node, joined, addresses }: StoredMembership,
   { first = false }: { readonly first?: boolean } = {},
 ): Promise<void> {
   const file = path.join(dataDir, membershipFileName)
@@ -79,7 +79,7 @@ export async function writeMembership(
   }
 }
 
-function parsed(text: string): KeptMembership | null {
+function parsed(text: string): StoredMembership | null {
   let value: unknown
   try {
     value = JSON.parse(text)

@@ -13,7 +13,7 @@ import { joinCluster } from '../../../net/peers/joining.ts'
 import { settleNodeId } from '../../../cluster/storage/node-id.ts'
 import { namesIn, refuseUnfinished } from './data-dir.ts'
 import { readMembership, writeMembership } from './membership-file.ts'
-import type { KeptMembership } from './membership-file.ts'
+import type { StoredMembership } from './membership-file.ts'
 
 /**
  * Which cluster a node is of, before anything else of it starts: as configured; or as its data directory says, where it has
@@ -32,7 +32,7 @@ export async function settleMembership(config: Config, options: SettleOptions): 
       `${dataDir} belongs to node ${kept?.node ?? ''}, which has not finished joining: start it with --join HOST:PORT and --token-file FILE`,
     )
   }
-  await refuseFormed(dataDir)
+  await refuseIfBootstrapped(dataDir)
   const token = parseToken(tokenFile, await readToken(tokenFile, options.log))
   const node = settleNodeId({ given: config.node.id, stored: kept?.node ?? null, where: dataDir })
   if (kept === null) await writeMembership(dataDir, { node, joined: null }, { first: true })
@@ -65,7 +65,7 @@ export type SettleOptions = {
   readonly log: Log
 }
 
-type Member = { readonly node: KeptMembership['node']; readonly joined: JoinGrant }
+type Member = { readonly node: StoredMembership['node']; readonly joined: JoinGrant }
 
 async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: SettleOptions): Promise<Config> {
   const { name, tokenFile } = config.cluster
@@ -117,7 +117,7 @@ function asMember(config: Config, { node, joined }: Member): Config {
 }
 
 /** What was formed, or joined in another way, needs the secret that it was formed with. */
-async function refuseFormed(dataDir: string): Promise<void> {
+async function refuseIfBootstrapped(dataDir: string): Promise<void> {
   await refuseUnfinished(dataDir)
   const names = await namesIn(dataDir)
   if (!names.includes('raft') && !names.includes('vote')) return

@@ -50,7 +50,7 @@ export class NamingDifferences {
     return gossip
       .members()
       .filter(({ status }) => status === 'alive' || status === 'suspect')
-      .map(({ node }) => ({ node, naming: gossip.said(node).state.get(namingKey) ?? ours }))
+      .map(({ node }) => ({ node, naming: gossip.published(node).state.get(namingKey) ?? ours }))
       .filter(({ naming }) => naming !== ours)
       .sort((a, b) => compareIds(a.node, b.node))
   }
@@ -62,7 +62,7 @@ export type NamingDifferencesOptions = {
     setState(key: string, value: string): void
     onChange(listener: (change: KeyChange) => void): void
     members(): readonly Pick<MemberView, 'node' | 'status'>[]
-    said(node: NodeId): { readonly state: ReadonlyMap<string, string> }
+    published(node: NodeId): { readonly state: ReadonlyMap<string, string> }
   }
   readonly log: Log
 }

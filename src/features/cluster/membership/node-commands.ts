@@ -37,7 +37,7 @@ export class NodeCommands {
   checkLeave(id: string): NodeId {
     const node = this.#known(id, 'leave')
     this.#refuseDead(node, 'leave')
-    this.#refuseTheLast(node)
+    this.#refuseLastVoter(node)
     this.#refuseWithoutQuorum(node, 'leave')
     return node
   }
@@ -45,7 +45,7 @@ export class NodeCommands {
   checkRemove(id: string, force: boolean): NodeId {
     const node = this.#known(id, 'remove')
     if (!force) this.#refuseLive(node)
-    if (!force && this.#counts(node)) this.#refuseUnheardOf(node)
+    if (!force && this.#counts(node)) this.#refuseUnknownStatus(node)
     this.checkRemoveMember(node)
     return node
   }
@@ -55,15 +55,15 @@ export class NodeCommands {
   }
 
   async drain(id: string, { timeoutMs }: Limits): Promise<void> {
-    await this.#want(this.checkDrain(id), 'drain', { what: 'drain', timeoutMs })
+    await this.#requestDrain(this.checkDrain(id), 'drain', { what: 'drain', timeoutMs })
   }
 
   async undrain(id: string, { timeoutMs }: Limits): Promise<void> {
-    await this.#want(this.checkUndrain(id), null, { what: 'cancel the drain of', timeoutMs })
+    await this.#requestDrain(this.checkUndrain(id), null, { what: 'cancel the drain of', timeoutMs })
   }
 
   async leave(id: string, { timeoutMs }: Limits): Promise<void> {
-    await this.#want(this.checkLeave(id), 'leave', { what: 'leave', timeoutMs })
+    await this.#requestDrain(this.checkLeave(id), 'leave', { what: 'leave', timeoutMs })
   }
 
   async remove(id: string, { force, timeoutMs }: Limits & { readonly force: boolean }): Promise<void> {
@@ -73,16 +73,17 @@ export class NodeCommands {
     const endMs = clock.monotonic() + timeoutMs
     // A node that is missing from the local configuration may have just joined.
     const isCounted = this.#counts(node) || isMember(await newestConfiguration(timeoutMs), node)
-    if (!force && isCounted) this.#refuseUnheardOf(node)
-    if (isCounted) await this.#takeOut(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse })
-    this.#tellGossip(node)
+    if (!force && isCounted) this.#refuseUnknownStatus(node)
+    if (isCounted)
+      await this.#removeFromConfiguration(node, { what: 'remove', timeoutMs: endMs - clock.monotonic(), refuse })
+    this.#removeFromGossip(node)
   }
 
   /** By hand: whoever counts, whether it lives or not; a change that is under way is not waited for. */
   async removeMember(node: NodeId, timeoutMs: number): Promise<void> {
     this.checkRemoveMember(node)
     await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs)
-    this.#tellGossip(node)
+    this.#removeFromGossip(node)
   }
 
   /** Takes this node out of the configuration, which it may be already. */
@@ -94,7 +95,7 @@ export class NodeCommands {
     }
     if (!isCounted()) return
     try {
-      await this.#takeOut(node, { what: 'leave', timeoutMs })
+      await this.#removeFromConfiguration(node, { what: 'leave', timeoutMs })
     } catch (error) {
       // That it is done may be all that is known of it.
       if (isCounted()) throw error
@@ -130,7 +131,7 @@ export class NodeCommands {
     throw refused(`${what} ${node}: gossip reports that it ${status === 'dead' ? 'is dead' : 'has left'}; ${way}`)
   }
 
-  #refuseUnheardOf(node: NodeId): void {
+  #refuseUnknownStatus(node: NodeId): void {
     if (this.#statusOf(node) !== 'unknown') return
     const way = `retry shortly; if it is permanently gone: quorate node remove ${node} --force`
     throw refused(`remove ${node}: gossip has not heard of it since this node started, so it may be alive; ${way}`)
@@ -144,7 +145,7 @@ export class NodeCommands {
   }
 
   /** Who leaves is followed by those that are to leave already: somebody has to stay. */
-  #refuseTheLast(node: NodeId): void {
+  #refuseLastVoter(node: NodeId): void {
     const { state, raft } = this.#options
     const others = (raft()?.configuration.voters ?? []).filter((voter) => voter !== node)
     const isStaying = (voter: NodeId): boolean => state.drains().get(voter) !== 'leave'
@@ -181,7 +182,7 @@ export class NodeCommands {
     throw refused(`${what} ${node}: too few of the remaining voters (${left}) are alive to form a quorum: ${way}`)
   }
 
-  async #want(
+  async #requestDrain(
     node: NodeId,
     drain: Drain | null,
     { what, timeoutMs }: { what: string; timeoutMs: number },
@@ -195,7 +196,7 @@ export class NodeCommands {
    * Waits for another change to end, as long as there is time. Whether the rest can do without the node is looked at anew each
    * time, and what else there is to `refuse`: others may have died or gone since the last, and the node be back.
    */
-  async #takeOut(
+  async #removeFromConfiguration(
     node: NodeId,
     { what, timeoutMs, refuse }: { what: string; timeoutMs: number; refuse?: () => void },
   ): Promise<void> {
@@ -216,7 +217,7 @@ export class NodeCommands {
   }
 
   /** Of itself gossip says who has left; of the others the one who removed them does. */
-  #tellGossip(removed: NodeId): void {
+  #removeFromGossip(removed: NodeId): void {
     if (removed !== this.#options.self) this.#options.gossip.remove(removed)
   }
 }

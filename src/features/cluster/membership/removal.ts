@@ -4,7 +4,7 @@ import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 /** Why a node ends whom the others take for gone, as gossip tells it. */
-export function goneByGossip(node: NodeId, phase: Extract<GossipPhase, 'removed' | 'superseded'>): OperatingError {
+export function evictedByGossip(node: NodeId, phase: Extract<GossipPhase, 'removed' | 'superseded'>): OperatingError {
   if (phase === 'removed') return removedError(node)
   return new OperatingError(
     'duplicate-node',

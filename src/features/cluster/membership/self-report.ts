@@ -11,7 +11,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import { capacityState } from './capacity.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import { drainingKey } from '../drain/draining-members.ts'
-import type { SaidDraining } from '../drain/draining-members.ts'
+import type { DrainStatus } from '../drain/draining-members.ts'
 import { rounded, serverGauges } from './server-gauges.ts'
 
 /**
@@ -49,7 +49,7 @@ export class SelfReport {
     this.#options.gossip.setState('role', roleOf(this.#options.consensus()))
   }
 
-  draining(how: SaidDraining): void {
+  draining(how: DrainStatus): void {
     this.#options.gossip.setState(drainingKey, how === 'serving' ? 'false' : how)
   }
 

@@ -11,7 +11,7 @@ import type { OperatingError } from '../../../model/operating-error.ts'
 export class VersionMismatch {
   readonly #failed: (error: OperatingError) => void
   /** Who has proven the secret and speaks no common version, with what is to be said of that. */
-  readonly #met = new Map<NodeId, OperatingError>()
+  readonly #mismatches = new Map<NodeId, OperatingError>()
   #raft: RaftStatus | null = null
   #hasKnownLeader = false
 
@@ -20,13 +20,13 @@ export class VersionMismatch {
   }
 
   met(peer: NodeId, error: OperatingError): void {
-    this.#met.set(peer, error)
+    this.#mismatches.set(peer, error)
     this.#judge()
   }
 
   /** The peer speaks a common version now. */
   linked(peer: NodeId): void {
-    this.#met.delete(peer)
+    this.#mismatches.delete(peer)
   }
 
   status(raft: RaftStatus | null): void {
@@ -36,9 +36,9 @@ export class VersionMismatch {
   }
 
   #judge(): void {
-    const [error] = this.#met.values()
+    const [error] = this.#mismatches.values()
     if (this.#hasKnownLeader || this.#raft === null || error === undefined) return
-    const rejections = new Map([...this.#met.keys()].map((peer) => [peer, false]))
+    const rejections = new Map([...this.#mismatches.keys()].map((peer) => [peer, false]))
     if (tallyVotes(this.#raft.configuration, rejections) === 'lost') this.#failed(error)
   }
 }

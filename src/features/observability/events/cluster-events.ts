@@ -6,7 +6,7 @@ import type { Configuration } from '../../../cluster/raft/configuration.ts'
 import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { MemberEvent } from '../../../cluster/gossip/effects.ts'
-import type { SaidDraining } from '../../cluster/drain/draining-members.ts'
+import type { DrainStatus } from '../../cluster/drain/draining-members.ts'
 
 /**
  * Delivers gossip, Raft and feature events to the subscribers on this node. A subscriber that falls behind is ended with
@@ -42,7 +42,7 @@ export class ClusterEvents {
     this.#emit({ kind: told, time: this.#now(), node, generation, incarnation, by })
   }
 
-  drainingChanged(node: NodeId, kind: SaidDraining): void {
+  drainingChanged(node: NodeId, kind: DrainStatus): void {
     this.#emit({ kind, time: this.#now(), node })
   }
 

@@ -134,7 +134,7 @@ export type StatusParts = {
   readonly warnings: () => readonly string[]
   readonly consensus: () => ConsensusStatus
   readonly reachable: (node: NodeId) => boolean
-  readonly gossip: Pick<GossipDriver, 'members' | 'said' | 'status' | 'counters'>
+  readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'status' | 'counters'>
   readonly sandboxProblem: (node: string) => string | null
   readonly caughtUp: () => boolean
   readonly isStopping: () => boolean

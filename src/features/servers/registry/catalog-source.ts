@@ -18,7 +18,7 @@ export class CatalogSource {
   readonly #clock: Clock
   readonly #listeners = new Set<() => void>()
   #local: readonly Replica[] = []
-  #rest: Timer | null = null
+  #cooldown: Timer | null = null
   #isNotificationDue = false
   #version = -1
   #catalog: Catalog = buildCatalog([])
@@ -52,7 +52,7 @@ export class CatalogSource {
   }
 
   changed(): void {
-    this.#isNotificationDue = this.#rest !== null
+    this.#isNotificationDue = this.#cooldown !== null
     if (this.#isNotificationDue) return
     const startedAt = this.#clock.monotonic()
     this.#report()
@@ -61,15 +61,15 @@ export class CatalogSource {
     if (leastMs === 0) return
     // On a busy machine a fixed interval would leave no time between the passes.
     const tookMs = this.#clock.monotonic() - startedAt
-    this.#rest?.cancel()
-    this.#rest = this.#clock.after(Math.max(leastMs, restFactor * Math.min(tookMs, leastMs)), () => {
-      this.#rest = null
+    this.#cooldown?.cancel()
+    this.#cooldown = this.#clock.after(Math.max(leastMs, cooldownFactor * Math.min(tookMs, leastMs)), () => {
+      this.#cooldown = null
       if (this.#isNotificationDue) this.changed()
     })
   }
 
   stop(): void {
-    this.#rest?.cancel()
+    this.#cooldown?.cancel()
   }
 
   #report(): void {
@@ -87,6 +87,6 @@ export class CatalogSource {
 }
 
 /** The pause after a notification, as a multiple of the time that it took. */
-const restFactor = 10
+const cooldownFactor = 10
 /** Limit on the logged collisions, and on the logged faults, of one catalog. */
 const reportsMax = 50

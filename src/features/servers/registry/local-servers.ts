@@ -78,7 +78,7 @@ export type LocalServersOptions = {
   readonly sessions: ClientSessions
   readonly traffic: Traffic
   /** Whether this node still performs calls of others. */
-  readonly takesCalls: () => boolean
+  readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']
   readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void
   /** Called only after the node has started. */
@@ -89,7 +89,8 @@ export type LocalServersOptions = {
 }
 
 export function makeLocalServers(node: Replica['node'], options: LocalServersOptions): LocalServers {
-  const { config, generation, version, cluster, sessions, traffic, takesCalls, publisher, clock, random, log } = options
+  const { config, generation, version, cluster, sessions, traffic, acceptsCalls, publisher, clock, random, log } =
+    options
   const sandboxHost = new NodeSandboxHost({
     ...options,
     registry: (): Registry => registry,
@@ -195,7 +196,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     upstreams.sessionsEnded(ids)
   })
   cluster.watch(({ sessionsPinned }) => sessionsPinned.forEach((pin) => upstreams.pinned(pin)))
-  const serve = new Serve({ here: resumableCalls, runs: (server) => upstreams.has(server), takes: takesCalls })
+  const serve = new Serve({ here: resumableCalls, runs: (server) => upstreams.has(server), takes: acceptsCalls })
   return {
     upstreams,
     registry,

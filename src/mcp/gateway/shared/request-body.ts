@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { deferred } from '../../../std/deferred.ts'
-import { Pieces } from '../../../std/pieces.ts'
+import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { TurnEnd } from '../../../std/turn-end.ts'
 import type { GatewayLimits } from './limits.ts'
 
@@ -40,7 +40,7 @@ export class BodyReader {
   async read(req: IncomingMessage): Promise<Body> {
     const { bodyBytesMax, bodiesBytesMax, bodyTimeoutMs } = this.#limits
     const result = deferred<Body>()
-    const pieces = new Pieces()
+    const buffer = new ChunkBuffer()
     let bytes = 0
     let settled = false
     const release = (): void => {
@@ -50,7 +50,7 @@ export class BodyReader {
       if (settled) return
       settled = true
       if (body.kind !== 'bytes') release()
-      pieces.clear()
+      buffer.clear()
       result.resolve(body)
     }
     let timer: Timer | null = null
@@ -58,7 +58,7 @@ export class BodyReader {
       if (settled) return
       bytes += chunk.length
       this.#bytesHeld += chunk.length
-      pieces.add(chunk)
+      buffer.add(chunk)
       if (bytes > bodyBytesMax) settle({ kind: 'too-large' })
       else if (this.#bytesHeld > bodiesBytesMax) settle({ kind: 'overloaded' })
     })
@@ -68,7 +68,7 @@ export class BodyReader {
       timer?.cancel()
       settle(body)
     }
-    req.on('end', () => finish({ kind: 'bytes', bytes: pieces.take(), release }))
+    req.on('end', () => finish({ kind: 'bytes', bytes: buffer.take(), release }))
     req.on('close', () => finish({ kind: 'cut' }))
     if (Number(req.headers['content-length'] ?? 0) > bodyBytesMax) settle({ kind: 'too-large' })
     await this.#turnEnd.wait()

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { createParser, type EventSourceParser } from 'eventsource-parser'
-import { Pieces } from '../../../std/pieces.ts'
+import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 
 /** Splits an HTTP response body into messages. `feed` returns false when a message exceeds the size limit. */
 export type Body = { feed(chunk: Buffer): boolean; finish(): void }
@@ -28,7 +28,7 @@ export function makeBody(method: string, type: string, options: BodyOptions): Bo
 }
 
 function jsonBody({ bytesMax, message }: BodyOptions): Body {
-  const body = new Pieces()
+  const body = new ChunkBuffer()
   return {
     feed(chunk) {
       body.add(chunk)
@@ -41,7 +41,7 @@ function jsonBody({ bytesMax, message }: BodyOptions): Body {
 }
 
 /** Strips the byte order mark that some servers send. */
-export function textOf(body: Pieces): string {
+export function textOf(body: ChunkBuffer): string {
   const text = body.take().toString('utf8')
   return text.startsWith('\uFEFF') ? text.slice(1) : text
 }

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Dispatcher } from 'undici'
-import { Pieces } from '../../../std/pieces.ts'
+import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 import { TurnBudget } from '../connection/turn-budget.ts'
 import { firstValue, makeBody, mediaType, textOf, type Body } from './http-body.ts'
 import type { SessionCookies } from './http-cookies.ts'
@@ -223,7 +223,7 @@ export class HttpExchange {
     if (status >= 300) {
       const isJson = mediaType(headers) === 'application/json'
       const isRead = this.#request.refusalBytesMax > 0 && (isJson || headers['content-length'] !== undefined)
-      if (isRead) this.#refusal = { status, isJson, body: new Pieces() }
+      if (isRead) this.#refusal = { status, isJson, body: new ChunkBuffer() }
       else this.#breakOff({ kind: 'refused', status, isJson, body: '' })
       return
     }
@@ -291,7 +291,7 @@ export class HttpExchange {
 }
 
 /** An error response whose body is still being read. */
-type Refusal = { readonly status: number; readonly isJson: boolean; readonly body: Pieces }
+type Refusal = { readonly status: number; readonly isJson: boolean; readonly body: ChunkBuffer }
 
 function urlOf({ origin, path }: ExchangeTarget): string {
   return origin + path

@@ -1,4 +1,4 @@
-import { Pieces } from '../../../std/pieces.ts'
+import { ChunkBuffer } from '../../../std/chunk-buffer.ts'
 
 /**
  * Splits a byte stream into lines and buffers at most `bytesMax`. For a longer line, `tooLong` receives the beginning
@@ -14,7 +14,7 @@ export type LineEvents = {
 export class LineSplitter {
   readonly #bytesMax: number
   readonly #events: LineEvents
-  readonly #parts = new Pieces()
+  readonly #parts = new ChunkBuffer()
   #skipping = false
 
   constructor(bytesMax: number, events: LineEvents) {

@@ -19,7 +19,7 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
   const unreachable = new Set<NodeId>()
   const alive = new Set<NodeId>()
   const pins: NodeId[] = [n1]
-  let look: () => void = () => undefined
+  let check: () => void = () => undefined
   const state: Partial<StateReader> = {
     clientSessions: () => [session],
     catalogVersion: 1,
@@ -39,57 +39,57 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
     isLeader: () => options.isLeader ?? true,
     clock: {
       after(_ms, fire) {
-        look = fire
+        check = fire
         return { cancel: () => undefined }
       },
     },
   })
   driver.start()
-  return { pins, unreachable, alive, look: () => look() }
+  return { pins, unreachable, alive, check: () => check() }
 }
 
 describe('subscriptions that a node keeps', () => {
   it('stay where they are as long as that node can take calls', () => {
-    const { pins, look } = leader()
-    for (let times = 0; times < 3; times += 1) look()
+    const { pins, check } = leader()
+    for (let times = 0; times < 3; times += 1) check()
     expect(pins).toEqual([n1])
   })
 
-  it('are pinned to another node when theirs can take no call, look after look, and then once', () => {
-    const { pins, unreachable, look } = leader()
+  it('are pinned to another node when theirs can take no call, check after check, and then once', () => {
+    const { pins, unreachable, check } = leader()
     unreachable.add(n1)
-    look()
+    check()
     expect(pins).toEqual([n1])
-    for (let times = 0; times < 3; times += 1) look()
+    for (let times = 0; times < 3; times += 1) check()
     expect(pins).toHaveLength(2)
     expect([n2, n3]).toContain(pins[1])
   })
 
-  it('stay when their node can take calls again by the next look', () => {
-    const { pins, unreachable, look } = leader()
+  it('stay when their node can take calls again by the next check', () => {
+    const { pins, unreachable, check } = leader()
     for (const isAway of [true, false, true, false]) {
       if (isAway) unreachable.add(n1)
       else unreachable.delete(n1)
-      look()
+      check()
     }
     expect(pins).toEqual([n1])
   })
 
   it('stay when only the link of the leader to their node is away, until that is found dead', () => {
-    const { pins, unreachable, alive, look } = leader()
+    const { pins, unreachable, alive, check } = leader()
     unreachable.add(n1)
     alive.add(n1)
-    for (let times = 0; times < 3; times += 1) look()
+    for (let times = 0; times < 3; times += 1) check()
     expect(pins).toEqual([n1])
     alive.delete(n1)
-    for (let times = 0; times < 2; times += 1) look()
+    for (let times = 0; times < 2; times += 1) check()
     expect(pins).toHaveLength(2)
   })
 
   it('stay when no node can take them', () => {
-    const { pins, unreachable, look } = leader()
+    const { pins, unreachable, check } = leader()
     for (const node of [n1, n2, n3]) unreachable.add(node)
-    for (let times = 0; times < 3; times += 1) look()
+    for (let times = 0; times < 3; times += 1) check()
     expect(pins).toEqual([n1])
   })
 
@@ -97,9 +97,9 @@ describe('subscriptions that a node keeps', () => {
     ['a node that does not lead', { isLeader: false }],
     ['a session without subscriptions', { subscriptions: [] }],
   ])('are not seen to by, or for, %s', (_what, options) => {
-    const { pins, unreachable, look } = leader(options)
+    const { pins, unreachable, check } = leader(options)
     unreachable.add(n1)
-    for (let times = 0; times < 3; times += 1) look()
+    for (let times = 0; times < 3; times += 1) check()
     expect(pins).toEqual([n1])
   })
 })

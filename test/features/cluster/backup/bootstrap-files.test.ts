@@ -6,7 +6,11 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { initialConfiguration } from '../../../../src/cluster/consensus/first-entry.ts'
 import { decideRecovery } from '../../../../src/cluster/consensus/recovery.ts'
 import { refuseUnfinished } from '../../../../src/features/cluster/membership/data-dir.ts'
-import { finishFounding, foundCluster, revisionGap } from '../../../../src/features/cluster/backup/bootstrap-files.ts'
+import {
+  finishBootstrap,
+  bootstrapCluster,
+  revisionGap,
+} from '../../../../src/features/cluster/backup/bootstrap-files.ts'
 import type { Founding } from '../../../../src/features/cluster/backup/bootstrap-files.ts'
 import { readMembership, writeMembership } from '../../../../src/features/cluster/membership/membership-file.ts'
 import { readSnapshotFile } from '../../../../src/features/cluster/backup/snapshot-file.ts'
@@ -79,7 +83,7 @@ async function start(at = dataDir()) {
 
 describe('a founded data directory', () => {
   it('is that of a voter whose log stands on the state, far above its revisions, and who has voted for nobody', async () => {
-    const founded = await foundCluster(founding())
+    const founded = await bootstrapCluster(founding())
     expect(founded).toEqual({ nodeId: 'n1', clusterId, voters, index: 4 + revisionGap, aside: null })
     // As what a saved snapshot is: for its owner alone.
     expect((await stat(dataDir())).mode & 0o777).toBe(0o700)
@@ -100,13 +104,13 @@ describe('a founded data directory', () => {
 
   it('begins above every generation that the node had before, of which clients may still speak', async () => {
     const beganAt = Math.floor(Date.now() / 1000)
-    await foundCluster(founding())
+    await bootstrapCluster(founding())
     const { stored } = await start()
     expect(stored.generation).toBeGreaterThan(beganAt)
   })
 
   it('keeps keys with their revisions and what repeated writes were answered, and forgets the processes of then', async () => {
-    await foundCluster(founding())
+    await bootstrapCluster(founding())
     const { image: kept } = await start()
     expect(image.members).toHaveLength(1)
     expect(kept?.kv).toEqual(image.kv)
@@ -125,21 +129,21 @@ describe('a founded data directory', () => {
       note: '',
     }
     const drains = [{ node: 'n1' as NodeId, drain: 'leave' as const }]
-    await foundCluster({ ...founding(), image: { ...image, drains, tokens: [token] } })
+    await bootstrapCluster({ ...founding(), image: { ...image, drains, tokens: [token] } })
     const { image: kept } = await start()
     expect([kept?.drains, kept?.tokens]).toEqual([[], []])
   })
 
   it('holds where the indexes of the log have outgrown 32 bits', async () => {
-    const { index } = await foundCluster({ ...founding(), image: { ...image, appliedIndex: 2 ** 40 } })
+    const { index } = await bootstrapCluster({ ...founding(), image: { ...image, appliedIndex: 2 ** 40 } })
     const { stored, image: kept } = await start()
     expect([stored.snapshot?.index, kept?.appliedIndex, index]).toEqual([index, index, 2 ** 40 + revisionGap])
   })
 
   it('is byte for byte the same state on every voter', async () => {
-    await foundCluster(founding())
+    await bootstrapCluster(founding())
     const other = path.join(dir, 'other')
-    await foundCluster({ ...founding(), dataDir: other, nodeId: 'n2' as NodeId })
+    await bootstrapCluster({ ...founding(), dataDir: other, nodeId: 'n2' as NodeId })
     const name = `${4 + revisionGap}-5.snapshot`
     const [one, two] = await Promise.all([dataDir(), other].map((at) => readFile(path.join(at, 'snapshots', name))))
     expect(one).toEqual(two)
@@ -148,7 +152,7 @@ describe('a founded data directory', () => {
   it('keeps what stood there before in a folder of its own, but for the records of child processes', async () => {
     await mkdir(path.join(dataDir(), 'raft'), { recursive: true })
     for (const name of ['raft/old', 'vote', 'before-x', 'children']) await writeFile(path.join(dataDir(), name), name)
-    await foundCluster({ ...founding(), aside: 'before-recover' })
+    await bootstrapCluster({ ...founding(), aside: 'before-recover' })
     expect((await readdir(path.join(dataDir(), 'before-recover'))).sort()).toEqual(['raft', 'vote'])
     expect(await readdir(path.join(dataDir(), 'before-recover', 'raft'))).toEqual(['old'])
     expect(await readdir(dataDir())).toEqual(expect.arrayContaining(['before-x', 'children', 'raft', 'snapshots']))
@@ -159,7 +163,7 @@ describe('a founded data directory', () => {
     const joined = { clusterId: 'c1' as ClusterId, clusterName: 'prod', secret: 's'.repeat(40), peers: ['a:1'] }
     const addresses = { listen: { raft: '10.0.0.1:6272' }, advertise: { raft: null } }
     await writeMembership(dataDir(), { node: 'n1' as NodeId, joined, addresses })
-    await foundCluster({ ...founding(), aside: 'before-recover' })
+    await bootstrapCluster({ ...founding(), aside: 'before-recover' })
     expect(await readMembership(dataDir())).toEqual({ node: 'n1', joined: { ...joined, clusterId }, addresses })
     expect(await readdir(path.join(dataDir(), 'before-recover'))).toEqual([])
   })
@@ -186,7 +190,7 @@ describe('a founding that was interrupted', () => {
       await rm(dataDir(), { recursive: true, force: true })
       await begun()
       renames.left = step
-      const ended = await foundCluster({ ...founding(), aside: 'before-recover' }).catch((error: unknown) => error)
+      const ended = await bootstrapCluster({ ...founding(), aside: 'before-recover' }).catch((error: unknown) => error)
       renames.left = Infinity
       if (!(ended instanceof OperatingError)) break
       expect(ended.code).toBe('storage-failed')
@@ -194,7 +198,7 @@ describe('a founding that was interrupted', () => {
         () => true,
         () => false,
       )
-      const finished = await finishFounding(dataDir())
+      const finished = await finishBootstrap(dataDir())
       expect([step, isStarted], 'a start is refused while there is something to complete').toEqual([
         step,
         finished === null,
@@ -204,7 +208,7 @@ describe('a founding that was interrupted', () => {
       const now = finished === null ? null : (await start()).stored
       expect([now?.promise?.clusterId ?? null, now?.damage ?? null]).toEqual([finished?.clusterId ?? null, null])
       await refuseUnfinished(dataDir())
-      expect(await finishFounding(dataDir())).toBe(null)
+      expect(await finishBootstrap(dataDir())).toBe(null)
       seen[finished === null ? 'untouched' : 'completed'] += 1
     }
     // The names of the snapshot and of the word that all is built; then three out, the mark, and raft, snapshots and vote file in.
@@ -214,11 +218,11 @@ describe('a founding that was interrupted', () => {
   it('by a full disk, when all was built but the word that it is, changes nothing', async () => {
     await begun()
     unwritable.ending = 'built'
-    await expect(foundCluster({ ...founding(), aside: 'before-recover' })).rejects.toMatchObject({
+    await expect(bootstrapCluster({ ...founding(), aside: 'before-recover' })).rejects.toMatchObject({
       code: 'storage-failed',
     })
     unwritable.ending = '\0'
-    expect(await finishFounding(dataDir())).toBe(null)
+    expect(await finishBootstrap(dataDir())).toBe(null)
     await refuseUnfinished(dataDir())
     expect(await oldIn(dataDir())).toEqual(old)
   })
@@ -226,8 +230,8 @@ describe('a founding that was interrupted', () => {
   it('while it was being built is refused by a start, has changed nothing, and is begun anew', async () => {
     await mkdir(path.join(dataDir(), 'founding', 'new', 'raft'), { recursive: true })
     await expect(refuseUnfinished(dataDir())).rejects.toMatchObject({ code: 'storage-failed' })
-    expect(await finishFounding(dataDir())).toBe(null)
-    await foundCluster(founding())
+    expect(await finishBootstrap(dataDir())).toBe(null)
+    await bootstrapCluster(founding())
     await refuseUnfinished(dataDir())
   })
 })

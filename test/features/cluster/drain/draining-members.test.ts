@@ -5,7 +5,7 @@ import type { Drain } from '../../../../src/model/member.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 
 const n2 = 'n2' as NodeId
-const says = (value: string | null, more: Partial<KeyChange> = {}): KeyChange => ({
+const keyChange = (value: string | null, more: Partial<KeyChange> = {}): KeyChange => ({
   owner: n2,
   generation: 1,
   class: 'state',
@@ -19,16 +19,16 @@ describe('who drains', () => {
     const wanted = new Map<NodeId, Drain>([['n3' as NodeId, 'leave']])
     const members = new DrainingMembers(() => wanted)
     expect([members.has(n2), members.has('n3' as NodeId)]).toEqual([false, true])
-    members.told(says('drained'))
+    members.record(keyChange('drained'))
     expect(members.has(n2)).toBe(true)
-    members.told(says('false'))
+    members.record(keyChange('false'))
     expect(members.has(n2)).toBe(false)
   })
 
   it('is told once a change, and not at all of who is gone', () => {
     const members = new DrainingMembers(() => new Map())
     const told = ['false', 'draining', 'draining', 'drained', 'false', 'draining', null, 'false'].map((value) =>
-      members.told(says(value)),
+      members.record(keyChange(value)),
     )
     expect(told).toEqual([null, 'draining', null, 'drained', 'serving', 'draining', null, null])
     expect(members.has(n2)).toBe(false)
@@ -41,19 +41,19 @@ describe('who drains', () => {
     const said = new Map([['draining', 'draining']])
     const gossip = {
       members: () => [{ node: n2, generation: 1 }],
-      said: () => ({ state: said }),
+      published: () => ({ state: said }),
       onChange: (listener: (change: KeyChange) => void) => listeners.push(listener),
     }
     members.follow(gossip, (node, how) => changes.push(`${node} ${how}`))
     expect([members.has(n2), changes]).toEqual([true, []])
-    for (const value of ['draining', 'drained']) for (const listener of listeners) listener(says(value))
+    for (const value of ['draining', 'drained']) for (const listener of listeners) listener(keyChange(value))
     expect(changes).toEqual(['n2 drained'])
   })
 
   it('is not told by another word of a node', () => {
     const members = new DrainingMembers(() => new Map())
-    expect(members.told(says('draining', { key: 'role' }))).toBe(null)
-    expect(members.told(says('draining', { class: 'gauge' }))).toBe(null)
+    expect(members.record(keyChange('draining', { key: 'role' }))).toBe(null)
+    expect(members.record(keyChange('draining', { class: 'gauge' }))).toBe(null)
     expect(members.has(n2)).toBe(false)
   })
 })

@@ -36,7 +36,7 @@ function makeDraining() {
       if (world.transferFails) throw new OperatingError('timeout', 'nobody took over')
       world.successors = []
     },
-    said: (how) => did.push(`say ${how}`),
+    publish: (how) => did.push(`say ${how}`),
     abandon: () => did.push('abandon'),
     leave: async () => {
       did.push('leave')
@@ -55,8 +55,8 @@ describe('a drain', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()
     world.wanted = 'drain'
-    draining.look()
-    expect([draining.accepts, draining.takesCalls, did]).toEqual(['known-sessions', true, ['say draining']])
+    draining.reconcile()
+    expect([draining.accepts, draining.acceptsCalls, did]).toEqual(['known-sessions', true, ['say draining']])
     expect(draining.reason).toBe(
       'this node is being drained: it accepts no new sessions; to cancel: quorate node drain n1 --cancel',
     )
@@ -67,10 +67,10 @@ describe('a drain', () => {
     clock.advance(999)
     expect(draining.phase).toBe('draining')
     clock.advance(1)
-    expect([draining.phase, draining.accepts, draining.takesCalls]).toEqual(['drained', 'nothing', false])
+    expect([draining.phase, draining.accepts, draining.acceptsCalls]).toEqual(['drained', 'nothing', false])
     expect(did).toEqual(['say draining', 'say drained', 'abandon'])
     world.wanted = null
-    draining.look()
+    draining.reconcile()
     expect([draining.accepts, draining.reason, clock.timers]).toEqual(['everything', null, 0])
     expect(did.at(-1)).toBe('say serving')
   })
@@ -79,9 +79,9 @@ describe('a drain', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()
     world.wanted = 'drain'
-    draining.look()
+    draining.reconcile()
     clock.advance(limitMs * 0.75)
-    expect([draining.accepts, draining.takesCalls]).toEqual(['endings', false])
+    expect([draining.accepts, draining.acceptsCalls]).toEqual(['endings', false])
     clock.advance(limitMs * 0.25)
     expect([draining.phase, did.at(-1)]).toEqual(['drained', 'abandon'])
   })
@@ -89,11 +89,11 @@ describe('a drain', () => {
   it('hands leadership over before it is drained, and again until it is', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { successors: [n2], transferFails: true })
-    draining.look()
+    draining.reconcile()
     expect(did).toEqual([])
     world.wanted = 'drain'
-    draining.look()
-    draining.look()
+    draining.reconcile()
+    draining.reconcile()
     await nextTurn()
     expect([draining.phase, did]).toEqual(['draining', ['say draining', 'hand over to n2']])
     world.transferFails = false
@@ -102,7 +102,7 @@ describe('a drain', () => {
     expect([draining.phase, did.slice(2)]).toEqual(['drained', ['hand over to n2', 'say drained', 'abandon']])
     // Elected again.
     world.successors = [n2]
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     expect(did.filter((each) => each.startsWith('hand over'))).toHaveLength(3)
   })
@@ -110,7 +110,7 @@ describe('a drain', () => {
   it('of a node that leaves ends with its removal, however often that is refused', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 2 })
-    draining.look()
+    draining.reconcile()
     for (let n = 0; n < 3; n += 1) {
       await nextTurn()
       clock.advance(1000)
@@ -123,13 +123,13 @@ describe('a drain', () => {
   it('of a node that leaves is taken back where its removal was refused, and says why it is there', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 9 })
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     expect(draining.reason).toBe(
       'this node cannot leave the cluster yet: no leader is known; to cancel: quorate node drain n1 --cancel',
     )
     world.wanted = null
-    draining.look()
+    draining.reconcile()
     expect([draining.phase, did.at(-1), clock.timers]).toEqual(['serving', 'say serving', 0])
     clock.advance(5000)
     await nextTurn()
@@ -140,13 +140,13 @@ describe('a drain', () => {
     const { clock, world, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 9 })
     world.leaveError = new OperatingError('outcome-unknown', 'no outcome')
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     world.leaveError = new OperatingError('change-under-way', 'another change')
     clock.advance(1000)
     await nextTurn()
     world.wanted = null
-    draining.look()
+    draining.reconcile()
     expect(draining.phase).toBe('leaving')
   })
 
@@ -154,7 +154,7 @@ describe('a drain', () => {
     const { clock, world, did, draining } = makeDraining()
     expect(draining.removed()).toBe(false)
     Object.assign(world, { wanted: 'leave', leaveFails: 1 })
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     expect([draining.removed(), did.at(-1), clock.timers]).toEqual([true, 'left', 0])
   })
@@ -162,9 +162,9 @@ describe('a drain', () => {
   it('of a node that leaves is not taken back while it is taken out, which is done once', async () => {
     const { world, did, draining } = makeDraining()
     world.wanted = 'leave'
-    draining.look()
+    draining.reconcile()
     world.wanted = null
-    draining.look()
+    draining.reconcile()
     expect([draining.phase, draining.removed()]).toEqual(['leaving', true])
     await nextTurn()
     expect(did.slice(3)).toEqual(['leave', 'left'])
@@ -204,7 +204,7 @@ describe('a drain', () => {
   it('that is closed while it waits to leave leaves no timer', async () => {
     const { clock, world, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 9 })
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     expect(clock.timers).toBe(1)
     draining.close()
@@ -215,11 +215,11 @@ describe('a drain', () => {
     const { clock, traffic, world, draining } = makeDraining()
     traffic.begin()
     Object.assign(world, { wanted: 'drain', successors: [n2], transferFails: true })
-    draining.look()
+    draining.reconcile()
     await nextTurn()
     draining.close()
     traffic.end()
-    draining.look()
+    draining.reconcile()
     expect(clock.timers).toBe(0)
   })
 })

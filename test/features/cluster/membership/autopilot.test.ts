@@ -80,7 +80,7 @@ class Leader {
       gossip: {
         members: () => [...this.#seen().gossip].map(([node, status]) => ({ node, status }) as MemberView),
         remove: (node) => this.buried.push(node),
-        said: (node) => ({ state: new Map([['draining', this.said.get(node) ?? 'false']]), gauges: new Map() }),
+        published: (node) => ({ state: new Map([['draining', this.said.get(node) ?? 'false']]), gauges: new Map() }),
       },
       state: this.#state(),
       change: (change) => this.#change(change),
@@ -201,7 +201,7 @@ describe("autopilot's driver", () => {
     await leader.clock.pass(9000)
     expect(leader.proposed).toEqual([])
     leader.appliedIndex -= 1
-    leader.driver.look()
+    leader.driver.reconcile()
     expect(leader.proposed).toEqual(['promote 3'])
   })
 
@@ -247,7 +247,7 @@ describe("autopilot's driver", () => {
     await leader.refused('change-refused')
     leader.driver.stop()
     expect(leader.clock.timers.size).toBe(0)
-    leader.driver.look()
+    leader.driver.reconcile()
     expect(leader.proposed).toHaveLength(1)
   })
 

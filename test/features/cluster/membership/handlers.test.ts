@@ -22,7 +22,7 @@ it.each([
   ['GET', '/v1/kv?watch=*'],
 ])('a drained node sends %s %s elsewhere', async (method, path, body) => {
   const { send, stop, operations } = await startAdmin({})
-  operations.handleAfter([drainOperations('n1', { takesCalls: false }, {})])
+  operations.handleAfter([drainOperations('n1', { acceptsCalls: false }, {})])
   onTestFinished(stop)
   expect((await send({ method, path, body })).json).toMatchObject({ error: { code: 'draining', retry: 'elsewhere' } })
 })

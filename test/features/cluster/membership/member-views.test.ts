@@ -51,7 +51,7 @@ function sources(options: {
           address: 'gossiped:2',
           sinceTick: 0,
         })),
-      said: (node) => ({
+      published: (node) => ({
         state: new Map(Object.entries(gossiped[node]?.state ?? {})),
         gauges: new Map(node === 'n2' ? [['cpu', 0.5]] : []),
       }),

@@ -17,7 +17,7 @@ function start(ours: Naming) {
       setState: (key, value) => void own.set(key, value),
       onChange: (listener) => (tell = listener),
       members: () => [...statuses].map(([node, status]) => ({ node: node as NodeId, status })),
-      said: (node) => ({ state: said.get(node) ?? new Map<string, string>() }),
+      published: (node) => ({ state: said.get(node) ?? new Map<string, string>() }),
     },
     log,
   })

@@ -114,7 +114,7 @@ export class SessionStore {
     for (const [place, session] of sessions.entries()) {
       idsOf(byIdleMs, session.idleMs).add(session.id)
       length += sessionLength(session)
-      pinned.push(...pinsToTell(session, this.#sessions.get(session.id)))
+      pinned.push(...pinsToAnnounce(session, this.#sessions.get(session.id)))
       if (place % restoredAtOnce === 0) yield
     }
     const ended = [...this.#sessions.keys()].filter((id) => !named.has(id))
@@ -248,7 +248,7 @@ function idsOf(byIdleMs: Map<number, Set<SessionId>>, idleMs: number): Set<Sessi
 }
 
 /** `before`: what was known of it, as by a node that still keeps something for it. */
-function pinsToTell({ id, subscriptions, pins }: SessionRecord, before: SessionRecord | undefined): SessionPin[] {
+function pinsToAnnounce({ id, subscriptions, pins }: SessionRecord, before: SessionRecord | undefined): SessionPin[] {
   const servers = new Set(subscriptions.map(({ server }) => server))
   const isNews = (server: ServerName, node: NodeId): boolean => before !== undefined && before.pins.get(server) !== node
   return [...pins]

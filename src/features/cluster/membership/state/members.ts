@@ -52,7 +52,7 @@ export class MemberDirectory {
       case 'member-down':
         return this.#noteDown(command, index)
       case 'member-drain':
-        return this.#wantDrain(command, index)
+        return this.#requestDrain(command, index)
     }
   }
 
@@ -91,7 +91,7 @@ export class MemberDirectory {
     return { kind: 'done', revision: index }
   }
 
-  #wantDrain({ node, drain }: MemberCommand & { kind: 'member-drain' }, index: Revision): CommandResult {
+  #requestDrain({ node, drain }: MemberCommand & { kind: 'member-drain' }, index: Revision): CommandResult {
     if (!this.#members.has(node)) return { kind: 'not-found' }
     this.#setDrain(node, drain)
     return { kind: 'done', revision: index }

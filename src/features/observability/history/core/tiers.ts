@@ -27,14 +27,14 @@ export const floorTo = (time: number, stepMs: number): number => Math.floor(time
 const settleMs = 250
 
 /** Without `stepMs`, the range is divided into about `points` steps, or as many as are stored. */
-export type AskedRange = {
+export type RequestedRange = {
   readonly from: number
   readonly to: number
   readonly stepMs?: number | undefined
   readonly points?: number
 }
 
-export function gridOf(asked: AskedRange, now: number): Grid {
+export function gridOf(asked: RequestedRange, now: number): Grid {
   if (asked.from >= asked.to) throw new OperatingError('bad-request', '"from" must be earlier than "to"')
   const from = Math.max(asked.from, now - retentionMs)
   const to = Math.min(asked.to, floorTo(now - settleMs, liveStepMs))

@@ -2,7 +2,7 @@
  * Accumulates chunks of bytes. Chunks are merged in batches to keep memory close to their total length, because each
  * costs a few hundred bytes of overhead and keeps alive the whole block that it was read into.
  */
-export class Pieces {
+export class ChunkBuffer {
   #merged: Buffer[] = []
   #recent: Buffer[] = []
   #length = 0
