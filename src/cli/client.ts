@@ -24,25 +24,25 @@ export function trustedCa(env: Terminal['env']): string | undefined {
   return file === '' ? undefined : readCertificates('QUORATE_CA_FILE', file)
 }
 
-/** Foreign JSON as a map; empty where it is none. */
+/** Untrusted JSON as an object; empty if it is not one. */
 export function objectOf(value: unknown): Readonly<Record<string, unknown>> {
   return isObject(value) ? value : {}
 }
 
-/** The list under a name; empty where there is none. */
+/** The list under a key; empty if there is none. */
 export function listOf(body: unknown, name: string): readonly Readonly<Record<string, unknown>>[] {
   const list = objectOf(body)[name]
   return Array.isArray(list) ? list.map(objectOf) : []
 }
 
-/** A field for people to read: texts and numbers as they are, nothing as `-`. */
+/** Formats a field for display: strings and numbers as they are, a missing value as `-`. */
 export function fieldText(row: Readonly<Record<string, unknown>>, name: string): string {
   const value = row[name]
   if (value === undefined || value === null || value === '') return '-'
   return typeof value === 'string' ? value : JSON.stringify(value)
 }
 
-/** A member of an object in JSON as it stands there, so that no number is rounded; `-` where there is none. */
+/** The source text of a JSON object's member, so that numbers are not rounded; `-` if it is missing. */
 export function memberText(object: string, name: string): string {
   const range = jsonMember(object, name)
   return range === undefined ? '-' : sliceJson(object, range)

@@ -7,13 +7,13 @@ import { defaultUrl, makeClient } from './client.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { shellWord, unlessInterrupted, type Terminal } from './printers/terminal.ts'
 
-/** Does the work of one command. What it returns is the exit code; an OperatingError becomes one by the table. */
+/** Runs one command and returns its exit code. A thrown OperatingError is mapped by `exitCodeOf`. */
 export type Work = () => Promise<ExitCode>
 
 export type CommandContext = {
   readonly terminal: Terminal
   readonly version: string
-  /** Hands in what the chosen command does; it runs when parsing is over. */
+  /** Registers the chosen command's work, which runs after parsing. */
   run(work: Work): void
 }
 
@@ -36,7 +36,7 @@ export function jsonOption(): Option {
   return new Option('--json', 'print JSON')
 }
 
-/** Runs work with a client of the node that the options name, and lets its sockets go. */
+/** Runs the work with a client for the node that the options name, then closes the client. */
 export async function withClient(
   context: CommandContext,
   options: NodeOptions,
@@ -56,14 +56,14 @@ export function onward({ self }: Terminal, { url }: NodeOptions, words: string):
   return `${self} ${words}${url === undefined ? '' : ` --url ${shellWord(url)}`}`
 }
 
-/** An option's text as a whole number. */
+/** Parses an option as a whole number. */
 export function wholeNumberOption(name: string, text: string, min: number): number {
   const value = /^\d{1,9}$/.test(text) ? Number(text) : Number.NaN
   if (value >= min) return value
   throw new OperatingError('bad-request', `${name} must be an integer of at least ${min}, got ${JSON.stringify(text)}`)
 }
 
-/** An option's text as a revision: they have as many digits as the log grows to, and begin anew far above (see snapshot restore). */
+/** Parses an option as a revision. Revisions grow with the log and jump after a restore, so they can be long. */
 export function revisionOption(name: string, text: string, min: number): number {
   const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN
   if (Number.isSafeInteger(value) && value >= min) return value
@@ -91,7 +91,7 @@ async function textFrom(stdin: Terminal['stdin']): Promise<string> {
     parts.push(buffer)
   }
   const all = Buffer.concat(parts)
-  // Decoding would put other characters in the place of what is none, and nobody would notice.
+  // Decoding would silently replace invalid bytes.
   if (!isUtf8(all)) throw new OperatingError('bad-request', 'stdin is not UTF-8')
   return all.toString()
 }

@@ -1,4 +1,4 @@
-/** Which configuration a command works on: `--config`, else ./cluster.yaml if it is there, else the environment alone. */
+/** Selects a command's configuration: `--config`, else ./cluster.yaml if it exists, else the environment alone. */
 import { existsSync } from 'node:fs'
 import { loadConfig, type LoadedConfig } from '../config/load.ts'
 import type { FlagOverride } from '../config/override.ts'

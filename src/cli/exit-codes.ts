@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../model/operating-error.ts'
 
-/** What a command's exit code says. Scripts rely on these numbers. */
+/** The exit codes of commands. Scripts rely on these numbers. */
 export const exitCodes = {
   done: 0,
   failed: 1,

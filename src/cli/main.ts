@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The process around the command line: real streams, signals, exit code. Everything else is in program.ts. */
+/** The CLI's entry point: real streams, signals and the exit code. Everything else is in program.ts. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { setFlagsFromString } from 'node:v8'
@@ -9,13 +9,13 @@ import type { Terminal } from './printers/terminal.ts'
 
 const interrupt = new AbortController()
 const insistence = new AbortController()
-/** A launcher passes on what the terminal has sent already: within this time it is the same one. */
+/** A launcher forwards the signal that the terminal already sent, so a repeat within this time is ignored. */
 const sameSignalMs = 500
-/** So long is waited at the end for a reader of stderr. */
+/** How long to wait at exit for stderr to be read. */
 const unreadLogMs = 1000
 let firstSignalMs = Infinity
 let hangup: (() => void) | null = null
-// The listener stays, so that a later one does not kill what is stopping.
+// Keep the listener, so that a later signal does not kill the process during shutdown.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   process.on(signal, () => {
     if (signal === 'SIGHUP' && hangup !== null) return hangup()
@@ -25,14 +25,15 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     if (nowMs - firstSignalMs >= sameSignalMs) insistence.abort()
   })
 
-// A reader that has seen enough (`| head`) is no failure.
+// A reader that closes early (`| head`) is not a failure.
 const unread = new AbortController()
 let unreadIsUsed = false
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   unread.abort()
   if (!unreadIsUsed) process.exit(error.code === 'EPIPE' ? 0 : exitCodes.failed)
 })
-// Whoever read the talk may go first (`2>&1 | tee`, at Ctrl-C): a node still drains, and a write that is done is no failure.
+// The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must not
+// be reported as failed.
 process.stderr.on('error', () => undefined)
 
 let stdinIsUsed = false
@@ -60,7 +61,7 @@ process.exitCode = await runProgram({
   version: ownVersion(),
   async startNode(config, options) {
     makeTerminalNonBlocking()
-    // A whole node is loaded for `start` alone: no other command has to wait for it.
+    // Only `start` loads the node, so that other commands start faster.
     const { startNode } = await import('../node/node.ts')
     const node = await startNode(config, options)
     // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
@@ -69,26 +70,27 @@ process.exitCode = await runProgram({
   },
 })
 if (stdinIsUsed) process.stdin.destroy()
-// A log that nobody reads would keep the process for ever.
+// Unread log output would keep the process alive forever.
 setInterval(() => {
   if (process.stderr.writableLength > 0 && process.stdout.writableLength === 0) process.exit()
 }, unreadLogMs).unref()
 
 /**
- * A heap is marked when it has become four times what lived after the last time. V8 lets small heaps grow by half only: that
- * of the consensus thread, where 15 MB live, was marked twice a second under load, and stood still for some 10 ms each time.
+ * Delays marking until a heap is four times its live size. By default V8 lets small heaps grow by only half. The
+ * consensus thread's heap, with 15 MB live, was then marked twice a second under load, with a pause of about 10 ms each
+ * time.
  */
 function tuneHeapGrowth(): void {
   setFlagsFromString('--heap-growing-percent=300')
 }
 
-/** Each write waits for a terminal that does not read (Ctrl-S, a lost ssh), and the node with it. As to a pipe, none does now. */
+/** Makes terminal writes asynchronous, as for a pipe. A stalled terminal (Ctrl-S, a lost ssh) would block the node. */
 function makeTerminalNonBlocking(): void {
   const { isTTY, _handle: handle } = process.stderr as { isTTY?: boolean; _handle?: TerminalHandle }
   if (isTTY === true) handle?.setBlocking?.(false)
 }
 
-/** Of node:tty, which has no other way to say it. */
+/** An internal of node:tty, which has no public API for this. */
 type TerminalHandle = { setBlocking?(isBlocking: boolean): void }
 
 function ownVersion(): string {
@@ -97,7 +99,7 @@ function ownVersion(): string {
   return version
 }
 
-/** From a clone the program is a file, or a command that only npx finds; installed it is a command. */
+/** The command by which the user runs this program: a file path or an npx command in a clone, else its name. */
 function ownName(script: string | undefined): string {
   if (script === undefined || !script.endsWith('.js'))
     return process.env['npm_command'] === 'exec' ? 'npx quorate' : 'quorate'

@@ -1,6 +1,6 @@
 /**
- * The whole command line, over a given terminal: parses, runs one command, prints what failed once, and gives the exit
- * code. Never ends the process itself.
+ * Runs the CLI on a given terminal: parses the arguments, runs one command, prints any failure once, and returns the
+ * exit code. It never exits the process.
  */
 import { Command, CommanderError } from 'commander'
 import { createColors } from 'picocolors'
@@ -12,7 +12,7 @@ import { addStart, type StartNode } from './commands/start.ts'
 import { hasColour, harmless, textOnly, writeStyled, type Terminal } from './printers/terminal.ts'
 
 export type ProgramOptions = {
-  /** Arguments behind the program's name. */
+  /** The arguments after the program's name. */
   readonly args: readonly string[]
   readonly terminal: Terminal
   readonly version: string
@@ -58,7 +58,7 @@ export function makeProgram(context: CommandContext): Command {
   return program
 }
 
-/** `quorate --url U kv list` is what `quorate kv list --url U` is: options that most commands take may stand anywhere. */
+/** Accepts common options in any position, so `quorate --url U kv list` equals `quorate kv list --url U`. */
 function takeBefore(program: Command): void {
   for (const option of [urlOption(), jsonOption()]) program.addOption(option.hideHelp())
   program.hook('preAction', (_, command) => {
@@ -76,7 +76,7 @@ function checkPlatform(command: Command): void {
     command.error('error: a node cannot run on native Windows; install WSL 2 ("wsl --install") and run Quorate there')
 }
 
-/** Help and version that were asked for; help that is shown because a command is missing is bad usage. */
+/** Whether the user asked for help or the version. Help that is shown for a missing command is bad usage. */
 function wasRequested(error: CommanderError, args: readonly string[]): boolean {
   if (error.code === 'commander.version' || error.code === 'commander.helpDisplayed') return true
   return error.code === 'commander.help' && args[0] === 'help'

@@ -10,7 +10,7 @@ import type { Source } from './source.ts'
 import { checkAuth, hasAuthentication } from './sections/auth.ts'
 import { warnOfEqualPriorities } from './check-priorities.ts'
 
-/** The secret of cluster.example.yaml: known to everyone, so `start` refuses it. */
+/** The secret in cluster.example.yaml. It is public, so `start` refuses it. */
 export const exampleSecret = 'example-secret-that-everyone-knows-and-start-refuses'
 
 export const missingSecret =
@@ -19,8 +19,8 @@ export const missingSecret =
 export const listeners = ['http', 'peer', 'raft'] as const
 
 /**
- * Sets `cluster.bootstrapExpect` to 1 where neither it nor `cluster.join` is given: a node of its own. With `cluster.join`
- * alone it stays null: the node joins a cluster that exists.
+ * Sets `cluster.bootstrapExpect` to 1, for a single node, if neither it nor `cluster.join` is given. With only
+ * `cluster.join` it stays null, and the node joins an existing cluster.
  */
 export function checkConfig(config: Config, source: Source): void {
   checkCluster(config, source)

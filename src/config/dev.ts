@@ -1,6 +1,6 @@
 /**
- * The configurations of a local cluster for trying things out, derived from one file: nodes n1, n2, ... on ports 10 apart,
- * data under one folder, a secret of their own. `${VAR}` stays as written, so no secret of the file is copied.
+ * Derives the configurations of a local development cluster from one file: nodes n1, n2, ... on ports 10 apart, with
+ * their data in one folder and a generated secret. `${VAR}` stays unexpanded, so the file's secrets are not copied.
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
@@ -30,7 +30,7 @@ type DevOptions = {
   readonly allowCommands?: boolean | undefined
 }
 
-/** Writes a configuration for each node and returns what to start. What lies under `dataDir` from before is kept. */
+/** Writes a configuration for each node and returns the nodes to start. Existing data under `dataDir` is kept. */
 export function deriveDevNodes(options: DevOptions): DevNode[] {
   const { base, baseFile, count, dataDir, allowCommands = false } = options
   refuseOtherCount(dataDir, count)
@@ -117,7 +117,7 @@ function shifted(text: string, index: number): string {
   return formatAddress({ ...address, port })
 }
 
-/** A cluster keeps the nodes that it was formed of: with another count it would wait for nodes that never come. */
+/** A cluster keeps the voters that it was bootstrapped with. With another count, it would wait for missing nodes. */
 function refuseOtherCount(dataDir: string, count: number): void {
   const found = existsSync(dataDir) ? readdirSync(dataDir).filter((name) => /^n\d+$/.test(name)).length : 0
   if (found !== 0 && found !== count)

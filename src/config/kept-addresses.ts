@@ -7,13 +7,13 @@ import { usualDataDir } from './sections/node.ts'
 import type { Place } from './source.ts'
 
 /**
- * The addresses of the start by which a node joined, which its data directory keeps with what the join gave it. They hold
- * where `places` has none: a later start that names no address is reached as that one was.
+ * The addresses with which a node joined, as stored in its data directory. They apply to the keys that `places` lacks,
+ * so a node that restarts without configured addresses keeps them.
  */
 export function keptAddresses(dataDir: unknown, places: ReadonlyMap<string, Place>): Override[] {
   const file = join(typeof dataDir === 'string' ? dataDir : usualDataDir, membershipFileName)
   const kept = keptIn(file)
-  // What was advertised belongs to what was listened on: it does not outlive that.
+  // A stored advertised address is dropped if its listen address is configured again.
   const names = listeners.filter((name) => !places.has(`listen.${name}`))
   return (['listen', 'advertise'] as const).flatMap((section) => {
     const addresses = kept[section]
@@ -24,7 +24,7 @@ export function keptAddresses(dataDir: unknown, places: ReadonlyMap<string, Plac
   })
 }
 
-/** Empty where nobody has joined. Whether the file is whole is seen when the node starts. */
+/** Empty if the node has not joined. The file is validated when the node starts. */
 function keptIn(file: string): Readonly<Record<string, unknown>> {
   try {
     const kept: unknown = JSON.parse(readFileSync(file, 'utf8'))

@@ -1,6 +1,6 @@
 /**
- * The kinds of configuration keys. Each makes a zod schema and notes beside it what the messages, the overrides and
- * `config show` need to know: kind, default, unit, what is expected, what the key is for.
+ * The kinds of configuration keys. Each builds a zod schema and attaches what error messages, overrides and `config
+ * show` need: kind, default, unit, expected form and purpose.
  */
 import { z } from 'zod'
 
@@ -10,7 +10,7 @@ export type KeyNote = {
   readonly expected: string
   /** What the key is for, one phrase. */
   readonly about: string
-  /** What holds when the key is not given; null: nothing. */
+  /** The value if the key is omitted. Null if there is no default. */
   readonly default: string | number | boolean | readonly string[] | Readonly<Record<string, string>> | null
 }
 

@@ -1,6 +1,6 @@
 /**
- * Values from outside the file: `QUORATE_<PATH>` variables and flags. Texts become the kind that the key takes; a list is
- * comma-separated. Maps (labels, servers) have no such form.
+ * Overrides from outside the file: `QUORATE_<PATH>` variables and flags. Text is converted to the key's type, and a
+ * list is comma-separated. Maps (labels, servers) cannot be overridden.
  */
 import { inputPrefix } from '../model/secrets.ts'
 import { closest } from 'fastest-levenshtein'
@@ -21,7 +21,7 @@ const overridable = configKeys.filter(
 )
 const keyOfVariable = new Map(overridable.map((key) => [variableName(key.path), key]))
 
-/** Variables of the programs themselves, which are no configuration keys. */
+/** Variables that Quorate's commands read and that are not configuration keys. */
 const otherVariables: readonly string[] = ['QUORATE_URL', 'QUORATE_API_KEY', 'QUORATE_CA_FILE']
 
 /** `consensus.heartbeatMs` -> `QUORATE_CONSENSUS_HEARTBEAT_MS`. */
@@ -29,7 +29,7 @@ export function variableName(path: readonly string[]): string {
   return ['QUORATE', ...path.map((step) => step.replaceAll(/([a-z0-9])([A-Z])/g, '$1_$2').toUpperCase())].join('_')
 }
 
-/** `used`: variables that the file names in `${}`; they are not unknown. */
+/** `used` lists the variables that the file refers to with `${}`, which are not reported as unknown. */
 export function overridesFromEnvironment(
   env: Environment,
   used: ReadonlySet<string>,
@@ -57,7 +57,7 @@ export function overridesFromFlags(flags: readonly FlagOverride[]): Override[] {
   })
 }
 
-/** Text as the kind that the key takes; what does not fit stays text, for the schema to refuse. */
+/** Converts text to the key's type. Text that does not fit is left for the schema to reject. */
 export function fromText(text: string, kind: KeyNote['kind']): unknown {
   switch (kind) {
     case 'number':

@@ -50,24 +50,24 @@ export const configSchema = z.strictObject({
 })
 
 /**
- * A whole configuration, defaults filled in. After loadConfig `cluster.secret` is null only of a node that joins by a token
- * or has done so, and `cluster.bootstrapExpect` only of one that joins an existing cluster.
+ * A complete configuration with defaults applied. After `loadConfig`, `cluster.secret` is null only for a node that
+ * joins or has joined with a token, and `cluster.bootstrapExpect` only for one that joins an existing cluster.
  */
 export type Config = z.output<typeof configSchema>
 
 export type Key = { readonly path: readonly string[]; readonly note: KeyNote }
 
-/** Every key in file order. Keys of a server stand under the path `mcpServers.*`. */
+/** Every key in file order. A server's keys are under the path `mcpServers.*`. */
 export const configKeys: readonly Key[] = keysUnder(configSchema, [])
 
-/** The schema at a path, entered through defaults and maps; undefined where the path leaves the schema. */
+/** The schema at a path, looking through defaults and maps. Undefined if the path is not in the schema. */
 export function schemaAt(path: readonly PropertyKey[]): z.ZodType | undefined {
   let at: z.ZodType | undefined = configSchema
   for (const step of path) at = at === undefined ? undefined : childOf(at, String(step))
   return at
 }
 
-/** Names that may stand under a section; empty for maps and keys. */
+/** The names allowed in a section. Empty for maps and leaf keys. */
 export function namesUnder(path: readonly PropertyKey[]): string[] {
   const schema = schemaAt(path)
   const bare = schema === undefined ? undefined : unwrap(schema)

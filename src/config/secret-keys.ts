@@ -2,9 +2,9 @@ import { inputPrefix, isSecretName, redacted, redactText } from '../model/secret
 import { isObject } from '../std/is-object.ts'
 import { keyText, type Path } from './document/tree.ts'
 
-/** Which configuration values are secret, and how those that carry a secret inside are shown. */
+/** Decides which configuration values are secret, and masks values that contain a secret. */
 
-/** By the names of the key's path; every header and every environment value of a server counts. */
+/** Decides by the names in the path. Every header and environment value of a server is secret. */
 export function isSecretPath(path: Path): boolean {
   const [section, , key] = path
   if (section === 'auth' && (path[1] === 'jwt' || path[1] === 'roles' || path[3] === 'name' || path[3] === 'roles'))
@@ -18,7 +18,7 @@ export function isSecretPath(path: Path): boolean {
   return path.some((step, index) => typeof step === 'string' && !isServerName(path, index) && isSecretName(step))
 }
 
-/** A value as it may be shown; `variables` are those that texts were made from, by key text. */
+/** Masks a value for display. `variables` lists the variables that each key refers to, by key text. */
 export function masked(value: unknown, path: Path, variables: ReadonlyMap<string, readonly string[]>): unknown {
   const names = variables.get(keyText(path)) ?? []
   if (value !== null && names.some((name) => isSecretName(name) || name.startsWith(inputPrefix))) return redacted
@@ -47,7 +47,7 @@ function maskArguments(args: readonly unknown[]): unknown[] {
   })
 }
 
-/** The name of a server says nothing of secrets: a server may be called `secrets`. */
+/** A server's name does not mark its values as secret: a server may be called `secrets`. */
 function isServerName(path: Path, index: number): boolean {
   return path[0] === 'mcpServers' && index === 1
 }

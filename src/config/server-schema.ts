@@ -1,6 +1,6 @@
 /**
- * The keys of one server under `mcpServers`: the shape of other programs' files, and what this product adds. Rules that span
- * keys are in check.ts.
+ * The keys of one server under `mcpServers`: those that MCP clients use, and Quorate's own. Rules that span keys are in
+ * check-server.ts.
  */
 import { z } from 'zod'
 import { affinities, endpointTiers, type Affinity, type EndpointTier } from '../model/configured-server.ts'
@@ -27,7 +27,7 @@ import { oauthKey } from './sections/oauth.ts'
 import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
 
-/** How `mcpServers.x.type` may be written. */
+/** The accepted values of `mcpServers.x.type`. */
 const serverTypes = ['stdio', 'http', 'streamable-http', 'streamableHttp', 'sse'] as const
 export type ServerType = (typeof serverTypes)[number]
 

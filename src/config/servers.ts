@@ -5,9 +5,9 @@ import type { Config } from './schema.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import type { ServerConfig, ServerType } from './server-schema.ts'
 
-/** The servers of a configuration in the shape in which they are run: those of one node, or all. */
+/** Converts the servers of a configuration to their runnable form, for one node or for all. */
 
-/** Connections of single sessions to a server, where its key `isolatedMax` is not given. */
+/** The default of a server's `isolatedMax`, the limit on per-session connections. */
 const isolatedMax = { stdio: 64, http: 1024 } as const
 
 /** Enabled servers whose `placement.where` the labels match; the caller adds the label `node`, the node's id. */
@@ -84,7 +84,7 @@ function linkOf(server: ServerConfig): ConfiguredServer['link'] {
   return { kind: 'stdio', command: server.command, args: server.args, env: server.env, cwd: server.cwd }
 }
 
-/** `http` says no more than the url does: servers of the older transport are written so too. */
+/** `http` does not select a transport, because servers of the older SSE transport are also written that way. */
 const httpTransports = {
   stdio: 'inferred',
   http: 'inferred',

@@ -1,4 +1,4 @@
-/** The configuration as `quorate config show` lists it: every key in force, its value and its origin, secrets masked. */
+/** The rows of `quorate config show`: every effective key with its value and origin. Secrets are masked. */
 import { isObject } from '../std/is-object.ts'
 import { keyText } from './document/tree.ts'
 import type { LoadedConfig } from './load.ts'
@@ -10,7 +10,7 @@ import { valueAt } from './values.ts'
 
 export type ShownValue = { readonly key: string; readonly value: unknown; readonly origin: string }
 
-/** In the order of the reference file, server by server. A map that is not empty shows a line for each entry. */
+/** In the order of the reference file, server by server. A non-empty map gets one row per entry. */
 export function showConfig(loaded: LoadedConfig): ShownValue[] {
   const rowsUnder = (path: readonly string[]): ShownValue[] => {
     const schema = schemaAt(path)

@@ -30,8 +30,8 @@ import { FeatureLevels } from '../features/cluster/upgrades/feature-levels.ts'
 import { HeldSecrets } from '../features/security/tls/held-secrets.ts'
 
 /**
- * What the cluster agrees on and the thread that makes it agree: starts consensus, feeds what it commits to the cluster's
- * state, gives it the snapshots that it asks for, and keeps its latest status.
+ * Connects the consensus thread to the replicated state: starts the thread, applies the entries that it commits,
+ * supplies the snapshots that it requests, and keeps its latest status.
  */
 export type ConsensusHandle = {
   readonly started: ConsensusStarted
@@ -43,27 +43,27 @@ export type ConsensusHandle = {
   readonly leadership: Leadership
   readonly snapshots: Snapshots
   readonly checks: StateChecks
-  /** Resolves when the state is what this node had before it started, or newer; not where there is none to be believed. */
+  /** Resolves when the state is at least as new as before the restart. Never resolves if no state can be trusted. */
   readonly regained: Promise<void>
   /** Whether this node started with committed state on its disk. */
   readonly hadState: boolean
   status(): ConsensusStatus
-  /** Told when a leader is known again, and after each change of catalog or members. */
+  /** Called when a leader is known again, and after each change to the catalog or members. */
   onNews(listener: () => void): void
-  /** Told of each new status. */
+  /** Called with each new status. */
   onStatus(listener: () => void): void
   stop(): Promise<void>
 }
 
 export async function openConsensus(options: ConsensusHandleOptions): Promise<ConsensusHandle> {
   const { config, version, clock, random, log, failed } = options
-  // What consensus says before it has wholly started is heard; what is said to it waits.
+  // During startup, messages from consensus are handled at once, and messages to it wait.
   const starting = deferred<ConsensusStarted>()
   let started: ConsensusStarted | null = null
   let status = startingStatus
   let proposals = 0
   const regained = deferred<void>()
-  /** Committed in an earlier life, as far as this node knew; not known before consensus has started. */
+  /** The commit index known before the restart. Unknown until consensus has started. */
   let hadIndex: Index = Infinity
   const newsListeners: (() => void)[] = []
   const statusListeners: (() => void)[] = []
@@ -222,12 +222,12 @@ function tell(listeners: readonly (() => void)[]): void {
 export type ConsensusHandleOptions = {
   readonly config: Config
   readonly version: string
-  /** As consensus/thread does it. */
+  /** Implemented by cluster/consensus/thread.ts. */
   readonly startConsensus: (options: ConsensusOptions, events: ConsensusEvents) => Promise<ConsensusStarted>
   readonly clock: Clock
   readonly random: Random
   readonly log: Log
-  /** Nothing is to be served from this node's state any more; it is about to fail. */
+  /** The node's state must no longer be served, and the node is about to fail. */
   readonly lost: (why: OperatingError) => void
   readonly failed: (error: OperatingError) => void
 }
@@ -239,7 +239,7 @@ export function listenAddress(text: string): Address {
   return address
 }
 
-/** Until consensus has said the first word. */
+/** Used until consensus reports its first status. */
 const startingStatus: ConsensusStatus = {
   clusterId: null,
   promised: null,

@@ -28,7 +28,7 @@ export function wireDraining(
       clock.monotonic() < leaderlessSince + electionWaitMs && parts().servers.runner.hasReplicasToMove,
     wanted() {
       const drain = cluster.state.drains().get(node) ?? null
-      // There is no way back from leaving, and it may have been taken back, or done, since this node stopped.
+      // Leaving is irreversible, and the request may have been cancelled or completed while this node was stopped.
       return drain === 'leave' && !catchUp.isDone ? 'drain' : drain
     },
     successors: () => leadership.successors((other) => drainingMembers.has(other)),

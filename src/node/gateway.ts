@@ -38,7 +38,7 @@ export function wireGateway(
       revision: () => cluster.state.appliedIndex,
       calls,
       during: (work) => traffic.during(work),
-      // It is answered on a GET, which is no work by itself.
+      // A resumed call is answered on a GET, which does not count as traffic by itself.
       resume: (...resumed) => traffic.during(() => calls.resume(...resumed)),
       notifications: peers.notifications,
       handoffs: withAuthenticatedHandoffs(peers.handoffs, peers.rpc),

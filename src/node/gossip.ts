@@ -10,8 +10,8 @@ import type { GossipDriverOptions } from '../cluster/gossip-driver/gossip-driver
 import type { ConsensusHandle } from './consensus.ts'
 
 /**
- * Gossip, wired: it starts from the directory of members and from whoever is linked (found by `cluster.join`), and keeps its
- * lanes open to the voters; a voter keeps them to all members.
+ * Wires gossip. It is seeded from the member directory and from the peers found through `cluster.join`. Every node
+ * keeps lanes open to the voters, and a voter keeps them open to all members.
  */
 export function startGossip(options: StartGossipOptions): GossipDriver {
   const { config, consensus, transport, address, linked, clock, random, log } = options
@@ -31,7 +31,7 @@ export function startGossip(options: StartGossipOptions): GossipDriver {
   const follow = (): void => {
     const addresses = new Map<NodeId, string>()
     for (const member of consensus.cluster.state.members()) addresses.set(member.node, member.addresses.peer)
-    // Who is linked listens where it says, whatever the directory still holds.
+    // A linked peer's own address takes precedence over the directory's.
     for (const hello of linked()) addresses.set(hello.node, hello.addresses.peer)
     addresses.delete(node)
     const contacts = [...addresses].map(([other, at]) => ({ node: other, address: at }))
@@ -51,7 +51,7 @@ export function startGossip(options: StartGossipOptions): GossipDriver {
 export type StartGossipOptions = Pick<GossipDriverOptions, 'transport' | 'address'> & {
   readonly config: Config
   readonly consensus: ConsensusHandle
-  /** Who is linked to this node now. */
+  /** The currently linked peers. */
   readonly linked: () => Iterable<PeerHello>
   readonly onLinked: (listener: () => void) => void
   readonly clock: Clock

@@ -41,7 +41,7 @@ export function wireMembership(
   }
   const directory = new Directory({
     ...reconciling,
-    // Of a state that is still becoming the snapshot's nobody knows who is missing.
+    // While a snapshot is being restored, the state cannot show which members are missing.
     raft: () => (cluster.isRestoring ? null : consensus.status().raft),
     linked: () => peers.linked(),
     gossip: () => peers.gossip.members(),

@@ -37,9 +37,9 @@ export async function startNode(config: Config, options: NodeOptions, ports = re
 export type RunningNode = {
   readonly id: NodeId
   readonly urls: { readonly http: string; readonly mcp: string }
-  /** Something is in flight here, or may be soon: a stop without a drain before would break it off. */
+  /** Whether work is in flight or expected, so that stopping without a drain would interrupt it. */
   readonly isBusy: boolean
-  /** Takes nothing new, and resolves when nothing is in flight, within `node.drainTimeoutMs`. */
+  /** Stops accepting work, and resolves when nothing is in flight or `node.drainTimeoutMs` has passed. */
   drain(): Promise<void>
   /** Reloads the configuration file and logs the result. */
   reload(): void
@@ -58,11 +58,11 @@ export type NodeOptions = {
   readonly authenticate?: Authenticate | undefined
   /** Answers queries in place of the `llm` endpoint. */
   readonly model?: Model | undefined
-  /** Ends a start that waits for a cluster to let the node in, with `stopped`; a node that has started has its `stop`. */
+  /** Aborts, with `stopped`, a start that is waiting to join a cluster. Use `stop` for a node that has started. */
   readonly stopAsked: AbortSignal
-  /** The node can not go on and has to be stopped. Called at most once. */
+  /** The node cannot continue and must be stopped. Called at most once. */
   readonly onFatal: (error: OperatingError) => void
-  /** The node has left the cluster, as an operator wanted, and has to be stopped. Called at most once. */
+  /** The node has left the cluster at an operator's request and must be stopped. Called at most once. */
   readonly onLeft: () => void
 }
 
@@ -146,7 +146,7 @@ async function startParts(
   )
 }
 
-/** Requests under way have this long to end when the node stops. */
+/** How long requests in flight may take to finish when the node stops. */
 const httpGraceMs = 1000
 
 function onceOnly(onFatal: NodeOptions['onFatal']): NodeOptions['onFatal'] {

@@ -33,32 +33,32 @@ import { refuseOutdated } from '../model/feature-level.ts'
 import type { PeerFigures } from '../features/observability/metrics/mcp-metrics.ts'
 
 /**
- * The main thread's links to the other nodes, wired: finds peers by `cluster.join` and the member directory, tells consensus
- * where their raft listeners are, carries forwarded calls, mail and clients' words, and gossips.
+ * Wires the main thread's links to other nodes. It finds peers through `cluster.join` and the member directory, passes
+ * their Raft addresses to consensus, and carries forwarded calls, notifications, control messages and gossip.
  */
 export type PeerNetwork = {
   readonly calls: Peers
   readonly rpc: Rpc
-  /** Takes what clients of this node say, for whichever node it concerns. */
+  /** Routes the control messages of this node's clients to the node that they concern. */
   readonly control: ControlSink
   readonly notifications: NotificationSource
   readonly handoffs: LinkedHandoffs
   readonly gossip: GossipDriver
-  /** What this node advertises, all three listeners. */
+  /** The advertised addresses of all three listeners. */
   readonly addresses: Addresses
   reachable(node: NodeId): boolean
-  /** How long a new link to a node that may live is waited for; as much as is known of it now. */
+  /** How long to wait for a new link to a node that may be alive, given what is known of it now. */
   linkWaitMs(node: NodeId): number
-  /** What the nodes said of themselves to which there is a link now. */
+  /** The handshakes of the currently linked nodes. */
   linked(): readonly PeerHello[]
   /** Whether the first attempt to reach some peer is still under way. */
   isDialing(): boolean
   figures(): PeerFigures
-  /** Told when a link opens. */
+  /** Called when a link opens. */
   onLinked(listener: () => void): void
-  /** Ends what this node performs for others: they are told that it may have been done. */
+  /** Ends the calls that this node executes for peers, with an unknown outcome. */
   abandonServed(why: OperatingError): void
-  /** Says goodbye to the members first. */
+  /** Announces the departure to the other members first. */
   close(): Promise<void>
 }
 
@@ -66,7 +66,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   const { config, version, consensus, here, waiting, http, clock, random, log, failed } = options
   const { node, generation, boot, raftAddress, consensus: thread } = consensus.started
   const { listen, advertise, cluster } = config
-  // The listener's port is known only once it listens; nobody can say hello before.
+  // The port is known only once the listener is bound, and no handshake can happen earlier.
   let addresses: Addresses = { http, peer: listen.peer, raft: raftAddress }
 
   const { levels, secrets } = consensus
@@ -167,7 +167,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
     failed,
   })
   addresses = { ...addresses, peer: advertise.peer ?? formatAddress(bound) }
-  // In the same turn as the listener: no lane opens before.
+  // Start in the same event loop turn as the listener, so that no lane opens first.
   gossip = startGossip({
     config,
     consensus,
@@ -235,7 +235,7 @@ export async function openPeerNetwork(options: PeerNetworkOptions): Promise<Peer
   }
 }
 
-/** Enough for a few rounds of news; who does not hear of it finds this node dead a little later. */
+/** Enough for a few gossip rounds. A node that misses them declares this one dead a little later. */
 const leaveMs = 1000
 
 export type PeerNetworkOptions = {
@@ -249,7 +249,7 @@ export type PeerNetworkOptions = {
     readonly notificationQueues: Pick<NotificationQueues, 'open'>
     readonly upstreams: ControlSink
   }
-  /** Calls of this node's clients that no node has yet. */
+  /** Calls of this node's clients that are not yet routed. */
   readonly waiting: CancellableCalls
   /** The advertised address of the HTTP listener. */
   readonly http: string

@@ -1,6 +1,6 @@
 import type { Log } from '../std/log/log.ts'
 
-/** What has been started and how each is stopped: run backwards, each in its turn, once. */
+/** The stop functions of the started parts. They run once, one at a time, in reverse order. */
 export class Stops {
   readonly #log: Log
   readonly #stops: { readonly part: string; readonly stop: () => Promise<unknown> | void }[] = []

@@ -13,13 +13,13 @@ import { answerJson, sendEvent, startNode, type Asked, type ScriptedNode } from 
 
 type UnderTest = { bridge: StdioBridge; lines: string[]; said: string[] }
 
-function bridgeTo(nodes: readonly ScriptedNode[], patienceMs = 3000, silence = silenceDefaults): UnderTest {
+function bridgeTo(nodes: readonly ScriptedNode[], deliveryTimeoutMs = 3000, silence = silenceDefaults): UnderTest {
   const lines: string[] = []
   const said: string[] = []
   const bridge = new StdioBridge({
     urls: nodes.map((node) => node.url),
     random: new Random(1),
-    patienceMs,
+    deliveryTimeoutMs,
     silence,
     write: (line) => void lines.push(line),
     say: (text) => void said.push(text),
@@ -31,8 +31,8 @@ function bridgeTo(nodes: readonly ScriptedNode[], patienceMs = 3000, silence = s
 const initialize = '{"jsonrpc":"2.0","id":0,"method":"initialize","params":{"protocolVersion":"2025-11-25"}}'
 const initialized = '{"jsonrpc":"2.0","method":"notifications/initialized"}'
 
-async function open(nodes: readonly ScriptedNode[], patienceMs?: number, silence?: Silence): Promise<UnderTest> {
-  const under = bridgeTo(nodes, patienceMs, silence)
+async function open(nodes: readonly ScriptedNode[], deliveryTimeoutMs?: number, silence?: Silence): Promise<UnderTest> {
+  const under = bridgeTo(nodes, deliveryTimeoutMs, silence)
   await under.bridge.take(initialize)
   await under.bridge.take(initialized)
   under.lines.length = 0
@@ -397,7 +397,7 @@ describe('another node', () => {
   })
 
   it('is waited for anew each time that one has had the call, for however long', async () => {
-    const patienceMs = 20
+    const deliveryTimeoutMs = 20
     let tries = 0
     const node = await startNode(({ name, headers, response }) => {
       if (name !== 'tools/call' && headers['last-event-id'] !== 'e1') return false
@@ -407,11 +407,11 @@ describe('another node', () => {
       else {
         if (tries === 2) sendEvent(response, 'e1')
         else response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
-        setTimeout(() => void response.destroy(), 2 * patienceMs)
+        setTimeout(() => void response.destroy(), 2 * deliveryTimeoutMs)
       }
       return true
     })
-    const under = await open([node], patienceMs)
+    const under = await open([node], deliveryTimeoutMs)
     await under.bridge.take(call('1'))
     expect(await answered(under)).toMatchObject([{ id: 1, result: {} }])
   })

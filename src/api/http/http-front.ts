@@ -26,10 +26,10 @@ export function makeHttpFront({
 }: HttpFrontOptions): RequestListener {
   const route: RequestListener = (req, res) => {
     const path = pathOf(req.url)
-    // A connection that stays would bring the next request here too.
+    // Close the connection, or the client would send its next request here too.
     if (draining.phase !== 'serving') res.setHeader('Connection', 'close')
     if (!gateway.serves(path)) return admin(req, res)
-    // A GET or a listen request is a stream without an end. API routes count their own requests.
+    // A GET or a listen request is an endless stream. API routes count their own requests.
     const isWork = req.method !== 'GET' && req.method !== 'HEAD' && req.headers['mcp-method'] !== listenMethod
     if (isWork) traffic.beginUntilClosed(res)
     gateway.handle(req, res, contextOf(req))

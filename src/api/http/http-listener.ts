@@ -14,8 +14,8 @@ import { assert } from '../../std/assert.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
 
 /**
- * The one HTTP server of a node, with the limits that every request meets. It is bound first, so that its address is known,
- * and answers 503 until the node has something to serve with. A foreign Host or Origin gets 403, except for probes.
+ * The node's HTTP server, with the limits that apply to every request. It is bound first, so that its address is known,
+ * and answers 503 until the node can serve. A foreign Host or Origin gets 403, except for probes.
  */
 export class HttpListener {
   readonly #server: Server
@@ -37,11 +37,11 @@ export class HttpListener {
     const { certificate = null } = options
     this.#server = certificate === null ? createServer(times, listener) : new HttpsServer(certificate, times, listener)
     this.#server.maxConnections = connectionsMax
-    // After it listens: a connection that could not be accepted, as when the process has no descriptor left.
+    // Once listening, an error means that a connection could not be accepted, for example for lack of descriptors.
     this.#server.on('error', (error) => log.warn('http-listener-failed', { error }))
   }
 
-  /** Answers the address that others are told, by which it may be asked as well. Error: `listen-failed`. */
+  /** Returns the advertised address, which is also accepted as a Host. Fails with `listen-failed`. */
   async open(address: Address, advertised: string | null): Promise<string> {
     const bound = await this.#listen(address)
     const told = advertised ?? formatAddress(bound)
@@ -75,7 +75,7 @@ export class HttpListener {
     this.#serve = this.#refusal(reason)
   }
 
-  /** Takes no new connection, lets requests under way end for `graceMs`, then cuts them. */
+  /** Stops accepting connections, lets requests in flight finish for `graceMs`, then closes their connections. */
   async close(graceMs: number): Promise<void> {
     if (!this.#server.listening) return
     const closed = new Promise<void>((resolve) => {
@@ -119,28 +119,28 @@ function isProbe({ method, url = '', headers: { host = '', origin } }: IncomingM
   return isIP(address) !== 0 && [healthPath, '/readyz', '/metrics'].includes(url.split('?')[0] ?? '')
 }
 
-/** While an answer waits for those before it on its connection, node:http does not tell it that the client has gone. */
+/** node:http does not report a disconnect to a pipelined response that is queued behind earlier ones. */
 function closeWithConnection({ socket }: IncomingMessage, res: ServerResponse): void {
   const close = (): void => {
     res.destroy()
     res.emit('close')
   }
-  // As many as the client has sent requests ahead.
+  // There is one listener per pipelined request.
   socket.setMaxListeners(0)
   socket.once('close', close)
   res.once('socket', () => socket.off('close', close))
 }
 
-/** Of an answer that has ended: closes its connection when the client takes nothing of what is left of it for so long. */
+/** Closes the connection of a finished response if the client reads none of the remainder within the timeout. */
 function cutUnread(res: ServerResponse, unreadTimeout: number): void {
   const { socket } = res
   if (socket === null || socket.writableLength === 0) return
   socket.setTimeout(unreadTimeout)
-  // Before node:http sets the time until the next request.
+  // Must run before node:http sets the keep-alive timeout.
   res.prependOnceListener('finish', () => socket.setTimeout(0))
 }
 
-/** The process lives; nothing else can be said. */
+/** Reports only that the process is alive. */
 function answerUnready(
   req: IncomingMessage,
   res: ServerResponse,
@@ -172,21 +172,21 @@ export type HttpListenerOptions = OriginOptions & {
 
 export type Serve = (req: IncomingMessage, res: ServerResponse) => void
 
-/** What one client may take of the HTTP server before anybody looks at its request. Who passes a time is answered 408. */
+/** Limits that apply before a request reaches a handler. A request that exceeds a timeout gets 408. */
 export type HttpLimits = {
-  /** Client connections of a node, idle ones and open streams included; more are closed at once. */
+  /** Client connections per node, including idle ones and open streams. Further ones are closed at once. */
   readonly connectionsMax: number
-  /** From a connection's opening, or the first byte of a further request, to the end of the request's headers, ms. */
+  /** Milliseconds from the connection's opening, or the first byte of a later request, to the end of the headers. */
   readonly headersTimeout: number
-  /** To the end of the request's body, ms; answers and streams have no limit of their own here. */
+  /** Milliseconds to the end of the request body. It does not limit responses or streams. */
   readonly requestTimeout: number
-  /** How often the two are looked at, ms: so much longer they may last. */
+  /** How often the two timeouts above are checked, in ms. They can be exceeded by this much. */
   readonly connectionsCheckingInterval: number
-  /** From an answer to the next request on its connection, ms. */
+  /** Milliseconds from a response to the next request on its connection. */
   readonly keepAliveTimeout: number
-  /** So long a client may take nothing of an answer that has ended, ms; then its connection is closed. */
+  /** How long a client may read nothing of a finished response before its connection is closed, in ms. */
   readonly unreadTimeout: number
-  /** All headers of a request, bytes; above it the answer is 431. */
+  /** The total size of a request's headers in bytes. A larger request gets 431. */
   readonly maxHeaderSize: number
 }
 

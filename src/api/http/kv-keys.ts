@@ -129,7 +129,7 @@ export class KvKeys {
 
 const keyPrefix = '/v1/kv/'
 const allow = 'GET, PUT, DELETE, HEAD, OPTIONS'
-/** Names and values in turn: node:http writes an object's names anew for each answer, which takes several times as long. */
+/** Alternating names and values. node:http takes several times as long to write headers from an object. */
 type Headers = readonly string[]
 const commonHeaders: Headers = ['cache-control', 'no-store', 'x-content-type-options', 'nosniff']
 const headers: Headers = [...commonHeaders, 'content-type', 'application/json']

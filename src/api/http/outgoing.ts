@@ -2,8 +2,8 @@ import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../std/clock.ts'
 
 /**
- * Writes to a client at the pace at which it reads: resolves when there is room for more, or when it is gone. One that reads
- * nothing for `stallMs` is cut off.
+ * Writes with backpressure: resolves when there is room for more or the client has disconnected. A client that reads
+ * nothing for `stallMs` is disconnected.
  */
 export async function writeAtPace(outgoing: ServerResponse, part: string | Uint8Array, clock: Clock): Promise<void> {
   if (outgoing.destroyed || outgoing.write(part)) return
@@ -12,7 +12,7 @@ export async function writeAtPace(outgoing: ServerResponse, part: string | Uint8
   stalled.cancel()
 }
 
-/** So long a client may leave unread what it was sent. */
+/** How long a client may go without reading. */
 const stallMs = 30_000
 
 function drained(outgoing: ServerResponse): Promise<void> {

@@ -91,7 +91,7 @@ function split(incoming: IncomingMessage): { path: string; query: string } {
   return mark === -1 ? { path: target, query: '' } : { path: target.slice(0, mark), query: target.slice(mark + 1) }
 }
 
-/** Bytes outside ASCII never come here: the parser of node:http refuses them. */
+/** The input is ASCII, because the node:http parser rejects other bytes. */
 function decodePercent(text: string, what: string): string {
   try {
     return decodeURIComponent(text)

@@ -1,4 +1,4 @@
-/** `quorate status`: what the cluster looks like from one node. */
+/** `quorate status`: the cluster as one node sees it. */
 import type { Command } from 'commander'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { serverList } from '../../features/servers/registry/operations.ts'
@@ -54,7 +54,7 @@ const memberColumns: readonly Column<Row>[] = [
   { title: 'DISAGREES', text: (row) => fieldText(row, 'disagrees'), max: 80 },
 ]
 
-/** Without a terminal several kinds of lines follow each other: the first field says which. */
+/** Piped output mixes several kinds of lines, so the first field names the kind. */
 function marked(kind: string, isTerminal: boolean, columns: readonly Column<Row>[]): readonly Column<Row>[] {
   return isTerminal ? columns : [{ title: '', text: () => kind }, ...columns]
 }
@@ -66,7 +66,7 @@ function sandboxRows(view: Row): (readonly [string, string])[] {
   return [['sandbox', sandbox['supported'] === true ? 'supported' : `unsupported: ${fieldText(sandbox, 'reason')}`]]
 }
 
-/** What the leader makes of who votes; of another node's status only who is to be asked. */
+/** The leader's autopilot verdict. A follower's status only names the node to ask. */
 function autopilotRows(view: Row): (readonly [string, string])[] {
   const { autopilot, leader } = view
   if (autopilot === null && typeof leader === 'string')
@@ -82,13 +82,13 @@ function autopilotRows(view: Row): (readonly [string, string])[] {
   return [wants, ...does, ...holds].map((text) => ['autopilot', text] as const)
 }
 
-/** The node says what it waits for, unless others can be reached that know no leader either. */
+/** The node reports what it waits for, unless it can reach other nodes that have no leader either. */
 function whyNoLeader({ waitingFor }: Row): string {
   if (typeof waitingFor === 'string') return waitingFor
   return 'a majority of the voters must be running and connected; check their logs'
 }
 
-/** What is wrong with the node itself, or with who votes, if anything is. */
+/** Problems with the node itself or with the set of voters. */
 function troubles(view: Row): (readonly [string, string])[] {
   const rows: (readonly [string, string])[] = []
   const { quarantine, diskFull } = view

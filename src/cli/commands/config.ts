@@ -1,4 +1,4 @@
-/** `quorate config`: check a configuration before it is used, and tell where each value comes from. */
+/** `quorate config`: validate a configuration, and show where each value comes from. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'

@@ -14,11 +14,11 @@ export type DevProcess = {
   readonly node: DevNode
   readonly pid: number
   readonly logFile: string
-  /** How it ended, as the end of a sentence; null while it runs. */
+  /** How the process ended, as a phrase for a message. Null while it runs. */
   readonly ending: string | null
   /** Never rejects. */
   readonly ended: Promise<void>
-  /** Asks it to stop, and ends its whole group when it does not. */
+  /** Asks the process to stop, and kills its process group if it does not. */
   stop(): Promise<void>
   lastLogLines(): string
 }
@@ -26,7 +26,7 @@ export type DevProcess = {
 const stopWithinMs = 15_000
 const lastLines = 15
 
-/** Keys that differ by node: what the launcher's own environment says of them must not reach all nodes alike. */
+/** Per-node keys, which the nodes must not inherit from the launcher's environment. */
 const ownKeys = /^QUORATE_(?:CLUSTER_(?!NAME)|NODE_ID|NODE_DATA_DIR|LISTEN_|ADVERTISE_)/
 
 export function startDevNode(node: DevNode, env: Readonly<Record<string, string | undefined>>): DevProcess {

@@ -31,7 +31,7 @@ type DevOptions = {
   readonly allowCommands?: boolean
 }
 
-/** The file that the package ships; it is the reference too. */
+/** The example file in the package, which is also the configuration reference. */
 const exampleFile = path.join(packageRoot, 'cluster.example.yaml')
 
 const readyWithinMs = 60_000
@@ -92,7 +92,7 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   }
 }
 
-/** The example names its servers as seen from the package's folder; `dev` may be called from any. */
+/** The example's server paths are relative to the package folder, but `dev` may run anywhere. */
 function withBundledServers(example: LoadedConfig): LoadedConfig {
   const found = (_: string, value: unknown): unknown =>
     typeof value === 'string' && value.startsWith('dist/') ? relative(path.join(packageRoot, value)) : value

@@ -1,7 +1,7 @@
 /**
- * `quorate kv watch`: one line a change, for as long as it is wanted. After a lost connection it goes on by itself behind
- * the last change that it has printed, with the next node of the cluster, so that none is missed and none comes twice; where
- * no node can go back so far, it ends and says from where one may begin.
+ * `quorate kv watch`: prints one line per change until it is interrupted. After a lost connection it resumes on the
+ * next node, after the last change printed, so that none is missed or repeated. If no node's history reaches back that
+ * far, it exits and names the earliest available revision.
  */
 import { jsonLine } from '../../std/json-text.ts'
 import { pause } from '../../std/pause.ts'
@@ -17,7 +17,7 @@ import { oneLine, say, type Terminal } from '../printers/terminal.ts'
 
 export type WatchOptions = NodeOptions & { readonly from?: string }
 
-/** Where the watch is; null: where the node begins. */
+/** The next revision to read. Null starts at the node's current revision. */
 type Place = { next: number | null }
 
 const pauseMinMs = 100
@@ -42,7 +42,7 @@ async function follow(
 ): Promise<never> {
   let pauseMs = pauseMinMs
   let hasBegun = false
-  /** Nodes in a row whose history begins behind the place. */
+  /** Consecutive nodes whose history starts after the watch's position. */
   let tooNew = 0
   for (;;) {
     try {
@@ -56,7 +56,7 @@ async function follow(
         take(terminal, event, watch)
         tooNew = 0
       }
-      // A node says at once where it begins.
+      // A node reports its starting revision at once.
       if (!hasBegun)
         throw new OperatingError(
           'internal',
@@ -76,8 +76,8 @@ async function follow(
 }
 
 /**
- * The nodes that can take the watch over: the one that was named, and the others of the cluster as it knows them. A node
- * that was away may have lost the history that the others still have.
+ * The nodes that can serve the watch: the one given, and the other members that it knows. A node that was down may lack
+ * history that the others still have.
  */
 class WatchedNodes {
   readonly #clients: ApiClient[]
@@ -101,7 +101,7 @@ class WatchedNodes {
     this.#at = (this.#at + 1) % this.#clients.length
   }
 
-  /** Asks the current node for the others; without an answer it stays with those that it has. */
+  /** Asks the current node for the other members. Keeps the known list if it does not answer. */
   learn(): void {
     this.current.call(clusterStatus, {}).then(
       (status) => this.#add(status),
@@ -109,7 +109,7 @@ class WatchedNodes {
     )
   }
 
-  /** All but the first, which is its giver's. */
+  /** Closes all clients but the first, which the caller owns. */
   async close(): Promise<void> {
     await Promise.all(this.#clients.slice(1).map((client) => client.close()))
   }
@@ -126,7 +126,7 @@ class WatchedNodes {
   }
 }
 
-/** Of the nodes that a status names. */
+/** The most members taken from a status response. */
 const nodesMax = 16
 
 function take(terminal: Terminal, { event, data }: ServerEvent, watch: { place: Place; json: boolean }): void {
@@ -150,7 +150,7 @@ function take(terminal: Terminal, { event, data }: ServerEvent, watch: { place: 
 
 type Change = { readonly event: 'put' | 'delete'; readonly text: string }
 
-/** The text is the node's own, so that no number in a value is rounded. */
+/** Prints the node's own JSON text, so that numbers are not rounded. */
 function print({ stdout }: Terminal, { event, text }: Change, json: boolean): void {
   const line = jsonLine(text)
   if (json) {
@@ -162,7 +162,7 @@ function print({ stdout }: Terminal, { event, text }: Change, json: boolean): vo
   stdout.write(`${cells.map(oneLine).join(stdout.isTTY === true ? '  ' : '\t')}\n`)
 }
 
-/** What another try, or another node, may find mended. */
+/** Errors that a retry or another node may resolve. */
 const passing: readonly ErrorCode[] = [
   'compacted',
   'timeout',

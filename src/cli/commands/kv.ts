@@ -103,7 +103,7 @@ function list(context: CommandContext, prefix: string, options: ReadOptions): Re
   })
 }
 
-/** An entry is its JSON text, so that no number in its value is rounded. */
+/** An entry stays JSON text, so that numbers in its value are not rounded. */
 const entryColumns: readonly Column<JsonText>[] = [
   { title: 'KEY', text: (entry) => fieldText(objectOf(JSON.parse(entry)), 'key') },
   { title: 'REVISION', text: (entry) => memberText(entry, 'revision') },

@@ -1,6 +1,7 @@
 /**
- * Whether somebody still leads the cluster that is to be given up: asks every member that is known, over HTTP, and knocks at
- * the listeners of those that do not answer there. Nobody answers is no proof: they may only be out of reach.
+ * Checks whether the cluster that is about to be abandoned still has a leader. It queries every known member over HTTP,
+ * and tries the other listeners of those that do not answer. Silence proves nothing, because the members may only be
+ * unreachable.
  */
 import { connect } from 'node:net'
 import { formatAddress, parseAddress } from '../../model/addresses.ts'
@@ -12,9 +13,9 @@ import { objectOf } from '../client.ts'
 export type ProbeOptions = {
   readonly cluster: string
   readonly voters: readonly string[]
-  /** Members by what is known of them; addresses are HOST:PORT, or empty. */
+  /** The known members. Addresses are HOST:PORT or empty. */
   readonly members: readonly { readonly id: string; readonly http: string; readonly listeners: readonly string[] }[]
-  /** Further addresses of `listen.http`, and of listeners of whoever it may be. */
+  /** Further `listen.http` addresses, and listeners whose node is unknown. */
   readonly urls: readonly string[]
   readonly listeners: readonly string[]
   readonly ca: string | undefined
@@ -22,7 +23,7 @@ export type ProbeOptions = {
   readonly signal: AbortSignal
 }
 
-/** A sentence for everybody who is in the way; empty: nobody who answers knows a leader, and no quorum is about to elect one. */
+/** Returns one message per obstacle. Empty if no responding node knows a leader and no quorum is about to elect one. */
 export async function probeLeaders(options: ProbeOptions): Promise<string[]> {
   const { cluster, voters, members, urls, listeners } = options
   // The member directory does not record the scheme.
@@ -100,10 +101,10 @@ function answersAt(text: string): Promise<boolean> {
   })
 }
 
-/** As long as a node that is in trouble may take. */
+/** Long enough for a struggling node to answer. */
 const answerMs = 3000
 
-/** The same address in one spelling; null: it is none. */
+/** The address in canonical form, or null if it is invalid. */
 export function plainAddress(text: string | null): string | null {
   const address = text === null ? undefined : parseAddress(text)
   return address === undefined ? null : formatAddress(address)

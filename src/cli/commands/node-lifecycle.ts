@@ -1,7 +1,4 @@
-/**
- * `quorate node drain|leave|remove`: what an operator wants of a node. Each waits until it is done, says what has happened,
- * and what to run next.
- */
+/** `quorate node drain|leave|remove`. Each waits for completion, reports the result and suggests the next command. */
 import type { Command } from 'commander'
 import { pause } from '../../std/pause.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -63,7 +60,7 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
   })
 }
 
-/** As a sentence; a node that is down serves when it is started. */
+/** Returns the message to print. A node that is down serves again when it is started. */
 async function servesAgain(context: CommandContext, client: ApiClient, id: string): Promise<string> {
   let how = `${id} is back in service`
   const askedAtMs = performance.now()
@@ -82,7 +79,7 @@ async function servesAgain(context: CommandContext, client: ApiClient, id: strin
   return how
 }
 
-/** The node that leaves may be the one that is asked: then it is another that says whether it has left. */
+/** If the CLI is connected to the leaving node, another node confirms that it has left. */
 function leave(context: CommandContext, given: string | undefined, options: NodeOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
@@ -114,7 +111,7 @@ function leave(context: CommandContext, given: string | undefined, options: Node
   })
 }
 
-/** Undefined: it has left. Gossip lists who has left for some seconds more, as of no draining that anybody wants. */
+/** Undefined once the node has left. Gossip still lists it for a few seconds, without a requested drain. */
 function countedOf(members: readonly MemberView[], id: string): MemberView | undefined {
   return members.find((each) => each.id === id && each.raft !== 'none')
 }
@@ -139,13 +136,13 @@ function remove(context: CommandContext, id: string, options: RemoveOptions): Pr
   })
 }
 
-/** Who counts now, as a part of a sentence. */
+/** The remaining members, as a phrase for a message. */
 async function restOf(client: ApiClient): Promise<string> {
   const { voters: ids } = await client.call(raftStatus, {})
   return ids.length === 1 ? `${ids.join()} is the only voter now` : `the voters are ${ids.join(', ')} now`
 }
 
-/** What is wanted of a node, and waited for: it may die before, be told to stay as it was, or not hear of it. */
+/** Follows a drain or leave request. It fails if the node dies, the request is cancelled, or the node never sees it. */
 class DrainRequest {
   readonly #options: DrainRequestOptions
   #wasSeen = false
@@ -160,7 +157,7 @@ class DrainRequest {
     const { status, draining } = member
     if (status === 'dead')
       throw refused(`${id} died before finishing its ${what}; to remove it: ${next(`node remove ${id}`)}`)
-    // Who is asked may not know of the wish yet.
+    // The queried node may not have applied the request yet.
     if (draining !== 'no') this.#wasSeen = true
     else if (this.#wasSeen) throw refused(`${id} is back in service: its ${what} was cancelled`)
     if (draining !== 'wanted') this.#acknowledgedAtMs = performance.now()
@@ -174,7 +171,7 @@ class DrainRequest {
 type DrainRequestOptions = {
   readonly id: string
   readonly what: 'drain' | 'leave'
-  /** The command to run next, of its words. */
+  /** Builds a suggested command from its arguments. */
   readonly next: (words: string) => string
 }
 
@@ -185,7 +182,7 @@ function refused(message: string): OperatingError {
   return new OperatingError('change-refused', message)
 }
 
-/** Looks at the members again and again; a node that does not answer now may the next time. */
+/** Polls the members. A node that does not answer is asked again. */
 async function until(
   { terminal }: CommandContext,
   client: ApiClient,

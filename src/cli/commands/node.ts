@@ -1,4 +1,4 @@
-/** `quorate node`: who is in the cluster, how each fares, and what happens to them. */
+/** `quorate node`: list, watch and manage the members of the cluster. */
 import type { Command } from 'commander'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -41,7 +41,7 @@ async function printMembers(terminal: Terminal, client: ApiClient, json: boolean
   else printRows(terminal, body.members, columns)
 }
 
-/** Listens first, and asks who is there behind that, so that nothing is missed in between. */
+/** Subscribes before it lists the members, so that no change is missed in between. */
 async function watch(terminal: Terminal, client: ApiClient, json: boolean): Promise<void> {
   for await (const { event, data } of client.stream(clusterEvents, {})) {
     if (event === 'open') await printMembers(terminal, client, json)

@@ -1,6 +1,6 @@
 /**
- * `quorate raft recover`: what one stopped node has left of a cluster that has lost its quorum; and, when that is asked for
- * in so many words, a new cluster out of it. Says what it will do, what is lost, what it did, and what comes next.
+ * `quorate raft recover`: shows what a stopped node has stored after its cluster lost quorum and, on explicit
+ * confirmation, bootstraps a new cluster from it. It prints the plan, what will be lost, the result and the next steps.
  */
 import type { Command } from 'commander'
 import type { Founded } from '../../features/cluster/backup/bootstrap-files.ts'
@@ -39,7 +39,7 @@ function collect(url: string, before: readonly string[] = []): readonly string[]
   return [...before, url]
 }
 
-/** What is known of the node beside its data directory; without a configuration nothing is. */
+/** The node's data directory, and what its configuration adds if there is one. */
 type Place = {
   readonly dataDir: string
   readonly clusterName: string | null

@@ -1,4 +1,4 @@
-/** `quorate raft`: the consensus of one node as it sees it, who leads, and who counts. */
+/** `quorate raft`: inspect one node's view of consensus, and change the leader or the members. */
 import type { Command } from 'commander'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -81,7 +81,7 @@ const columns: readonly Column<Row>[] = [
   { title: 'ACTIVE', text: (row) => (row['active'] === true ? 'yes' : 'no') },
 ]
 
-/** Only the leader can: where another node answers, the leader that it names is asked. */
+/** Only the leader can transfer leadership, so a follower's redirect is followed. */
 function transfer(context: CommandContext, to: string | undefined, options: NodeOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
@@ -91,7 +91,7 @@ function transfer(context: CommandContext, to: string | undefined, options: Node
   })
 }
 
-/** Leadership may move while it is asked for. */
+/** Leadership may move between requests. */
 const asksMax = 3
 
 async function askLeader(

@@ -1,4 +1,4 @@
-/** `quorate session`: the sessions of MCP clients, which every node of the cluster serves: listed, ended. */
+/** `quorate session`: list and end the sessions of MCP clients. */
 import type { Command } from 'commander'
 import { sessionList, sessionClose, sessionMount, sessionUnmount } from '../../features/clients/sessions/operations.ts'
 import type { SessionView } from '../../features/clients/sessions/operations.ts'

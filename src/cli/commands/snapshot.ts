@@ -1,4 +1,4 @@
-/** `quorate snapshot`: the whole state as a file: take it from a node, look into it, found a new cluster with it. */
+/** `quorate snapshot`: save the state to a file, inspect the file, or restore a new cluster from it. */
 import type { Command } from 'commander'
 import { isNodeId, type ClusterId, type NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
@@ -62,7 +62,7 @@ function save(context: CommandContext, file: string, options: SaveOptions): Prom
   })
 }
 
-/** A node encodes all of its state before the first byte leaves. */
+/** A node encodes its whole state before it sends the first byte. */
 const encodeMsMax = 300_000
 const silenceMs = 30_000
 const withoutQuorum: ReadonlySet<string> = new Set(['no-leader', 'no-quorum'])
@@ -168,7 +168,7 @@ function votersOf(text: string): readonly NodeId[] {
   throw new OperatingError('bad-request', `--voters names ${voters.length} nodes; a cluster has at most ${votersMax}`)
 }
 
-/** As cluster.bootstrapExpect. */
+/** The same limit as `cluster.bootstrapExpect`. */
 const votersMax = 7
 
 function nodeIdOf(option: string, text: string): NodeId {

@@ -1,7 +1,9 @@
 /**
- * `quorate start`: one node in the foreground. Stops once, in order, at the first of: SIGINT, SIGTERM or SIGHUP, which let
- * what is in flight end unless a second one comes; the end of stdin when its launcher asked for that; a failure that the node
- * can not live with; that it has left the cluster.
+ * `quorate start`: runs one node in the foreground, and shuts it down in order at the first of these events:
+ * - SIGINT, SIGTERM or SIGHUP, which let the work in flight finish unless a second signal arrives;
+ * - the end of stdin, if the launcher asked for that;
+ * - a fatal error;
+ * - the node has left the cluster.
  */
 import { Option, type Command } from 'commander'
 import { checkStart } from '../../config/check.ts'
@@ -16,7 +18,7 @@ import { fileOf, loadFor } from '../config-file.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 
-/** node/'s startNode, or what a test puts in its place. */
+/** `startNode` of node/node.ts, or a test double. */
 export type StartNode = (config: Config, options: NodeOptions) => Promise<RunningNode>
 
 type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
@@ -25,7 +27,7 @@ type StartOptions = Readonly<Record<string, string | boolean | undefined>> & {
   readonly stopWithStdin?: boolean
 }
 
-/** Flag, argument, key, what it says. */
+/** Flag, argument, configuration key and help text. */
 const overrides = [
   ['--node-id', '<id>', 'node.id', 'permanent id of this node'],
   ['--data-dir', '<dir>', 'node.dataDir', 'directory for persistent state'],
@@ -111,7 +113,7 @@ function camelCase(flag: string): string {
   return flag.slice(2).replaceAll(/-([a-z])/g, (_, letter: string) => letter.toUpperCase())
 }
 
-/** Lets what is in flight end, unless something comes that does not wait for that. */
+/** Lets the work in flight finish, unless an urgent stop arrives. */
 async function drain(
   terminal: Terminal,
   { node, end, limitMs }: { readonly node: RunningNode; readonly end: EndOfNode; readonly limitMs: number },
@@ -128,7 +130,7 @@ async function drain(
 
 type End = { readonly kind: 'asked' | 'at-once' | 'left' } | { readonly kind: 'failed'; readonly error: OperatingError }
 
-/** Why a node is to end: the first reason, and the first of those that wait for nothing. */
+/** Why the node must stop: the first reason, and the first reason that skips the drain. */
 class EndOfNode {
   readonly #first = deferred<End>()
   readonly #urgent = deferred<End>()
@@ -157,7 +159,7 @@ function onStopRequested(
   interrupted.addEventListener('abort', asked, { once: true })
   insisted.addEventListener('abort', atOnce, { once: true })
   if (interrupted.aborted) asked()
-  // Who launched it is gone, or ends all that it has launched: nobody waits for anything.
+  // The launcher has exited or is stopping all its nodes, so there is no point in draining.
   if (withStdin) void endOf(terminal.stdin).then(atOnce)
   return () => {
     interrupted.removeEventListener('abort', asked)
@@ -165,11 +167,11 @@ function onStopRequested(
   }
 }
 
-/** Nothing is expected on it: only its end says something. */
+/** The input is discarded; only its end matters. */
 async function endOf(stdin: Terminal['stdin']): Promise<void> {
   try {
     for await (const _ of stdin);
   } catch {
-    // A broken pipe is an end too.
+    // A broken pipe also ends the input.
   }
 }

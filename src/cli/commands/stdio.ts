@@ -1,6 +1,6 @@
 /**
- * `quorate stdio`: an MCP server on stdin and stdout, for clients that can only start programs; all it does is to bring
- * them to a cluster. Ends with stdin, at a signal, or when nobody reads stdout. Stdout has nothing but MCP messages.
+ * `quorate stdio`: bridges stdin and stdout to a cluster, for MCP clients that support only stdio servers. It exits at
+ * the end of stdin, on a signal, or when stdout is closed. Stdout carries only MCP messages.
  */
 import { randomInt } from 'node:crypto'
 import { Option, type Command } from 'commander'
@@ -17,11 +17,11 @@ import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 type StdioOptions = { readonly url?: string; readonly path: string }
 
 const urlsMax = 16
-/** One message of the client. */
+/** The size limit for one client message. */
 const lineBytesMax = 16 * 1024 * 1024
-/** How long a message waits for a node that takes it. */
-const patienceMs = 10_000
-/** How long answers are waited for after stdin has ended. */
+/** How long a message waits for a node to accept it. */
+const deliveryTimeoutMs = 10_000
+/** How long to wait for responses after stdin has ended. */
 const answersLimitMs = 5000
 
 export function addStdio(program: Command, context: CommandContext): void {
@@ -40,7 +40,7 @@ async function bridge({ terminal, version }: CommandContext, options: StdioOptio
     urls,
     headers: { 'user-agent': `quorate/${version}`, ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }) },
     ca: trustedCa(terminal.env),
-    patienceMs,
+    deliveryTimeoutMs,
     silence: silenceDefaults,
     random: new Random(randomInt(2 ** 32 - 1)),
     write: (line) => void terminal.stdout.write(`${line}\n`),
@@ -58,7 +58,7 @@ async function bridge({ terminal, version }: CommandContext, options: StdioOptio
   return code
 }
 
-/** The MCP address at each node. An address that names it already is taken as it is. */
+/** The MCP URL of each node. A URL that already has the path is used unchanged. */
 function urlsOf({ url, path }: StdioOptions, fromEnv: string | undefined): readonly URL[] {
   const texts = (url ?? fromEnv ?? defaultUrl).split(',').map((text) => text.trim())
   if (!/^\/mcp(?:\/[^?#]+)?$/.test(path))
@@ -94,7 +94,7 @@ async function* linesOf(terminal: Terminal, bridge: StdioBridge): AsyncGenerator
       yield* lines.splice(0)
     }
   } catch {
-    // A broken pipe is an end too.
+    // A broken pipe also ends the input.
   }
   splitter.finish()
   yield* lines

@@ -1,4 +1,4 @@
-/** `quorate token`: the short-lived right to join the cluster: made, listed, revoked. */
+/** `quorate token`: create, list and revoke join tokens. */
 import { open, rm } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import type { Command } from 'commander'
@@ -71,7 +71,7 @@ function madeOf(client: ApiClient, body: unknown): Made {
   throw new OperatingError('internal', `${client.url} did not return a token: is it a Quorate node?`)
 }
 
-/** The file comes first: a token that could not be kept would be made for nothing. */
+/** Opens the file first, so that no token is created that cannot be saved. */
 async function intoFile(file: string, make: () => Promise<Made>): Promise<Made> {
   const handle = await openNew(file)
   try {
@@ -119,7 +119,7 @@ function sayNext(
   if (isElsewhere) say(terminal, 'ADDRESS is an address of the new machine that other nodes can reach')
 }
 
-/** Peer addresses of nodes that are there: any of them lets a node in. */
+/** Peer addresses of live nodes. Any of them can admit a new node. */
 async function joinAddresses(client: ApiClient): Promise<readonly string[]> {
   const members = (await client.call(nodeList, {})).members
   return members
@@ -129,7 +129,7 @@ async function joinAddresses(client: ApiClient): Promise<readonly string[]> {
     .slice(0, addressesMax)
 }
 
-/** More make the command no surer. */
+/** More addresses would not make the join more reliable. */
 const addressesMax = 3
 
 function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {

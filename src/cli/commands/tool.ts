@@ -66,7 +66,7 @@ async function call(context: CommandContext, name: string, options: CallOptions)
   return failed ? exitCodes.failed : exit
 }
 
-/** Text as it is; structured content where there is no text; of everything else a line on stderr. */
+/** Prints text unchanged, or structured content if there is no text. Other content is noted on stderr. */
 function printResult(terminal: Terminal, result: ReturnType<typeof objectOf>): void {
   const { stdout } = terminal
   const content = listOf(result, 'content')

@@ -1,4 +1,4 @@
-/** Rows for people and for programs: a table on a terminal, tab-separated lines without one, JSON when asked. */
+/** Prints rows: a table on a terminal, tab-separated lines in a pipe, or JSON on request. */
 import Table from 'cli-table3'
 import { createColors } from 'picocolors'
 import { escapeControls } from '../../std/escape-controls.ts'
@@ -8,7 +8,7 @@ import { hasColour, oneLine, writeStyled, type Terminal } from './terminal.ts'
 export type Column<Row> = {
   readonly title: string
   readonly text: (row: Row) => string
-  /** Longest text on a terminal, in characters; without a terminal nothing is cut. */
+  /** The maximum width on a terminal, in characters. Piped output is never truncated. */
   readonly max?: number
 }
 
@@ -21,7 +21,7 @@ export function printJsonText({ stdout }: Terminal, json: string): void {
   stdout.write(`${json.replaceAll(/[\u007F-\u009F]/g, escapeControls)}\n`)
 }
 
-/** Tab-separated lines carry no titles, so that they need no cutting off. */
+/** Tab-separated output has no header, so that scripts need not strip one. */
 export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns: readonly Column<Row>[]): void {
   const { stdout } = terminal
   const cells = rows.map((row) => columns.map((column) => oneLine(column.text(row))))
@@ -39,7 +39,7 @@ export function printRows<Row>(terminal: Terminal, rows: readonly Row[], columns
   writeStyled(stdout, `${table.toString()}\n`)
 }
 
-/** Name and value, one a line. */
+/** Prints one name and value per line. */
 export function printPairs(terminal: Terminal, pairs: readonly (readonly [string, string])[]): void {
   const width = Math.max(0, ...pairs.map(([name]) => name.length))
   for (const [name, value] of pairs) {
@@ -49,7 +49,7 @@ export function printPairs(terminal: Terminal, pairs: readonly (readonly [string
   }
 }
 
-/** A wall time in ms, as all who read logs know it. */
+/** Formats a wall time in ms as a log-style timestamp. */
 export function timeText(ms: unknown): string {
   return typeof ms === 'number' && Math.abs(ms) < 8.64e15 ? new Date(ms).toISOString() : '-'
 }

@@ -3,8 +3,8 @@ import { escapeControls } from '../../std/escape-controls.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
 /**
- * What a command sees of the world around it: streams, environment, its own name. The process gives the real one, tests
- * give their own. Data goes to stdout, talk to stderr.
+ * A command's access to the outside: streams, environment and program name. The process supplies the real one, and
+ * tests supply their own. Data goes to stdout and messages go to stderr.
  */
 export type Terminal = {
   readonly stdout: Output
@@ -13,11 +13,11 @@ export type Terminal = {
   readonly env: Readonly<Record<string, string | undefined>>
   /** How the user calls this program, for messages that say what to run next. */
   readonly self: string
-  /** Aborted when nobody reads stdout any more. The process of a command that does not look at it ends at once then. */
+  /** Aborted when stdout's reader has gone. If the command never reads this signal, the process exits at once. */
   readonly unread: AbortSignal
   /** Aborted at the first SIGINT, SIGTERM or SIGHUP. */
   readonly interrupted: AbortSignal
-  /** Aborted at a later one: whoever sends it does not want to wait. */
+  /** Aborted at a later signal, which means that the user does not want to wait. */
   readonly insisted: AbortSignal
   /** Makes SIGHUP call the listener instead of interrupting. */
   onHangup?(listener: () => void): void
@@ -65,7 +65,7 @@ export function writeStyled(output: Output, text: string): void {
   target.write(text)
 }
 
-/** What comes from stdin, which may be never: an interrupt ends the wait with `cancelled`. */
+/** Waits for input that may never arrive. An interrupt ends the wait with `cancelled`. */
 export async function unlessInterrupted<T>({ interrupted }: Terminal, input: Promise<T>): Promise<T> {
   const interruption = deferred<never>()
   const interrupt = (): void => interruption.reject(new OperatingError('cancelled', 'interrupted; nothing was changed'))
@@ -87,23 +87,23 @@ export function warn(terminal: Terminal, text: string): void {
   say(terminal, `warning: ${text}`)
 }
 
-/** An argument as it stands in a command to be copied into a shell. */
+/** Quotes an argument for a command that the user can paste into a shell. */
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
 }
 
-/** Colour only where a person looks at it and has not declined it. */
+/** Colour is used only on a terminal, and only if the user has not turned it off. */
 export function hasColour(terminal: Terminal, output: Output): boolean {
   const { NO_COLOR: declined, TERM: kind } = terminal.env
   return output.isTTY === true && (declined === undefined || declined === '') && kind !== 'dumb'
 }
 
-/** Text of foreign origin for one cell: no control characters, so that it can neither steer a terminal nor break a row. */
+/** Removes control characters from untrusted text, so that it can neither control a terminal nor break a row. */
 export function oneLine(text: string): string {
   return text.replaceAll(/[\p{Cc}\u2028\u2029]+/gu, ' ').trim()
 }
 
-/** Text of foreign origin as it is, unless a terminal would obey it. */
+/** Returns untrusted text unchanged, except for what a terminal would interpret. */
 export function harmless(output: Output, text: string): string {
   if (output.isTTY !== true) return text
   return text.replaceAll(/[\p{Cc}]/gu, (character) => (character === '\n' || character === '\t' ? character : ''))

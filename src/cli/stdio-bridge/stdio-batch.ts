@@ -1,7 +1,7 @@
 import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import { rpcCodes, errorText } from '../../mcp/protocol/json-rpc.ts'
 
-/** The answers to a batch of requests, which leave together: what a line can not hold is answered with an error. */
+/** Collects the responses to a batch, which are sent as one line. A response that does not fit becomes an error. */
 export class BatchAnswers {
   readonly #texts: string[] = []
   #length = 0
@@ -13,13 +13,13 @@ export class BatchAnswers {
     this.#length += text.length
   }
 
-  /** Null: nothing is answered. */
+  /** Null if there are no responses. */
   get line(): string | null {
     return this.#texts.length === 0 ? null : `[${this.#texts.join(',')}]`
   }
 }
 
-/** Characters of all answers, but for the errors instead of them. */
+/** The total length of the responses in characters, not counting the errors that replace them. */
 const lengthMax = 64 * 1024 * 1024
 const tooLong = toJsonText({
   code: rpcCodes.outcomeUnknown,

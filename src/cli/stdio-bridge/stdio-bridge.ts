@@ -20,9 +20,9 @@ import { BridgedNodes, type NodeExchange, type Silence } from './stdio-nodes.ts'
 import { ModernRequests } from './stdio-modern.ts'
 
 /**
- * One MCP session between a client's lines and a cluster: lines pass as they are, both ways. It goes on at another node with
- * the same session, and with a new one, made as the client made the first, when the cluster has forgotten it. Requests run
- * side by side; what follows a notification leaves after it.
+ * Bridges one MCP session between a stdio client and a cluster. Messages pass unchanged in both directions. If a node
+ * fails, the session continues on another. If the cluster has lost the session, the client's handshake is replayed to
+ * open a new one. Requests run concurrently, but no message overtakes an earlier notification.
  */
 export type BridgeOptions = {
   readonly urls: readonly URL[]
@@ -30,9 +30,9 @@ export type BridgeOptions = {
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
   readonly random: Random
-  /** How long a message waits for a node that takes it. */
-  readonly patienceMs: number
-  /** After which one that has taken it is asked no more. */
+  /** How long a message waits for a node to accept it. */
+  readonly deliveryTimeoutMs: number
+  /** How long a node that accepted a message may stay silent. */
   readonly silence: Silence
   /** One line for the client, without its line break. */
   write(line: string): void
@@ -41,28 +41,28 @@ export type BridgeOptions = {
 
 type Session = { readonly id: string; readonly protocolVersion: string }
 
-/** A request of the client that has no answer yet. */
+/** A client request that has no response yet. */
 type PendingRequest = {
   readonly id: JsonText
   isCancelled: boolean
-  /** Its present try. */
+  /** The current attempt. */
   exchange: NodeExchange | null
-  /** Takes the answer. */
+  /** Receives the response. */
   reply(text: string): void
 }
 
-/** More than a session may have on a node, which then says so itself. */
+/** Above the node's per-session limit, so that the node reports the overload itself. */
 const requestsMax = 512
-/** Notifications and answers that wait for a node; beyond, no more lines are read until one is delivered. */
+/** Queued notifications and responses. At this limit, reading pauses until they are delivered. */
 const oneWayQueueMax = 256
-/** Subscriptions to make again in a new session: as many as a session may have. */
+/** Subscriptions to replay in a new session. Equal to the per-session limit. */
 const subscriptionsMax = 256
-/** A cancel waits so long for a sign that its request has come in: they travel on different connections. */
+/** How long a cancellation waits for its request to be accepted, because they travel on different connections. */
 const cancelDelayMs = 250
 const deleteLimitMs = 1000
 const levelSetting = 'level'
 
-/** What reads, or sets what is set already. */
+/** Methods that only read or are idempotent. */
 const repeatable: readonly string[] = [
   'initialize',
   'ping',
@@ -84,12 +84,12 @@ export class StdioBridge {
   readonly #deliveries: Deliveries
   readonly #modern: ModernRequests
   readonly #requests = new Map<PendingRequest, Promise<void>>()
-  /** Requests to make again in a new session, by what they set. */
+  /** Requests to replay in a new session, keyed by the setting that they change. */
   readonly #settings = new Map<string, string>()
   #initialize: string | null = null
   #capabilities: Readonly<Record<string, unknown>> = {}
   #session: Session | null = null
-  /** The one whose stream is open, or is opened again and again. */
+  /** The session whose stream is open or being reopened. */
   #listensTo: Session | null = null
   #renewal: Promise<JsonText | null> | null = null
   #renewals = 0
@@ -104,12 +104,12 @@ export class StdioBridge {
     this.#modern = new ModernRequests(this.#deliveries, (line) => this.#write(line))
   }
 
-  /** Nobody took the client's initialize. */
+  /** Whether no node accepted the client's `initialize`. */
   get isRefused(): boolean {
     return this.#initialize !== null && this.#session === null
   }
 
-  /** Settles when the next line may be taken. */
+  /** Settles when the bridge is ready for the next line. */
   async take(text: string): Promise<void> {
     const line = readClientLine(text)
     switch (line.kind) {
@@ -128,12 +128,12 @@ export class StdioBridge {
     }
   }
 
-  /** A line of which nobody knows what it was. */
+  /** Reports a line that could not be read. */
   refuse(message: string): void {
     this.#answer(null, toJsonText({ code: rpcCodes.invalidRequest, message }))
   }
 
-  /** Settles when every request has its answer, or after so long. */
+  /** Settles when every request has its response, or after `limitMs`. */
   async finish(limitMs: number): Promise<void> {
     const waiting = new AbortController()
     const answered = Promise.all([...this.#requests.values(), ...this.#modern.pending, this.#oneWayQueue]).then(() =>
@@ -142,7 +142,7 @@ export class StdioBridge {
     await Promise.race([answered, pause(limitMs, { signal: waiting.signal })])
   }
 
-  /** Ends the session, and all that is under way. */
+  /** Ends the session and everything in flight. */
   async stop(): Promise<void> {
     this.#stopping.abort()
     this.#nodes.abort()
@@ -150,7 +150,7 @@ export class StdioBridge {
     await this.#nodes.close()
   }
 
-  /** The client's initialize; nothing overtakes it. */
+  /** Sends the client's `initialize`. No other message overtakes it. */
   async #open({ id, text }: ClientRequest): Promise<void> {
     await this.#close()
     this.#settings.clear()
@@ -159,7 +159,7 @@ export class StdioBridge {
     if (delivered.kind === 'failed') this.#answer(id, delivered.error)
   }
 
-  /** Sets the session when the answer opens one. */
+  /** Stores the session if the response opens one. */
   async #handshake(text: string, hear: (text: string) => void): Promise<Delivered> {
     let id: string | null = null
     return this.#deliveries.deliver({
@@ -183,7 +183,7 @@ export class StdioBridge {
     })
   }
 
-  /** Each message goes its own way, as if it had come alone; the answers leave together. */
+  /** Sends each message separately, and returns the responses together. */
   async #takeBatch(messages: readonly ClientMessage[]): Promise<void> {
     if (this.#session?.protocolVersion !== batchRevision)
       return this.refuse(`batches require a session of MCP revision ${batchRevision}`)
@@ -197,11 +197,11 @@ export class StdioBridge {
     })
   }
 
-  /** Settles when it has its answer, or needs none any more. */
+  /** Settles when the request has its response or no longer needs one. */
   #begin(line: ClientRequest, reply: PendingRequest['reply']): Promise<void> {
     const { id } = line
     if (this.#session === null) {
-      // The one request that may come before.
+      // Only a ping may precede `initialize`.
       const isPing = line.method === 'ping'
       const error = toJsonText({
         code: rpcCodes.invalidRequest,
@@ -238,7 +238,7 @@ export class StdioBridge {
     if (delivered.kind === 'failed') request.reply(errorText(request.id, delivered.error))
   }
 
-  /** In the present session; once more in a new one when it is lost. */
+  /** Delivers in the current session, and once more in a new one if that session is lost. */
   async #deliver(parcel: Omit<OutgoingMessage, 'headers'>): Promise<Delivered> {
     const session = this.#session
     const delivered = await this.#deliveries.deliver({ ...parcel, headers: headersOf(session) })
@@ -251,7 +251,7 @@ export class StdioBridge {
       : again
   }
 
-  /** Notifications and answers leave in their order, one after the other. */
+  /** Notifications and responses are sent one at a time, in order. */
   async #enqueueOneWay(tell: OneWayMessage): Promise<void> {
     if (tell.kind === 'cancel') return this.#cancel(tell.requestId, tell.text)
     const { text, method } = tell
@@ -289,7 +289,7 @@ export class StdioBridge {
     await this.#sendOneWay(text)
   }
 
-  /** What belongs to no request, for as long as the session is this one. Once: two streams would displace each other. */
+  /** Reads the session's standalone stream while the session is current. A second stream would displace the first. */
   async #listen(session: Session): Promise<void> {
     if (this.#listensTo === session) return
     this.#listensTo = session
@@ -310,7 +310,7 @@ export class StdioBridge {
       if (this.#stopping.signal.aborted) return
       lastEventId = answer.lastEventId ?? lastEventId
       const { end } = answer
-      // The place is not known any more, or what follows it can not be taken: what is new comes all the same.
+      // The position is unknown, or the next event is too large. Skip ahead and receive new events.
       if ((end.kind === 'too-large' || (end.kind === 'refused' && end.status === 400)) && lastEventId !== null) {
         lastEventId = null
         continue
@@ -325,7 +325,7 @@ export class StdioBridge {
     }
   }
 
-  /** Answers why there is no new session; null: there is one. */
+  /** Returns null once a new session is open, or else the error. */
   #renew(lost: Session): Promise<JsonText | null> {
     if (this.#session !== lost) return Promise.resolve(null)
     this.#renewal ??= this.#openAgain(lost).finally(() => (this.#renewal = null))
@@ -374,7 +374,7 @@ export class StdioBridge {
       this.#settings.set(`subscription ${uri}`, text)
   }
 
-  /** DELETE of the session, at the first node that answers. */
+  /** Sends the session's DELETE to the first node that answers. */
   async #close(): Promise<void> {
     const headers = headersOf(this.#session)
     if (this.#session === null) return
@@ -402,7 +402,7 @@ export class StdioBridge {
   }
 }
 
-/** Refusals of a stream that another try, or another node, may find over. */
+/** Statuses of a refused stream that a retry or another node may resolve. */
 const passing: readonly number[] = [408, 409, 425, 429]
 
 function headersOf(session: Session | null): Readonly<Record<string, string>> {

@@ -9,42 +9,42 @@ import { errorIn, readNodeLine, type NodeLine } from './stdio-lines.ts'
 import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
 
 /**
- * Carries one message to whichever node takes it, up to its answer: from node to node while it was provably not taken, and
- * from where its stream broke off when that can be resumed. What may have been done is done again only where that is
- * harmless; otherwise its outcome is unknown.
+ * Delivers one message and receives its response. It tries other nodes while the message was provably not accepted, and
+ * resumes a broken stream where possible. A message that may have been executed is repeated only if it is idempotent;
+ * otherwise its outcome is unknown.
  */
 export type OutgoingMessage = {
   readonly text: string
   readonly headers: Readonly<Record<string, string>>
-  /** Twice is as good as once. */
+  /** Whether sending it twice is harmless. */
   readonly isRepeatable: boolean
-  /** False: it is delivered when it is accepted. */
+  /** If false, delivery is complete once the message is accepted. */
   readonly isRequest: boolean
   /** False ends the delivery as `given-up`. */
   isWanted(): boolean
-  /** The try that is under way. */
+  /** Called with each attempt. */
   tries?(exchange: NodeExchange): void
   accepted?(headers: IncomingHttpHeaders): void
-  /** The answer is the last of them. */
+  /** Called with each message from the node. The response comes last. */
   hear(text: string, line: NodeLine): void
 }
 
 export type Delivered =
-  /** The answer was heard, or the message was accepted. */
+  /** The response was received, or the message was accepted. */
   | { readonly kind: 'delivered' | 'given-up' }
-  /** Nothing was done: nobody knows the session. */
+  /** The session is unknown, so nothing was executed. */
   | { readonly kind: 'session-lost' }
-  /** A JSON-RPC error object: a node's, or ours. */
+  /** A JSON-RPC error object from a node or from the bridge. */
   | { readonly kind: 'failed'; readonly error: JsonText }
 
-/** What follows from the end of one try. Again: unless patience is over, then it is `failed` with this error. */
+/** The decision after one attempt. `again` retries, or fails with its error once the timeout has passed. */
 type Judgement = Delivered | { readonly kind: 'again'; readonly error: JsonText; readonly turns: boolean }
 
 const retryMinMs = 50
 const retryMaxMs = 2000
-/** A node's own word about when to come back counts up to this. */
+/** The longest Retry-After that is honoured. */
 const askedPauseMaxMs = 30_000
-/** A notification or an answer; a node accepts one at once. */
+/** The timeout for a notification or response, which a node accepts at once. */
 const tellLimitMs = 10_000
 
 const isItOne = 'check that --url points to a Quorate node'
@@ -53,8 +53,8 @@ export type DeliveriesOptions = {
   readonly nodes: BridgedNodes
   readonly stop: AbortSignal
   readonly random: Random
-  /** How long a message waits for a node that takes it. */
-  readonly patienceMs: number
+  /** How long a message waits for a node to accept it. */
+  readonly deliveryTimeoutMs: number
   say(text: string): void
 }
 
@@ -95,19 +95,20 @@ export class Deliveries {
       if (isAnswered) return { kind: 'delivered' }
       if (isOver()) return { kind: 'given-up' }
       resumeFrom = answer.lastEventId ?? from
-      // A node has it. What gives no event id may be anything that answers, as a web page.
+      // An event id proves that a node has the message. Without one, the responder could be any web server.
       if (answer.lastEventId !== null) failingSince = null
       const judgement = this.#judge(answer.end, { parcel, resumeFrom })
       if (judgement.kind !== 'again') return judgement
       if (judgement.turns) this.turn(answer)
       failingSince ??= performance.now()
-      if (performance.now() - failingSince > this.#options.patienceMs) return { kind: 'failed', error: judgement.error }
+      if (performance.now() - failingSince > this.#options.deliveryTimeoutMs)
+        return { kind: 'failed', error: judgement.error }
       await this.wait(answer, backoff)
       if (isOver()) return { kind: 'given-up' }
     }
   }
 
-  /** The node that gave this answer, or none, is not the present one any more, if there is another. */
+  /** Switches away from the node of this attempt, if there is another. */
   turn({ node, end }: NodeAnswer): void {
     const next = this.#nodes.turn(node)
     if (next === undefined) return
@@ -132,7 +133,7 @@ export class Deliveries {
         if (resumeFrom === null)
           return this.#unfinished(`no result received (${isItOne})`, { mayBeRepeated, turns: true })
         return this.#unfinished('the node ended its response without a result', { mayBeRepeated, turns: false })
-      // It would be so again.
+      // A retry would fail in the same way.
       case 'too-large':
         return { kind: 'failed', error: unknown(end.reason) }
       case 'broken':
@@ -150,12 +151,12 @@ export class Deliveries {
     at: { readonly mayBeRepeated: boolean; readonly isResumption: boolean; readonly parcel: OutgoingMessage },
   ): Judgement {
     const theirs = errorIn(body)
-    // Said only when nothing was begun.
+    // A node sends these only if it has not started the request.
     if (status === 503 || status === 429) {
       const error = theirs ?? unavailable(`the node returned HTTP status ${status}`)
       return { kind: 'again', error: at.isResumption ? unknown('no node can resume the call') : error, turns: true }
     }
-    // Theirs is about coming back, and says nothing of what may have been done before.
+    // The error concerns the resumption, and says nothing about what the original request did.
     if (at.isResumption && status < 500) return { kind: 'failed', error: unknown('the call can no longer be resumed') }
     if (status === 404 && at.parcel.headers[sessionHeader] !== undefined) return { kind: 'session-lost' }
     if (theirs !== undefined && !at.isResumption) return { kind: 'failed', error: theirs }
@@ -194,7 +195,7 @@ function resumed({ headers }: OutgoingMessage, lastEventId: string) {
   return { method: 'GET' as const, body: null, headers: listening(headers, lastEventId), limitMs: 0 }
 }
 
-/** Headers of a GET; null: from now on. */
+/** The headers of a GET. A null event id requests only new events. */
 export function listening(
   headers: Readonly<Record<string, string>>,
   lastEventId: string | null,

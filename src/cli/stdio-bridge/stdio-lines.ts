@@ -16,7 +16,7 @@ import { readClientPayload } from '../../mcp/protocol/client-messages.ts'
 /** Extracts what `quorate stdio` needs to route a message. Messages pass through unchanged, and the node validates them. */
 export type ClientLine =
   | ClientMessage
-  /** Several at once, as revision 2025-03-26 has them; an initialize is not among them. */
+  /** A batch, as revision 2025-03-26 allows. It cannot contain `initialize`. */
   | { readonly kind: 'batch'; readonly messages: readonly ClientMessage[] }
   | BadLine
 
@@ -30,10 +30,10 @@ export type ClientRequest = {
   readonly uri: string | null
 }
 
-/** What is not answered. */
+/** A message that gets no response. */
 export type OneWayMessage =
   | { readonly kind: 'cancel'; readonly text: string; readonly requestId: JsonText }
-  /** A notification or an answer; null: an answer. */
+  /** A notification, or a response if `method` is null. */
   | { readonly kind: 'tell'; readonly text: string; readonly method: string | null }
 
 type BadLine = { readonly kind: 'bad'; readonly code: number; readonly message: string }

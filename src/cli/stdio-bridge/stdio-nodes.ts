@@ -7,32 +7,32 @@ import { HttpExchange, type ExchangeEnd } from '../../mcp/upstream/http/http-exc
 import { trusting } from '../../api/client/trust.ts'
 
 /**
- * The nodes that `quorate stdio` may speak to, by their addresses: one of them is the present one until it does not answer.
- * Performs single HTTP exchanges, and ends all of them at once.
+ * The nodes that `quorate stdio` can use. It stays with one until that stops answering. This module performs single
+ * HTTP exchanges, and can abort all of them at once.
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'
   readonly body: string | null
   readonly headers: Readonly<Record<string, string>>
-  /** Longest time to its end; 0: as long as the node sends something. */
+  /** The total timeout. With 0, the exchange lasts as long as the node keeps sending. */
   readonly limitMs: number
-  /** The head of a 2xx answer is here. */
+  /** Called when the headers of a 2xx response arrive. */
   accepted?(headers: IncomingHttpHeaders): void
   message(text: string): void
 }
 
 export type NodeAnswer = {
   readonly end: ExchangeEnd
-  /** Who was asked. */
+  /** The index of the node that was asked. */
   readonly node: number
   readonly lastEventId: string | null
   readonly retryMs: number | null
 }
 
 export type NodeExchange = {
-  /** The head of its answer is here. */
+  /** Whether the response headers have arrived. */
   readonly hasHead: boolean
-  /** Ends it if nothing of it can have left; answers whether that is so. */
+  /** Aborts the exchange if nothing can have been sent yet, and returns whether it did. */
   withdraw(): boolean
   /** Closes the connection, which cancels a stateless request. */
   abort(): void
@@ -40,21 +40,21 @@ export type NodeExchange = {
   readonly ended: Promise<NodeAnswer>
 }
 
-/** One message. */
+/** The size limit for one message. */
 const messageBytesMax = 16 * 1024 * 1024
 const refusalBytesMax = 64 * 1024
 const connectTimeoutMs = 3000
-/** How long a node may say nothing until it is taken for dead: it may be stopped, or cut off without a word. */
+/** How long a node may be silent before it counts as dead. It may be frozen or partitioned. */
 export type Silence = {
-  /** From a request until the head of its answer, where that is bounded by no limit of its own. */
+  /** From a request to its response headers, if the request has no timeout of its own. */
   readonly headMaxMs: number
-  /** On a stream. */
+  /** Between two chunks of a stream. */
   readonly streamMaxMs: number
 }
 
 /**
- * A node takes 2.5 s at most to find a session and turns a call into a stream after half a second, on which it sends a comment
- * every 5 s; its main thread may block for a few seconds.
+ * A node takes at most 2.5 s to find a session. After half a second it turns a call into a stream, on which it sends a
+ * comment every 5 s. Its main thread may also block for a few seconds.
  */
 export const silenceDefaults: Silence = { headMaxMs: 12_000, streamMaxMs: 10_000 }
 
@@ -63,14 +63,14 @@ export type BridgedNodesOptions = {
   readonly ca?: string | undefined
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
-  /** To one node at once. */
+  /** The limit of concurrent connections to one node. */
   readonly connections: number
   readonly silence: Silence
 }
 
 export class BridgedNodes {
   readonly #nodes: readonly { readonly url: URL; readonly pool: Pool }[]
-  /** With how to give it up. */
+  /** Each exchange, with the function that aborts it. */
   readonly #inFlight = new Map<HttpExchange, () => void>()
   readonly #headers: Readonly<Record<string, string>>
   #at = 0
@@ -88,19 +88,19 @@ export class BridgedNodes {
     }))
   }
 
-  /** Their addresses, without what they may hold of secrets. */
+  /** The nodes' addresses, without any credentials. */
   get names(): readonly string[] {
     return this.#nodes.map(({ url }) => `${url.origin}${url.pathname}`)
   }
 
-  /** The given one does not answer: the next one is the present one, unless another is already; answers its name. */
+  /** Switches from an unresponsive node to the next, unless that has already happened. Returns the new node's name. */
   turn(from: number): string | undefined {
     if (this.#at !== from || this.#nodes.length === 1) return undefined
     this.#at = (this.#at + 1) % this.#nodes.length
     return this.names[this.#at]
   }
 
-  /** With the present node. */
+  /** Uses the current node. */
   perform(request: NodeRequest): NodeExchange {
     const node = this.#at
     const target = this.#nodes[node]
@@ -150,7 +150,7 @@ export class BridgedNodes {
     }
   }
 
-  /** Ends all that is under way. */
+  /** Aborts all exchanges in flight. */
   abort(): void {
     for (const giveUp of this.#inFlight.values()) giveUp()
   }

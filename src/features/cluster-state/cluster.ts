@@ -36,7 +36,7 @@ export class Cluster extends ReplicatedState<FeatureCommand, FeatureLists> {
     return { ...super.stats, kvWatches: this.#kvWatches.count }
   }
 
-  /** Told after each applied batch that changed something; returns how to stop watching. */
+  /** Calls the watcher after each applied batch that changed something. Returns the function that unsubscribes. */
   watch(watcher: (change: StateChange) => void): () => void {
     this.#watchers.add(watcher)
     return () => this.#watchers.delete(watcher)

@@ -8,11 +8,11 @@ import type { KvEvent } from '../kv/state/key-values.ts'
 import type { JoinToken } from '../cluster/membership/state/token-codec.ts'
 import type { SessionPin } from '../clients/sessions/state/session-store.ts'
 
-/** What the rest of a node may read of the replicated state. Synchronous; what it returns is never changed afterwards. */
+/** Synchronous read access to the replicated state. Returned values are immutable. */
 export type StateReader = MachineReader & {
   /** Grows with every change to replicas, members or drains; equal versions mean equal contents. */
   readonly catalogVersion: number
-  /** Of all keys and values, about. */
+  /** The approximate size of all keys and values. */
   readonly kvBytes: number
   kvGet(key: string): KvEntry | undefined
   /** Keys with the prefix that are greater than `after`, in bytewise order; `next` is the last key when more follow. */
@@ -24,31 +24,31 @@ export type StateReader = MachineReader & {
   members(): readonly Member[]
   /** Sorted by server, then node id. */
   replicas(): readonly Replica[]
-  /** The join tokens that are known, by creation, then id; those that are over among them. */
+  /** All known join tokens, including those that are no longer valid, sorted by creation and then id. */
   tokens(): readonly JoinToken[]
   token(id: string): JoinToken | undefined
-  /** The sessions of MCP clients, in the order of their last use. */
+  /** The sessions of MCP clients, least recently used first. */
   clientSessions(): readonly SessionRecord[]
   clientSession(id: SessionId): SessionRecord | undefined
   readonly clientSessionCount: number
-  /** Log time at which the next of them expires unless it is used; null: there is none. */
+  /** The log time at which the next session expires unless it is used. Null without sessions. */
   readonly nextSessionEnd: number | null
-  /** What operators want of nodes. */
+  /** The drains and leaves that operators have requested. */
   drains(): ReadonlyMap<NodeId, Drain>
 }
 
-/** Told after each applied batch of entries. `kv`: every change in the order of its application. */
+/** The changes made by one applied batch of entries. `kv` lists every change in the order applied. */
 export type StateChange = {
   readonly kv: readonly KvEvent[]
-  /** Replicas or drains. */
+  /** Whether replicas or drains changed. */
   readonly catalog: boolean
-  /** Members or drains. */
+  /** Whether members or drains changed. */
   readonly members: boolean
   readonly tokens: boolean
-  /** Sessions of clients that were closed or have expired. */
+  /** Client sessions that were closed or have expired. */
   readonly sessionsEnded: readonly SessionId[]
   /** Sessions that were pinned, or are pinned and have subscribed to something. */
   readonly sessionsPinned: readonly SessionPin[]
-  /** A check index was reached, or a report of one came. */
+  /** Whether a digest check index was reached or a node reported its digest. */
   readonly checks: boolean
 }

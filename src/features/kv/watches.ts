@@ -6,18 +6,18 @@ import type { KvEvent } from './state/key-values.ts'
 import { wildcardMatcher } from '../../std/wildcard.ts'
 
 /**
- * Who watches keys, over a bounded history of changes that they share: a watch is a place in it, so that a slow one costs
- * nothing and is cut when the history has moved on past its place (`compacted`), never told a wrong thing. Each change
- * that matches is told once, in the order of revisions, from the revision that was asked for on.
+ * Key watches over one shared, bounded history of changes. A watch is only a position in that history, so a slow one
+ * uses no memory. It fails with `compacted` once the history has moved past it. Each matching change is delivered once,
+ * in revision order, starting at the requested revision.
  */
 export class KvWatches {
   readonly #limits: KvHistoryLimits
   readonly #watches = new Set<Watch>()
-  /** In the order of revisions; nothing stands before `#start` any more. */
+  /** In revision order. Slots before `#start` are empty. */
   #events: (KvEvent | undefined)[] = []
   #start = 0
   #length = 0
-  /** Every change of this revision and later ones is in the history, or yet to come. */
+  /** The history is complete from this revision on. */
   #since = 1
   #appliedIndex = 0
   #stopped: OperatingError | null = null
@@ -31,8 +31,9 @@ export class KvWatches {
   }
 
   /**
-   * `from`: the first revision that is told; null: what comes from now on. In `pattern` each `*` stands for any run of
-   * characters, also none. Errors: `bad-request`, `compacted` (details.revision: where one may begin), `overloaded`.
+   * `from` is the first revision to deliver; null means future changes only. In `pattern`, `*` matches zero or more
+   * characters. Errors: `bad-request`, `compacted` (`details.revision` is the earliest available revision) and
+   * `overloaded`.
    */
   open({ pattern, from }: { readonly pattern: string; readonly from: number | null }): KvWatch {
     if (this.#stopped !== null) throw this.#stopped
@@ -61,7 +62,7 @@ export class KvWatches {
     }
   }
 
-  /** The changes of the newly applied entries, and up to where those go. */
+  /** Adds the changes of newly applied entries, up to `appliedIndex`. */
   applied(events: readonly KvEvent[], appliedIndex: number): void {
     this.#appliedIndex = appliedIndex
     for (const event of events) {
@@ -76,7 +77,7 @@ export class KvWatches {
     this.#trim()
   }
 
-  /** The state began anew at that index: what led there is not known here. Watches whose place was before are cut. */
+  /** The state was restored at this index, so earlier changes are unknown. Watches at earlier positions fail. */
   reset(appliedIndex: number): void {
     this.#events = []
     this.#start = 0
@@ -104,7 +105,7 @@ export class KvWatches {
     }
   }
 
-  /** The next changes for the watch, as many as one may take at once; moves its place behind what it looked at. */
+  /** Returns the watch's next batch of changes, and advances its position past those examined. */
   #find(watch: Watch): KvEvent[] {
     const found: KvEvent[] = []
     let length = 0
@@ -158,7 +159,7 @@ export class KvWatches {
 
 /** One watch. `take` resolves to the next changes, at least one unless it was closed; errors: `compacted`, `stopped`. */
 export type KvWatch = {
-  /** Everything before this revision has been told. */
+  /** All changes before this revision have been delivered. */
   readonly next: number
   take(): Promise<readonly KvEvent[]>
   close(): void
@@ -178,7 +179,7 @@ type Watch = {
 
 const historyLimits: KvHistoryLimits = { eventsMax: 32_768, lengthMax: 32 * 1024 * 1024 }
 const watchesMax = 1024
-/** Keys and values that are taken at once, about. */
+/** The approximate length of the keys and values in one batch. */
 const takenLengthMax = 256 * 1024
 
 function wake(watch: Watch): void {

@@ -23,8 +23,8 @@ import { SessionTouches } from './touches.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
 /**
- * The cluster's records of clients' sessions: looked up in this node's state, changed by commands. All of these are done
- * twice without harm, so what finds no leader, or one that is replaced meanwhile, is tried again for a while.
+ * The replicated records of client sessions. Reads use this node's state, and changes are proposed as commands. Every
+ * command is idempotent, so it is retried for a while if there is no leader or the leader changes.
  */
 export class ClientSessions implements ClusterSessions, CallSessions {
   readonly #options: ClientSessionsOptions
@@ -33,14 +33,14 @@ export class ClientSessions implements ClusterSessions, CallSessions {
   readonly #expiry: SessionExpiry
   readonly #openListeners: OpenListener[] = []
   readonly #listeners = new Set<(ids: readonly SessionId[]) => void>()
-  /** On their way to the cluster, by session and server: they hold here already. At most `pinsUnderWayMax`. */
+  /** Proposed pins by session and server, which already apply on this node. At most `pinsUnderWayMax`. */
   readonly #pins = new Map<string, NodeId>()
-  /** Tries that wait for the next. */
+  /** Attempts that are waiting to be retried. */
   readonly #pauses = new Map<Deferred<void>, Timer>()
-  /** Changes and seeks under way: at most `attemptsMax`. */
+  /** Changes and lookups in progress; at most `attemptsMax`. */
   #attempts = 0
   #isStopped = false
-  /** On their way to the cluster. */
+  /** Sessions that are proposed but not yet committed. */
   #opening = 0
   #opened = 0
   #seeks = 0
@@ -81,7 +81,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     this.#opening += 1
     const result = await this.#change({ kind: 'session-open', session: opening })
       .catch((error: unknown) => {
-        // Nobody knows of a session that may be there all the same, so its client may simply open another.
+        // Even if the session was created, no client has its id, so the client can safely open another.
         throw isCode(error, ['outcome-unknown'])
           ? new OperatingError('no-quorum', 'cannot open session: timed out waiting for a quorum', {
               ...soon,
@@ -90,7 +90,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
           : error
       })
       .finally(() => (this.#opening -= 1))
-    // Refused by the try before, if it is there.
+    // If the session exists, an earlier attempt created it.
     if (result.kind === 'refused' && cluster.state.clientSession(opening.id) === undefined) throw full(result.reason)
     this.#opened += 1
     for (const listener of this.#openListeners) await listener(opening.id, context)
@@ -119,7 +119,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
 
   async close(id: SessionId): Promise<boolean> {
     const wasKnown = this.find(id) !== undefined
-    // What is not there any more may have been closed by the try before.
+    // A missing session may have been closed by an earlier attempt.
     return (await this.#change({ kind: 'session-close', id })).kind === 'done' || wasKnown
   }
 
@@ -157,7 +157,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     return () => this.#listeners.delete(listener)
   }
 
-  /** Whether its client can be asked by a server. */
+  /** Whether the session's client accepts server-initiated requests. */
   asks(id: SessionId): boolean {
     const capabilities = this.find(id)?.capabilities
     return capabilities !== undefined && acceptsServerRequests(Object.fromEntries(jsonMembers(capabilities)))
@@ -172,7 +172,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     const name = `${session} ${server}`
     this.#pins.set(name, node)
     const command = { kind: 'session-pin', id: session, server, node } as const
-    // What can not be told is no pin: the next call chooses again. Nor is one that a later one has taken the place of.
+    // Drop a pin that cannot be committed, so that the next call chooses again. Also drop one that was superseded.
     void this.#retry(changeMs, async (timeoutMs) => {
       if (this.#pins.get(name) === node) await this.#options.cluster.propose(command, timeoutMs)
     })
@@ -204,7 +204,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
     return this.#retry(changeMs, (timeoutMs) => this.#options.cluster.propose(command, timeoutMs))
   }
 
-  /** Tries again what may pass by itself, until the time is up. */
+  /** Retries transient errors until the deadline. */
   async #retry<Result>(withinMs: number, attempt: (timeoutMs: number) => Promise<Result>): Promise<Result> {
     if (this.#attempts >= attemptsMax)
       throw full(`this node has reached its limit of ${attemptsMax} pending session updates and lookups`)
@@ -239,7 +239,7 @@ export class ClientSessions implements ClusterSessions, CallSessions {
 export type ClientSessionsOptions = {
   readonly cluster: Cluster
   readonly isLeader: () => boolean
-  /** Of the whole cluster. */
+  /** The limit for the whole cluster. */
   readonly sessionsMax: number
   readonly clock: Clock
   readonly log: Log
@@ -249,9 +249,9 @@ export type ClientSessionsOptions = {
 export type ClientSessionFigures = {
   /** Opened by this node. */
   readonly opened: number
-  /** Sessions that were looked for after catching up with the leader, because this node did not know them. */
+  /** Lookups of a session unknown to this node, made after catching up with the leader. */
   readonly seeks: number
-  /** How often this node told the cluster that a session is used. */
+  /** How many session uses this node has reported to the cluster. */
   readonly touched: number
 }
 
@@ -259,14 +259,14 @@ type OpenListener = (id: SessionId, context: RequestContext | undefined) => Prom
 type Propose = (command: Command, timeoutMs: number) => Promise<CommandResult>
 
 const changeMs = 5000
-/** Shorter: its answer is awaited by clients that come back from a node that has died. */
+/** Shorter, because clients that reconnect from a failed node wait for this lookup. */
 const seekMs = 2500
 const againMs = 100
 const attemptsMax = 4096
-/** Fewer than `attemptsMax`, so that sessions can begin while many are pinned. */
+/** Less than `attemptsMax`, so that sessions can still open while many pins are pending. */
 const pinsUnderWayMax = 1024
 const soon = { retry: 'after', retryAfterMs: 1000 } as const
-/** What a new leader mends. */
+/** Errors that a new leader resolves. */
 const passing: readonly ErrorCode[] = ['no-leader', 'outcome-unknown']
 
 function isCode(error: unknown, codes: readonly ErrorCode[]): error is OperatingError {

@@ -6,8 +6,8 @@ import type { Log } from '../../../std/log/log.ts'
 import type { LogTime } from '../../../state/log-time.ts'
 
 /**
- * Sessions expire in log time, which stands still while nothing is logged. The leader, whose clock it is, logs a word that
- * changes nothing when a session would have expired otherwise, also where log time is ahead of the clock.
+ * Sessions expire in log time, which advances only with new entries. When a session is due to expire, the leader
+ * therefore proposes a no-op command. It does so even if log time is ahead of its clock.
  */
 export class SessionExpiry {
   readonly #options: SessionExpiryOptions
@@ -30,7 +30,7 @@ export class SessionExpiry {
   async #check(): Promise<void> {
     const { state, logTime, isLeader, propose, clock, log } = this.#options
     const endsAt = state.nextSessionEnd
-    // Where it is ahead of the clock it goes on more slowly: then it takes a few entries.
+    // Log time advances more slowly while it is ahead of the clock, so expiry can then take several entries.
     const now = Math.max(clock.now(), logTime.now())
     if (endsAt !== null && endsAt <= now && isLeader()) {
       await propose({ kind: 'session-touch', ids: [] }, proposeTimeoutMs).catch((error: unknown) =>

@@ -6,14 +6,14 @@ import type { Clock, Timer } from '../../../std/clock.ts'
 import type { ServerName, SessionId } from '../../../model/ids.ts'
 
 /**
- * Subscriptions outlive the node that keeps them: where that has no replica of the server that can take calls, look after
- * look, the leader pins the session to another node, which subscribes anew; not where only the link to it is away. A call of
- * the session may do the same sooner.
+ * Moves subscriptions off a failed node. If a node has no usable replica of the server in two consecutive checks, the
+ * leader pins the session to another node, which subscribes again. A broken link alone does not move a pin. A call of
+ * the session may move it sooner.
  */
 export class SubscriptionPins {
   readonly #options: SubscriptionPinsOptions
   #timer: Timer | null = null
-  /** Whose node could not keep them at the last look: at most all sessions that are subscribed to something. */
+  /** Pins whose node was unusable at the last check. Bounded by the sessions that have subscriptions. */
   #suspect: ReadonlySet<string> = new Set()
 
   constructor(options: SubscriptionPinsOptions) {
@@ -43,7 +43,7 @@ export class SubscriptionPins {
     this.#suspect = suspect
   }
 
-  /** Pins the session anew where it was not kept at the last look either. */
+  /** Moves the pin if its node was also unusable at the last check. */
   #isKept(session: SessionId, server: ServerName): boolean {
     const { view, sessions } = this.#options
     const pin = sessions.pinOf(session, server)

@@ -8,12 +8,12 @@ import type { Log } from '../../../std/log/log.ts'
 import type { LogTime } from '../../../state/log-time.ts'
 
 /**
- * Tells the cluster which sessions are used here, many at a time: of each when a quarter of the time that it may be unused
- * has passed since the cluster knew of a use. What can not be told is told again as long as the session is there.
+ * Reports session use to the cluster in batches. A used session is due once a quarter of its idle timeout has passed
+ * since its last recorded use. A failed report is retried for as long as the session exists.
  */
 export class SessionTouches {
   readonly #options: SessionTouchesOptions
-  /** Used sessions, and when the cluster is to be told, in the clock's monotonic time. At most as many as there are. */
+  /** When each used session is due to be reported, in monotonic time. At most one entry per session. */
   readonly #dueAt = new Map<SessionId, number>()
   #next: { readonly at: number; readonly timer: Timer } | null = null
   #isFlushing = false
@@ -24,7 +24,7 @@ export class SessionTouches {
     this.#options = options
   }
 
-  /** Sessions that the cluster was told of, each as often as it was. */
+  /** The number of session uses reported so far. */
   get told(): number {
     return this.#told
   }
@@ -39,7 +39,7 @@ export class SessionTouches {
     this.#wake(dueAt)
   }
 
-  /** They have ended. */
+  /** Drops sessions that have ended. */
   forget(ids: readonly SessionId[]): void {
     for (const id of ids) this.#dueAt.delete(id)
   }
@@ -54,7 +54,7 @@ export class SessionTouches {
     if (this.#isFlushing || this.#isStopped || (this.#next !== null && this.#next.at <= at)) return
     const { clock } = this.#options
     this.#next?.timer.cancel()
-    // A little later, so that what falls due meanwhile goes with it.
+    // Wait a little, to batch the sessions that fall due meanwhile.
     const inMs = Math.max(at - clock.monotonic(), 0) + gatherMs
     this.#next = { at, timer: clock.after(inMs, () => void this.#flush()) }
   }

@@ -4,7 +4,7 @@ import { compareIds } from '../../../model/ids.ts'
 import type { SessionView } from './operations.ts'
 import type { SessionRecord } from '../../../model/client-session.ts'
 
-/** What operators see of clients' sessions, by their beginning, then id. */
+/** The API's view of client sessions, sorted by start time and then id. */
 export function sessionViews(sessions: readonly SessionRecord[]): readonly SessionView[] {
   return sessions
     .map(({ id, clientInfo, protocolVersion, path, openedAt, usedAt }) => ({

@@ -20,13 +20,13 @@ import { restoredImage } from './core/restored-image.ts'
 import { secretsFileName } from '../../security/tls/held-secrets.ts'
 
 /**
- * The data directory of a voter of a new cluster that begins with a state that there is already: from a saved snapshot, or
- * from what the survivor of a lost quorum has. The new log stands on a snapshot and has no entry yet; every voter that is
- * founded from the same state, with the same cluster id and voters, has the same.
+ * Creates the data directory of one voter of a new cluster from existing state: a saved snapshot, or the state of a
+ * node that survived a loss of quorum. The new log consists of a snapshot and no entries. Voters that are bootstrapped
+ * from the same state, cluster id and voter list get identical logs.
  *
- * It is built in a folder of its own within the data directory, and moved into its place when it is whole; what stood there
- * before is moved aside. Interrupted anywhere, the directory is either as it was, or `finishBootstrap` completes it; until
- * then no node starts from it (see data-dir).
+ * The files are built in a staging folder inside the data directory and moved into place when complete; the previous
+ * contents are moved aside. After an interruption, the directory is either unchanged or `finishBootstrap` completes it.
+ * Until then no node starts from it (see data-dir.ts).
  */
 export async function bootstrapCluster(options: Founding): Promise<Founded> {
   const { dataDir, nodeId, clusterId, voters, image, term, aside } = options
@@ -41,7 +41,7 @@ export async function bootstrapCluster(options: Founding): Promise<Founded> {
       await mkdir(built, { recursive: true, mode: 0o700 })
       await writeNode(built, { nodeId, snapshot, image })
       await options.copyBlobs?.(new BlobFiles(built))
-      // Whole before it stands where it says that the rest is.
+      // The marker says that the staged files are complete, so write it fully before giving it its name.
       await writeSynced(path.join(built, 'built'), JSON.stringify(founded))
       await rename(path.join(built, 'built'), path.join(staging, 'built'))
     } catch (error) {
@@ -61,30 +61,29 @@ export type Founding = {
   readonly nodeId: NodeId
   readonly clusterId: ClusterId
   readonly voters: readonly NodeId[]
-  /** What the cluster knew; of it the new one knows what is bound to no process of the old. */
+  /** The old cluster's state. Records tied to its processes are dropped. */
   readonly image: StateImage
   readonly term: Term
   /** Copies the blobs of a backup file into the new directory. */
   readonly copyBlobs?: (target: BlobFiles) => Promise<unknown>
-  /** Name of the folder, within the data directory, that takes what is there now; null: nothing is. */
+  /** The folder inside the data directory that receives the current contents. Null if there are none. */
   readonly aside: string | null
 }
 
 export type Founded = Pick<Founding, 'nodeId' | 'clusterId' | 'voters' | 'aside'> & {
-  /** The first entry of the new log comes behind it. */
+  /** The new log starts after this index. */
   readonly index: number
 }
 
 /**
- * So far the revisions of the new cluster lie above those of the state that it begins with. Revisions are indexes of the log,
- * and the old cluster went on after that state was kept: without a gap a watch that continues from a revision of then would
- * be told, as if nothing had happened, of another history. Below the gap it is answered `compacted`, as after any
- * snapshot, and its client reads anew. More than a cluster writes in a day at 10,000 writes a second; indexes have room for
- * nine million such gaps.
+ * The gap between the restored state's revisions and those of the new cluster. Revisions are log indexes, and the old
+ * cluster kept running after the state was saved. Without a gap, a watch that resumes from an old revision would
+ * silently receive a different history. With it, the watch gets `compacted`, as after any snapshot, and its client
+ * reads again. The gap exceeds a day of 10,000 writes a second, and indexes have room for nine million such gaps.
  */
 export const revisionGap = 1_000_000_000
 
-/** Completes what was interrupted when it was whole already; null: there is nothing to complete. */
+/** Completes a bootstrap that was interrupted after staging. Returns null if there is nothing to complete. */
 export async function finishBootstrap(dataDir: string): Promise<Founded | null> {
   const staging = path.join(dataDir, stagingName)
   const text = (await readIfThere(path.join(staging, 'built'))) ?? (await readIfThere(path.join(staging, 'placing')))
@@ -95,18 +94,18 @@ export async function finishBootstrap(dataDir: string): Promise<Founded | null> 
 }
 
 /**
- * Not moved aside: what ends the processes that the node has left behind, what is at work here, and what a node without a
- * secret of its own starts from. The recovered state still needs its blobs.
+ * These stay in place: the records used to end orphaned child processes, the staging folder, and what a node without a
+ * configured secret starts from. The recovered state also still needs its blobs.
  */
 const keptNames = ['children', 'blobs', 'answers', stagingName, secretsFileName, membershipFileName]
 export const asidePrefix = 'before-'
 
-/** Unless it holds something; an empty one keeps no node from its start. */
+/** Removes the staging folder only if it is empty. An empty one does not block startup. */
 export async function removeStaging(dataDir: string): Promise<void> {
   await rmdir(path.join(dataDir, stagingName)).catch(() => undefined)
 }
 
-/** Through the ports that the node itself will read it with. */
+/** Writes through the same stores that the node will read with. */
 async function writeNode(
   dataDir: string,
   { nodeId, snapshot, image }: { nodeId: NodeId; snapshot: SnapshotMeta; image: StateImage },
@@ -119,7 +118,7 @@ async function writeNode(
   const damage = await snapshots.verify(snapshot)
   await snapshots.close()
   if (damage !== null) throw new OperatingError('storage-failed', `write the snapshot in ${dataDir}: ${damage}`)
-  // Positions of clients, which the state keeps alive, name the generation that they are of.
+  // Client positions survive in the state, and each names the generation that it belongs to.
   const store = new LevelLogStore(dataDir, { firstGeneration: firstGenerationNow(realClock) })
   await store.open({ nodeId })
   try {
@@ -137,7 +136,7 @@ async function writeNode(
   }
 }
 
-/** In two phases, each of which can be begun again: what is there moves out, then what is new moves in. */
+/** Two restartable phases: move the old contents out, then move the new ones in. */
 async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<void> {
   const staging = path.join(dataDir, stagingName)
   const built = path.join(staging, 'new')
@@ -156,7 +155,7 @@ async function finish(dataDir: string, { clusterId, aside }: Founded): Promise<v
   await removeStaging(dataDir)
 }
 
-/** A node that has joined by a token belongs to the new cluster now; the others come back where they were. */
+/** A node that joined with a token now belongs to the new cluster. Other nodes need no change. */
 async function rebind(dataDir: string, clusterId: ClusterId): Promise<void> {
   const kept = await readMembership(dataDir)
   if (!kept?.joined) return

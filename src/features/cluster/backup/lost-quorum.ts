@@ -20,8 +20,8 @@ import { asidePrefix, bootstrapCluster, removeStaging } from './bootstrap-files.
 import type { Founded } from './bootstrap-files.ts'
 
 /**
- * A stopped node that is what is left of a cluster without quorum: what it has, and how it founds a new cluster out of all of
- * that. Holds the lock of the data directory until `close`, so that the node can not be started meanwhile.
+ * A stopped node of a cluster that has lost its quorum. Reports what the node has stored, and bootstraps a new cluster
+ * from it. Holds the data directory's lock until `close`, so that the node cannot start meanwhile.
  */
 export class Survivor {
   readonly facts: SurvivorFacts
@@ -39,7 +39,7 @@ export class Survivor {
     this.#store = parts.store
   }
 
-  /** Errors: `not-found` (no node lives there), `locked` (it runs), `storage-failed` (nothing in it can be trusted). */
+  /** Errors: `not-found` (no node data), `locked` (the node is running), `storage-failed` (no trustworthy data). */
   static async open(dataDir: string): Promise<Survivor> {
     const likeness = await linkNode(dataDir)
     const store = new LevelLogStore(likeness)
@@ -70,7 +70,7 @@ export class Survivor {
     }
   }
 
-  /** Of this node alone, with all that it has; what the directory held is kept in a folder within it. Closes it. */
+  /** Bootstraps a one-node cluster from all stored entries, then closes. The old files are kept in a subfolder. */
   async found(): Promise<Founded> {
     const { nodeId, cluster } = this.facts
     try {
@@ -97,10 +97,10 @@ export class Survivor {
 }
 
 /**
- * The files of the node under other names, so that whatever opening them does (LevelDB rewrites its log, and drops what is
- * damaged) is done to the names and never to what may be the last copy: LevelDB and the snapshot store write new files only.
- * The vote file is written in place, and copied. The lock is of the file LOCK, not of its name, so it is the node's own; and
- * where they stand no node starts.
+ * Hard-links the node's files into the staging folder, because the originals may be the last copy. Opening LevelDB
+ * rewrites its log and drops damaged data, but LevelDB and the snapshot store only write new files, so only the links
+ * change. The vote file is written in place and is therefore copied. The lock belongs to the inode of LOCK, so it also
+ * locks the original. No node starts while the links exist.
  */
 async function linkNode(dataDir: string): Promise<string> {
   const likeness = likenessOf(dataDir)
@@ -148,24 +148,24 @@ async function linkAll(from: string, to: string, folder: string): Promise<void> 
   }
 }
 
-/** What one survivor has, to be compared with the others'. */
+/** What one survivor has stored, for comparison with the others. */
 export type SurvivorFacts = {
   readonly nodeId: NodeId
   readonly cluster: ClusterId
   readonly voters: readonly NodeId[]
   readonly learners: readonly NodeId[]
-  /** The highest that it knows of. */
+  /** The highest known term. */
   readonly term: number
-  /** Index and term of the last entry: of two survivors that with the higher term, then the higher index, has more. */
+  /** Index and term of the last entry. The survivor with the higher term, then the higher index, is more up to date. */
   readonly lastIndex: number
   readonly lastTerm: number
-  /** At least up to here the entries are known to be committed; those behind may be or not. */
+  /** Entries up to this index are known to be committed. Later ones may be. */
   readonly committed: number
   readonly snapshotIndex: number
   readonly keys: number
-  /** Of the other members, as far as they were known. */
+  /** The other members, as far as this node knew them. */
   readonly others: readonly { readonly id: NodeId; readonly addresses: Addresses }[]
-  /** Sentences: why it may lack what was acknowledged, beside what only others had. */
+  /** Reasons why this node may lack acknowledged writes, apart from entries that only other nodes had. */
   readonly doubts: readonly string[]
 }
 
@@ -177,7 +177,7 @@ type Parts = {
   readonly store: LevelLogStore
 }
 
-/** The state with every entry in it, whether or not it is known to be committed: what was acknowledged is among them. */
+/** Applies every entry, committed or not, because acknowledged writes may be among the later ones. */
 async function replay({ snapshot, entries }: Recovered, snapshots: SnapshotStore): Promise<ClusterState> {
   const state = new ClusterState()
   if (snapshot !== null) {

@@ -18,15 +18,16 @@ import { sealedByAnotherSecret } from '../../../state/sealer.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 
 /**
- * Makes the data directory of one voter of a new cluster out of a saved snapshot. Only in an empty directory: what is in
- * another may be the last copy of something. Errors: `bad-request`, `not-found`, `storage-failed`; nothing is left then.
+ * Creates the data directory of one voter of a new cluster from a saved snapshot. The directory must be empty, because
+ * its contents could be the last copy of something. Fails with `bad-request`, `not-found` or `storage-failed`, and then
+ * leaves nothing behind.
  */
 export async function restoreSnapshot(options: {
   readonly file: string
   readonly dataDir: string
   readonly nodeId: NodeId
   readonly voters: readonly NodeId[]
-  /** Null: a new one. */
+  /** Null generates a new id. */
   readonly clusterId: ClusterId | null
   /** The new cluster's secret, to verify that it decrypts the snapshot's sealed values. */
   readonly secretFile?: string | undefined
@@ -71,7 +72,10 @@ async function verifySecret({ rows }: StateImage, secretFile: string): Promise<v
   if (keys.length > 0 && !keys.some(({ key }) => key === id)) throw sealedByAnotherSecret()
 }
 
-/** Ends with what all voters must have alike: two of one cluster that begin with different logs would be two clusters. */
+/**
+ * The id ends with a mark that all voters must share, because voters with different initial logs are different
+ * clusters.
+ */
 function newClusterId(mark: string): ClusterId {
   return `${randomUUID().slice(0, -mark.length)}${mark}` as ClusterId
 }

@@ -19,8 +19,8 @@ import { encodedSize, readBlobs } from '../../../blobs/backup.ts'
 import { blobsIn } from './backed-up-blobs.ts'
 
 /**
- * A snapshot as a file that people keep: written whole or not at all, and never believed before every byte of it was read
- * again. Error of everything that is wrong with a file: `storage-failed`, or `not-found`.
+ * A snapshot saved as a backup file. It is written atomically, and is trusted only after every byte has been read back.
+ * Any problem with a file is reported as `storage-failed` or `not-found`.
  */
 export type SnapshotFile = {
   readonly facts: SnapshotFacts
@@ -28,22 +28,22 @@ export type SnapshotFile = {
   readonly image: StateImage
 }
 
-/** What a file holds, for people to read. */
+/** A summary of the file for display. */
 export type SnapshotFacts = {
   readonly cluster: ClusterId
   readonly voters: readonly NodeId[]
   readonly learners: readonly NodeId[]
-  /** Everything up to this entry of the log is in it. */
+  /** The last log entry that the snapshot includes. */
   readonly index: number
   readonly term: number
-  /** Log time of that entry: when it was proposed, wall time, ms. */
+  /** The wall time at which that entry was proposed, in ms. */
   readonly time: number
-  /** Of the newest change among the keys that are there. */
+  /** The highest revision among the stored keys. */
   readonly revision: number
   readonly keys: number
   readonly idempotencyKeys: number
   readonly bytes: number
-  /** CRC-32 over the file behind it, as it stands in the file. */
+  /** The CRC-32 of the rest of the file, as stored in it. */
   readonly checksum: string
   readonly featureLevel: number
   /** Whether it holds values that only the original cluster secret can decrypt. */
@@ -53,7 +53,7 @@ export type SnapshotFacts = {
   readonly blobsMissing?: number
 }
 
-/** Reads and verifies all of it, without a node. */
+/** Reads and verifies the whole file without a running node. */
 export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
   const { bytes, size } = await readSnapshotPart(file)
   const head = decodeHead(bytes, bytes.length)
@@ -96,8 +96,8 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
 }
 
 /**
- * Makes the file of the parts: a temporary one beside it, synced, read back and verified, and only then given its name. On
- * any error nothing is left, and a file that was there is as it was. Error `bad-request`: it is there, and not to be replaced.
+ * Writes the parts to a temporary file, syncs and verifies it, and then gives it its name. On any error, nothing is
+ * left behind and an existing file is unchanged. Fails with `bad-request` if the file exists and may not be replaced.
  */
 export async function writeSnapshotFile(options: {
   readonly file: string
@@ -159,7 +159,7 @@ async function readSnapshotPart(file: string): Promise<{ bytes: Uint8Array; size
   }
 }
 
-/** A device may have no end, and a pipe nobody who writes to it; neither is what a file may take the place of. */
+/** A device may be endless and a pipe may have no writer. Neither may be replaced by a file. */
 const isNoFile = 'is not a regular file'
 
 async function refuseTarget(file: string, replace: boolean): Promise<void> {
@@ -170,7 +170,7 @@ async function refuseTarget(file: string, replace: boolean): Promise<void> {
   throw new OperatingError('bad-request', `${file} already exists: choose another name, or replace it with --force`)
 }
 
-/** For its owner alone: it holds all that the cluster keeps. A link of that name is not followed. */
+/** Only the owner may read the file, because it holds the whole cluster state. Symbolic links are not followed. */
 async function openNew(file: string): Promise<FileHandle> {
   await rm(file, { force: true })
   return open(file, 'wx', 0o600)

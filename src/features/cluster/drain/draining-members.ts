@@ -3,8 +3,8 @@ import type { Drain } from '../../../model/member.ts'
 import type { NodeId } from '../../../model/ids.ts'
 
 /**
- * Which other nodes drain: by what operators want of them, which is agreed, and by their own word by gossip, which also tells
- * of those that are about to stop and how far each is.
+ * Tracks which other nodes are draining. The replicated state holds the drains that operators requested. Gossip adds
+ * each node's own status, which also covers nodes that are stopping and shows how far a drain has come.
  */
 export class DrainingMembers {
   readonly #requested: () => ReadonlyMap<NodeId, Drain>
@@ -23,7 +23,7 @@ export class DrainingMembers {
     return this.#statuses.has(node) || this.#requested().has(node)
   }
 
-  /** Takes note of what the others have said by now, and of what they say; `changed` is told of what is new from now on. */
+  /** Records the statuses gossiped so far and subscribes to updates. `changed` is called only for later changes. */
   follow(gossip: GossipSource, changed: (node: NodeId, how: DrainStatus) => void): void {
     for (const { node: owner, generation } of gossip.members()) {
       const value = gossip.published(owner).state.get(drainingKey) ?? null
@@ -35,14 +35,14 @@ export class DrainingMembers {
     })
   }
 
-  /** Takes note of what a node says; answers what is new in that, null: nothing. */
+  /** Records a gossiped key. Returns the node's new status, or null if it is unchanged. */
   record({ owner, class: of, key, value }: KeyChange): DrainStatus | null {
     if (of !== 'state' || key !== drainingKey) return null
     const before = this.#statuses.get(owner) ?? 'serving'
     const now = value === 'draining' || value === 'drained' ? value : 'serving'
     if (now === 'serving') this.#statuses.delete(owner)
     else this.#statuses.set(owner, now)
-    // Who is gone says nothing.
+    // The key of a departed node is deleted, which does not mean that it serves again.
     return now === before || value === null ? null : now
   }
 }
@@ -55,5 +55,5 @@ export type GossipSource = {
 
 export type DrainStatus = 'serving' | 'draining' | 'drained'
 
-/** Of gossip's state. Its value is `false`, `draining` or `drained`. */
+/** The gossip state key. Its value is `false`, `draining` or `drained`. */
 export const drainingKey = 'draining'

@@ -11,8 +11,9 @@ import type { LifecycleState, Phase, Observation, DesiredState } from '../member
 import type { Traffic } from './traffic.ts'
 
 /**
- * Drives a node's state (state.ts): looks at what is wanted of it and what is in flight, tells everybody of each new phase,
- * hands leadership over while it drains, answers what is left at the end of the time, and leaves the cluster when it is to.
+ * Drives the node's lifecycle (membership/lifecycle.ts). It observes the desired state and the work in flight,
+ * publishes each new phase, transfers leadership while draining, ends the remaining calls at the deadline, and leaves
+ * the cluster if requested.
  */
 export class Draining {
   readonly #options: DrainingOptions
@@ -25,7 +26,7 @@ export class Draining {
   #handoverRetry: Timer | null = null
   #leaveRetry: Timer | null = null
   #hasLeft = false
-  /** Whether a removal of this node may be under way, or have been made without its knowledge. */
+  /** Whether this node's removal may be in progress, or may have committed without its knowledge. */
   #mayBeRemoved = false
   /** Why this node has not left yet. */
   #leaveBlocker: string | null = null
@@ -47,19 +48,19 @@ export class Draining {
     return acceptsIn[this.#state.phase]
   }
 
-  /** Whether calls of other nodes are performed; what was sent before they knew of the drain is. */
+  /** Whether calls forwarded by other nodes are accepted. Peers may have sent them before they learned of the drain. */
   get acceptsCalls(): boolean {
     return this.accepts === 'everything' || this.accepts === 'known-sessions'
   }
 
-  /** A stop now would break something off, or may. */
+  /** Whether stopping now could interrupt work. */
   get isBusy(): boolean {
     const { limitMs } = this.#options
     const observed: Observation = { ...this.#observe(), desired: 'stop' }
     return nextState({ phase: 'draining', sinceMs: observed.nowMs }, observed, limitMs).phase !== 'drained'
   }
 
-  /** Why this node is not ready; null: it does not drain. */
+  /** Why this node is not ready. Null if it is not draining. */
   get reason(): string | null {
     const { phase } = this
     const { node } = this.#options
@@ -73,7 +74,7 @@ export class Draining {
     return `this node ${how}; to cancel: quorate node drain ${node} --cancel`
   }
 
-  /** What is wanted of this node may be another, or who leads, or what is in flight. */
+  /** Call when the desired state, the leader or the work in flight may have changed. */
   reconcile(): void {
     if (this.#isClosed) return
     const { limitMs, clock } = this.#options
@@ -85,21 +86,21 @@ export class Draining {
     else if (this.phase !== 'serving') void this.#handOver()
   }
 
-  /** Drains because the process is to stop; resolves when it may. */
+  /** Drains before the process exits. Resolves when it is safe to stop. */
   async stop(): Promise<void> {
     this.#isStopping = true
     this.reconcile()
     await this.#drained.promise
   }
 
-  /** The others have taken this node out. True: that is what it was about to do, and it has left. */
+  /** Call when this node has been removed. Returns true if it was leaving, in which case the leave is complete. */
   removed(): boolean {
     if (this.phase !== 'leaving') return false
     this.#left()
     return true
   }
 
-  /** Nothing is done afterwards. */
+  /** Stops all further work. */
   close(): void {
     this.#isClosed = true
     this.#timer?.cancel()
@@ -151,7 +152,7 @@ export class Draining {
     if (phase === 'leaving') void this.#leave()
   }
 
-  /** Again whenever this node leads: it may be elected while it drains. */
+  /** Runs whenever this node leads, because it may be elected while it drains. */
   async #handOver(): Promise<void> {
     const { successors, handOver, clock, log } = this.#options
     const [to] = this.#isHandingOver ? [] : successors()
@@ -171,14 +172,14 @@ export class Draining {
     this.reconcile()
   }
 
-  /** Until it is done, or taken back: whoever is asked to leave leaves. */
+  /** Retries until the node has left or the request is cancelled. */
   async #leave(): Promise<void> {
     const mayHaveBeenRemoved = this.#mayBeRemoved
     this.#mayBeRemoved = true
     try {
       await this.#options.leave()
     } catch (error) {
-      // Once the outcome of one try is not known, what is said of another says nothing about that one.
+      // A later refusal does not settle an earlier attempt whose outcome is unknown.
       this.#mayBeRemoved = mayHaveBeenRemoved || !wasNeverStarted(error)
       return this.#leaveLater(error)
     }
@@ -190,7 +191,7 @@ export class Draining {
     const { clock, log } = this.#options
     const why = error instanceof OperatingError ? error.message : 'internal error'
     const isRefused = error instanceof OperatingError && error.code === 'change-refused'
-    // Each reason once for as long as it lasts.
+    // Log only when the reason changes.
     if (why !== this.#leaveBlocker) log[isRefused ? 'warn' : 'info']('leave-deferred', { error, retryMs })
     this.#leaveBlocker = why
     this.#leaveRetry = clock.after(retryMs, () => void this.#leave())
@@ -223,7 +224,7 @@ const statusIn: Readonly<Record<Phase, DrainStatus>> = {
 
 const retryMs = 1000
 
-/** A removal that was refused before it was begun. */
+/** Whether the removal was refused before it could take effect. */
 function wasNeverStarted(error: unknown): boolean {
   return error instanceof OperatingError && rejectedBeforeStart.has(error.code)
 }
@@ -243,18 +244,18 @@ export type DrainingOptions = {
   readonly sessions: () => number
   /** Replicas that wait for their replacements hold up the drain like calls in flight. */
   readonly hasReplicasToMove?: () => boolean
-  /** By operators. */
+  /** What an operator has requested for this node. */
   readonly wanted: () => Drain | null
-  /** While this node leads: the voters that could in its place, the best first; else empty. */
+  /** The voters that could take over leadership, best first. Empty unless this node leads. */
   readonly successors: () => readonly NodeId[]
   readonly handOver: (to: NodeId) => Promise<unknown>
-  /** Tells the other nodes. */
+  /** Announces the status to the other nodes. */
   readonly publish: (how: DrainStatus) => void
-  /** Ends the sessions, and answers what is still in flight as of unknown outcome. */
+  /** Ends the sessions, and fails the calls still in flight with an unknown outcome. */
   readonly abandon: () => void
-  /** Resolves when this node counts no more in the cluster's configuration. */
+  /** Resolves when this node is no longer in the Raft configuration. */
   readonly leave: () => Promise<void>
-  /** Called once at most. */
+  /** Called at most once. */
   readonly left: () => void
   readonly clock: Clock
   readonly log: Log

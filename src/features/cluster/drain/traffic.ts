@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../../../std/clock.ts'
 
-/** What is in flight on this node: requests of its clients, and calls that it performs for other nodes. */
+/** Counts the work in flight on this node: client requests and calls forwarded by other nodes. */
 export class Traffic {
   readonly #clock: Pick<Clock, 'monotonic'>
   #active = 0
@@ -16,7 +16,7 @@ export class Traffic {
     return this.#active
   }
 
-  /** Of the monotonic clock; -Infinity: nothing has ended yet. */
+  /** In monotonic time. -Infinity if nothing has ended yet. */
   get lastEndMs(): number {
     return this.#lastEndMs
   }
@@ -40,13 +40,13 @@ export class Traffic {
     }
   }
 
-  /** A request, until its answer is complete or its client is gone. */
+  /** Counts a request until its response is complete or its client disconnects. */
   beginUntilClosed(answer: Pick<ServerResponse, 'on'>): void {
     this.begin()
     answer.on('close', () => this.end())
   }
 
-  /** Told each time that something has ended; null: nobody is. */
+  /** The listener is called whenever work ends. Null removes it. */
   listen(listener: (() => void) | null): void {
     this.#listener = listener
   }

@@ -14,9 +14,8 @@ import type { Log } from '../../../std/log/log.ts'
 import { drainingKey } from '../drain/draining-members.ts'
 
 /**
- * Drives autopilot while this node leads: shows it the cluster each second and when something is new, and proposes what it
- * decides, one change at a time. A change that was refused, or of which nobody knows what became, is not proposed again
- * before some time is over and the cluster was looked at anew.
+ * Drives autopilot on the leader. It evaluates the cluster every second and on each update, and proposes one change at
+ * a time. After a refusal or an unknown outcome, it waits and evaluates again before the next proposal.
  */
 export class AutopilotDriver {
   readonly #options: AutopilotDriverOptions
@@ -24,7 +23,7 @@ export class AutopilotDriver {
   readonly #backoff: Backoff
   readonly #counters: AutopilotCounters = { promotions: 0, removals: 0, refusals: 0 }
   #verdict: Verdict | null = null
-  /** The sentences that were logged and still hold. */
+  /** Messages that were logged and still apply. */
   #logged: ReadonlySet<string> = new Set()
   #beat: Timer | null = null
   #pause: Timer | null = null
@@ -37,7 +36,7 @@ export class AutopilotDriver {
     this.#backoff = new Backoff({ minMs: 200, maxMs: 10_000 }, options.random)
   }
 
-  /** What autopilot thinks now; null: this node does not lead. */
+  /** The current verdict. Null unless this node leads. */
   get verdict(): Verdict | null {
     return this.#verdict
   }
@@ -51,7 +50,7 @@ export class AutopilotDriver {
     this.#arm()
   }
 
-  /** After a new status of Raft, news of gossip, or a change of what the nodes agree on. */
+  /** Call after a change of Raft status, gossip or the replicated state. */
   reconcile(): void {
     if (this.#isStopped) return
     const raft = this.#options.raft()
@@ -60,7 +59,7 @@ export class AutopilotDriver {
     this.#logVerdict(this.#verdict)
     const { decision } = this.#verdict
     if (decision === null || this.#isChanging || this.#pause !== null) return
-    // Raft's status comes from another thread: the configuration has to be as new as what is applied here.
+    // Raft status comes from another thread. Act only if its configuration is at least as new as the applied state.
     if (raft.commitIndex >= this.#options.state.appliedIndex) void this.#execute(decision)
   }
 
@@ -89,18 +88,18 @@ export class AutopilotDriver {
     const known = new Map<NodeId, MemberStatus>()
     const draining = new Map<NodeId, 'drain' | 'leave'>()
     for (const { node, status } of gossip.members()) known.set(node, status)
-    // Its own word, be it about a signal that it got, as long as it is there; what the nodes agree on comes on top.
+    // Use each present node's gossiped status, which also covers stop signals. Replicated drain requests override it.
     for (const node of [raft.id, ...known.keys()]) {
       const status = known.get(node)
       if (status === 'dead' || status === 'left') continue
-      const status = gossip.published(node).state.get(drainingKey) ?? 'false'
-      if (status !== 'false') draining.set(node, 'drain')
+      const drainStatus = gossip.published(node).state.get(drainingKey) ?? 'false'
+      if (drainStatus !== 'false') draining.set(node, 'drain')
     }
     for (const [node, drain] of state.drains()) draining.set(node, drain)
     return { nowMs: clock.monotonic(), raft, gossip: known, draining }
   }
 
-  /** Each decision, and each reason for none, once for as long as it lasts. */
+  /** Logs each decision, and each reason for holding back, once while it applies. */
   #logVerdict({ decision, holds, voterTarget }: Verdict): void {
     const told = new Set<string>()
     const tell = (decided: string, { node, why }: { readonly node: NodeId | null; readonly why: string }): void => {
@@ -124,7 +123,7 @@ export class AutopilotDriver {
       this.#backoff.reset()
       this.#counters[kind === 'promote' ? 'promotions' : 'removals'] += 1
       log.info('autopilot-changed', { change: kind, member: node, why })
-      // It is dead, so it does not say so itself.
+      // A dead node cannot announce its own removal.
       if (kind === 'remove') gossip.remove(node)
     } catch (error) {
       events.explain(node, null)
@@ -146,7 +145,7 @@ export class AutopilotDriver {
   }
 }
 
-/** Since the start of the process: changes that were made, and those that were refused or of which nothing is known. */
+/** Changes made since the process started, and changes that were refused or have an unknown outcome. */
 export type AutopilotCounters = { promotions: number; removals: number; refusals: number }
 
 export type AutopilotDriverOptions = AutopilotOptions & {
@@ -154,9 +153,9 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly raft: () => RaftStatus | null
   readonly gossip: Pick<GossipDriver, 'members' | 'published' | 'remove'>
   readonly state: Pick<StateReader, 'drains' | 'appliedIndex'>
-  /** As the cluster does it. */
+  /** Proposes a configuration change. */
   readonly change: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
-  /** Learns why a change of a node is about to be made; null: it was not made. */
+  /** Receives the reason for an upcoming change to a node, and null if the change was not made. */
   readonly events: { explain(node: NodeId, why: string | null): void }
   readonly clock: Clock
   readonly random: Random

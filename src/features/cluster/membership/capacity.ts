@@ -25,7 +25,7 @@ export function gossipedAmounts(state: ReadonlyMap<string, string>): Amounts | n
   )
 }
 
-/** What a member said; null: nothing. What is no amount counts as not said. */
+/** The capacity that a member has gossiped, or null if it has none. Invalid amounts count as absent. */
 export function publishedCapacity(state: ReadonlyMap<string, string>): MemberView['capacity'] {
   const amount = (name: (typeof amountNames)[number]): number | null => {
     const text = state.get(keyOf(name)) ?? ''

@@ -2,12 +2,12 @@ import { readdir } from 'node:fs/promises'
 import path from 'node:path'
 import { OperatingError } from '../../../model/operating-error.ts'
 
-/** What stands in a data directory, seen from outside: no node runs from one that is only half made. */
+/** Inspects a data directory without opening it, so that no node starts from a half-built one. */
 
-/** Where "snapshot restore" and "raft recover" work on it: as long as it holds anything, no node starts. */
+/** The staging folder of "snapshot restore" and "raft recover". No node starts while it has contents. */
 export const stagingName = 'founding'
 
-/** Before a node starts. Error: `storage-failed`. */
+/** Call before a node starts. Fails with `storage-failed`. */
 export async function refuseUnfinished(dataDir: string): Promise<void> {
   if ((await namesIn(path.join(dataDir, stagingName))).length === 0) return
   throw new OperatingError(
@@ -16,7 +16,7 @@ export async function refuseUnfinished(dataDir: string): Promise<void> {
   )
 }
 
-/** All names but those of the file system's own; none when it is not there yet. */
+/** The directory's entries, except those that the file system creates. Empty if it does not exist. */
 export async function namesIn(dataDir: string): Promise<readonly string[]> {
   try {
     return (await readdir(dataDir)).filter((name) => name !== 'lost+found')

@@ -13,17 +13,16 @@ import type { Log } from '../../../std/log/log.ts'
 import { CommandReconciler } from '../../../state/command-reconciler.ts'
 
 /**
- * Keeps the directory of members to the nodes of the configuration. The leader's node takes out who has left, and says who
- * is down. Whoever is linked to a learner that is not in it introduces the learner, so that all others, the leader among
- * them, learn where it listens: it can not speak for itself before the log has reached it. Where nobody is linked to it, an
- * operator's word stands in.
+ * Keeps the member directory in step with the Raft configuration. The leader deletes departed nodes and marks failed
+ * ones as down. A learner cannot register itself before the log reaches it, so any node linked to it registers it,
+ * which tells the leader its address. If no node is linked to it, the address given by an operator is used.
  */
 export class Directory {
   readonly #options: DirectoryOptions
   readonly #reconciler: CommandReconciler
-  /** Raft addresses of learners by an operator's word, while they are not in the directory. */
+  /** Raft addresses that operators gave for learners that are not yet in the directory. */
   readonly #announced = new Map<NodeId, string>()
-  /** Who is dead to gossip and Raft, with the last status of Raft that said so. */
+  /** Nodes that both gossip and Raft consider dead, with the last Raft status that showed it. */
   #missed: ReadonlyMap<NodeId, RaftStatus> = new Map()
 
   constructor(options: DirectoryOptions) {
@@ -31,12 +30,12 @@ export class Directory {
     this.#reconciler = new CommandReconciler({ ...options, differences: () => this.#differences() })
   }
 
-  /** After a change of the state, of Raft's status, of the links, or of who lives by gossip. */
+  /** Call after a change of the state, Raft status, links or gossip liveness. */
   trigger(): void {
     this.#reconciler.trigger()
   }
 
-  /** Where the raft listener is of a node that is or becomes a learner, until somebody knows more of it. */
+  /** Records the Raft address of a current or future learner until its own entry is known. */
   introduce(learner: NodeId, raftAddress: string): void {
     const [oldest] = this.#announced.keys()
     if (oldest !== undefined && this.#announced.size >= announcedMax) this.#announced.delete(oldest)
@@ -67,7 +66,7 @@ export class Directory {
     ]
   }
 
-  /** Only with a configuration that is as new as the state: an entry of a node that was just added must not go. */
+  /** Requires a configuration as new as the state, so that the entry of a newly added node is not deleted. */
   #departed({ role, configuration, isConfigurationCommitted, commitIndex }: RaftStatus): Command[] {
     const { state } = this.#options
     if (role !== 'leader' || !isConfigurationCommitted || commitIndex < state.appliedIndex) return []
@@ -78,8 +77,9 @@ export class Directory {
   }
 
   /**
-   * Who could not say itself that its replicas are gone. If it lives after all, it publishes them anew. One status of Raft does
-   * not do: it may be older than what a node that is back has published, and who has just come to lead has heard nobody yet.
+   * Marks nodes as down that could not withdraw their own replicas. A node that is alive after all publishes them
+   * again. One Raft status is not enough evidence: it may predate what a returning node has published, and a new leader
+   * has not heard from any node yet.
    */
   #down(raft: RaftStatus): Command[] {
     const { state, gossip } = this.#options
@@ -102,7 +102,7 @@ export type DirectoryOptions = {
   /** Null before the cluster has formed. */
   readonly raft: () => RaftStatus | null
   readonly state: StateReader
-  /** What the nodes said of themselves to which there is a link now. */
+  /** The handshakes of the currently linked nodes. */
   readonly linked: () => readonly PeerHello[]
   /** The other nodes that gossip knows. */
   readonly gossip: () => readonly { readonly node: NodeId; readonly status: MemberStatus }[]
@@ -112,14 +112,14 @@ export type DirectoryOptions = {
   readonly log: Log
 }
 
-/** Learners that operators have told of and nobody else yet. */
+/** The limit for learners known only from an operator's request. */
 const announcedMax = 64
-/** Any start of the node itself is newer. */
+/** Any real generation of the node supersedes this one. */
 const toldOf = { generation: 0, version: '' }
 
 type Introduced = Pick<PeerHello, 'node' | 'generation' | 'addresses' | 'version'>
 
-/** It says the rest itself once it can. */
+/** The node publishes its remaining fields once it can. */
 function introduction({ node, generation, addresses, version }: Introduced): Command {
   return { kind: 'member-set', member: { node, generation, addresses, labels: {}, version, startedAt: 0 } }
 }

@@ -21,13 +21,13 @@ import { refuseOutdated } from '../../../model/feature-level.ts'
 import { refusePlaintext } from '../../../net/identity/handshake.ts'
 
 /**
- * How this node lets others in: whoever proves a join token that the cluster's state still knows becomes a learner, and is
- * told the secret. Every step may be done twice, so whoever was not answered, as when the leader died in between, asks
- * again, here or elsewhere. What is refused is logged here as it is told.
+ * Admits new nodes. A node that proves a valid join token becomes a learner and receives the cluster secret. Every step
+ * is idempotent, so a node that gets no response, for example because the leader failed, can retry on any member. Each
+ * refusal is logged as well as returned.
  */
 export class Joins {
   readonly #options: JoinsOptions
-  /** What is said to who has proven nothing is not said at every try. */
+  /** Throttles the logging of refusals to unauthenticated callers. */
   readonly #reports = new RefusalReports()
 
   constructor(options: JoinsOptions) {
@@ -81,7 +81,7 @@ export class Joins {
     return answered(200, answer)
   }
 
-  /** Its first generation is of its clock: one that is not above those of an earlier life would be taken for that one's. */
+  /** A node's first generation comes from its clock. It must exceed those of any earlier node with the same id. */
   #refuseEarlier({ node, clock }: JoinRequest): void {
     const fromMs = (this.#options.lastGeneration(node) + 1) * 1000
     if (clock >= fromMs) return
@@ -91,7 +91,7 @@ export class Joins {
     )
   }
 
-  /** Once; refused for good, or with what may be otherwise at the next try. */
+  /** One attempt. It throws either a permanent refusal or a transient error. */
   async #admit({ node, tokenId, featureLevel }: JoinRequest): Promise<void> {
     const { cluster } = this.#options
     await cluster.barrier(stepMs)
@@ -105,7 +105,7 @@ export class Joins {
     await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)
   }
 
-  /** But for who is let in by this very join, and has not come up yet. */
+  /** Exempts a node that this same join admitted and that has not started yet. */
   #refuseKnown(node: NodeId, wasUsed: boolean): void {
     const { cluster, isAlive } = this.#options
     const { voters, votersOutgoing, learners } = this.#configuration()
@@ -117,7 +117,7 @@ export class Joins {
     }
     if (wasUsed && !isVoter && !isListed) {
       if (!isAlive(node)) return
-      // Who asks has not come up, so it is another one; or an earlier life, of which gossip hears soon.
+      // The joiner has not started, so this is another node, or an earlier process that gossip will soon report dead.
       throw new OperatingError(
         'change-under-way',
         `a node ${node} has already joined with this token and is registering; try again, or use another node.id`,
@@ -134,7 +134,7 @@ export class Joins {
         )
   }
 
-  /** As applied here, which is as new as the read before it. */
+  /** The applied configuration, which is as new as the preceding read. */
   #configuration(): NonNullable<Cluster['position']>['configuration'] {
     const { position } = this.#options.cluster
     assert(position !== null, 'a state that was read is of a log')
@@ -158,7 +158,7 @@ export class Joins {
   #refused(error: OperatingError, { from, node, proven }: Refused): Answered {
     const { code } = error
     const host = from.slice(0, from.lastIndexOf(':'))
-    // By code, of which there are few: a message holds what the stranger has chosen.
+    // Throttle by code, because codes are few and a message contains text chosen by the caller.
     if (proven !== null || this.#reports.isNew(`${host} ${code}`, code)) {
       this.#options.log.warn('join-refused', { code, address: from, node, error })
     }
@@ -170,23 +170,23 @@ export type JoinsOptions = {
   readonly clusterName: string
   /** Read at each join, because a rotation changes it. */
   readonly secret: string
-  /** Null: this node is of none yet. */
+  /** Null before this node belongs to a cluster. */
   readonly clusterId: () => ClusterId | null
   readonly cluster: Pick<Cluster, 'barrier' | 'propose' | 'change' | 'position' | 'state'>
   readonly isAlive: (node: NodeId) => boolean
-  /** Of the node's process that gossip remembers and that is gone; 0: there is none. */
+  /** The generation of the node's last departed process that gossip remembers, or 0. */
   readonly lastGeneration: (node: NodeId) => number
   readonly clock: Clock
   readonly log: Log
 }
 
-/** From a request's body to its answer: what the listener waits for, which is a little longer than what is tried here. */
+/** How long the listener waits for the response to a join. Slightly longer than the retries here. */
 export const joinAnswerMs = 15_000
 const grantMs = 10_000
-/** One step of it: a read, a proposal. */
+/** The timeout of one read or proposal. */
 const stepMs = 3000
 const retryMs = 100
-/** Enough to find the others by; all of them are in the state that the joiner gets. */
+/** Enough to reach the cluster. The joiner learns the other members from the replicated state. */
 const peersMax = 16
 
 type Answered = { readonly status: number; readonly text: string }
@@ -203,7 +203,7 @@ type Proven = {
   readonly signal: AbortSignal
 }
 
-/** What an election, another change or a busy moment explains; `change-refused`: another try of the same join was first. */
+/** Caused by an election, another change or load. `change-refused` means that another attempt of this join won. */
 const passing: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'no-leader',
   'no-quorum',
@@ -230,7 +230,7 @@ function answered(status: number, answer: JoinAnswer): Answered {
   return { status, text: encodeJoinAnswer(answer) }
 }
 
-/** What is no operating error is an accident of ours; a broken invariant ends the node, as everywhere. */
+/** Any other error is an internal error. A violated invariant stops the node, as it does everywhere. */
 function operatingError(error: unknown): OperatingError {
   if (error instanceof OperatingError) return error
   if (error instanceof InvariantError) throw error

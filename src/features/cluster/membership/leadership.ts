@@ -7,8 +7,8 @@ import type { RaftStatus } from '../../../cluster/raft/effects.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
 
 /**
- * Hands leadership over, where this node leads. A transfer either ends with another leader, or leaves everything as it
- * was: nothing of it is logged.
+ * Transfers leadership away from this node. A transfer either elects another leader or changes nothing, because it
+ * writes no log entry.
  */
 export class Leadership {
   readonly #options: LeadershipOptions
@@ -20,23 +20,23 @@ export class Leadership {
     this.#options = options
   }
 
-  /** Transfers that were asked for here, since the start of the process. */
+  /** Transfers requested on this node since the process started. */
   get transfers(): number {
     return this.#transfers
   }
 
-  /** Who waits for a transfer is told `stopped`. */
+  /** Rejects pending transfers with `stopped`. */
   stop(): void {
     const stopped = new OperatingError('stopped', 'transfer: this node is stopping')
     for (const found of this.#waiting) found.reject(stopped)
   }
 
-  /** Raft's status is another. */
+  /** Call when Raft's status changes. */
   changed(): void {
     for (const listener of this.#listeners) listener()
   }
 
-  /** While this node leads: the voters that could in its place and are not spared, the furthest first; else empty. */
+  /** The voters that could take over and are not excluded, most up to date first. Empty unless this node leads. */
   successors(isSpared: (node: NodeId) => boolean): NodeId[] {
     const raft = this.#options.raft()
     if (raft === null || raft.role !== 'leader') return []
@@ -50,8 +50,9 @@ export class Leadership {
   }
 
   /**
-   * Resolves to the new leader; `to` null: the voter that is furthest. Errors: `not-leader` (details: who leads, and its
-   * HTTP address), `no-leader`, `change-refused` when `to` can not lead, `timeout` when this node leads on.
+   * Resolves to the new leader. A null `to` selects the most up-to-date voter. Errors: `not-leader` (the details name
+   * the leader and its HTTP address), `no-leader`, `change-refused` if `to` cannot lead, and `timeout` if this node
+   * still leads.
    */
   async transfer(to: NodeId | null, timeoutMs: number): Promise<NodeId> {
     const { node, handOver } = this.#options
@@ -116,7 +117,7 @@ export class Leadership {
   }
 }
 
-/** Consensus gives a transfer up after one; the election that it began may take a little longer. */
+/** Raft abandons a transfer after one election timeout, but the election that it started may take longer. */
 const transferElectionTimeouts = 2
 
 export type LeadershipOptions = {
@@ -125,7 +126,7 @@ export type LeadershipOptions = {
   /** Null before the cluster has formed. */
   readonly raft: () => RaftStatus | null
   readonly state: StateReader
-  /** Asks consensus to hand over. */
+  /** Asks Raft to transfer leadership. */
   readonly handOver: (to: NodeId | null) => void
   readonly clock: Clock
 }

@@ -1,20 +1,20 @@
 /**
- * The state of a node beside its process, as a pure table: it serves; it drains, which means that it takes nothing new while
- * what is in flight ends; it is drained; and, when it is to leave the cluster, it leaves. What an operator or a signal wants
- * moves it on, and so do the end of what is in flight and the clock.
+ * The lifecycle of a node as a pure state machine. A node serves, drains (it accepts no new work while the work in
+ * flight ends), is drained, and leaves the cluster if requested. Operator requests, signals, the end of work in flight
+ * and the clock cause the transitions.
  */
 export type Phase =
   | 'serving'
-  /** New sessions go elsewhere; calls of sessions that are there, and calls of other nodes, are taken. */
+  /** New sessions go elsewhere. Calls of existing sessions and forwarded calls are accepted. */
   | 'draining'
-  /** The last part of the time: nothing is taken any more, so that what is in flight can end within it. */
+  /** The last part of the drain timeout. No calls are accepted, so that those in flight can end in time. */
   | 'closing'
-  /** Nothing is in flight, and nothing is taken. */
+  /** Nothing is in flight, and nothing is accepted. */
   | 'drained'
-  /** It is taken out of the configuration. There is no way back but where that was refused. */
+  /** The node is being removed from the configuration. This can be cancelled only if the removal was refused. */
   | 'leaving'
 
-/** `stop`: of this process alone, by a signal; it comes before what operators want. */
+/** `stop` comes from a signal to this process, and takes precedence over operator requests. */
 export type DesiredState = 'drain' | 'leave' | 'stop'
 
 export type LifecycleState = {
@@ -23,25 +23,25 @@ export type LifecycleState = {
   readonly sinceMs: number
 }
 
-/** What is the case now. Times are of one monotonic clock. */
+/** The current inputs of the state machine. All times come from one monotonic clock. */
 export type Observation = {
   readonly nowMs: number
   readonly desired: DesiredState | null
-  /** Requests of clients and calls of other nodes that have not ended. */
+  /** Client requests and forwarded calls that have not ended. */
   readonly inFlight: number
-  /** When the last of them ended; -Infinity: there was none. */
+  /** When the last of them ended. -Infinity if none has. */
   readonly lastEndMs: number
-  /** Sessions of clients, which may call at any time. */
+  /** Client sessions, which may call at any time. */
   readonly sessions: number
-  /** This node leads, and another voter could in its place. */
+  /** This node leads, and another voter could take over. */
   readonly mustTransferLeadership: boolean
-  /** It leaves, and surely nothing of that has been done, nor will be unless it is tried again. */
+  /** The removal has certainly not taken effect, and will not unless it is retried. */
   readonly canCancelLeave: boolean
 }
 
 export const initialState: LifecycleState = { phase: 'serving', sinceMs: 0 }
 
-/** The next phase, or the same object where nothing changes. Asked again until then. */
+/** Returns the next state, or the same object if nothing changes. Call it repeatedly until then. */
 export function nextState(state: LifecycleState, observed: Observation, limitMs: number): LifecycleState {
   const { desired, nowMs } = observed
   const { phase } = state
@@ -55,24 +55,24 @@ export function nextState(state: LifecycleState, observed: Observation, limitMs:
   return isClosing ? { ...state, phase: 'closing' } : state
 }
 
-/** In how many ms the clock alone may bring the next phase; null: it never does. */
+/** The delay until time alone may cause a transition. Null if it cannot. */
 export function nextCheckInMs(state: LifecycleState, observed: Observation, limitMs: number): number | null {
   if (state.phase !== 'draining' && state.phase !== 'closing') return null
   const closingMs = state.phase === 'draining' ? state.sinceMs + limitMs * closingShare : Infinity
   return Math.max(0, Math.min(closingMs, endMs(state, observed, limitMs)) - observed.nowMs)
 }
 
-/** When the node is drained, if all stays as it is. */
+/** When the node will be drained if nothing else changes. */
 function endMs({ phase, sinceMs }: LifecycleState, observed: Observation, limitMs: number): number {
   const latestMs = sinceMs + limitMs
-  // A process that stops hands over again in the end; meanwhile nobody waits for that.
+  // A stopping process transfers leadership again at shutdown, so its drain does not wait for the transfer.
   if (observed.inFlight > 0 || (observed.mustTransferLeadership && observed.desired !== 'stop')) return latestMs
   if (phase === 'closing') return observed.nowMs
-  // Who has a session, or sent something just now, may not have noticed yet.
+  // A client with a session or a recent request may not have noticed the drain yet.
   const quietSinceMs = Math.max(observed.lastEndMs, observed.sessions > 0 ? sinceMs : -Infinity)
   return Math.min(latestMs, quietSinceMs + quietMs)
 }
 
-/** Without anything in flight for so long, nothing more is to be expected of who goes by `/readyz`. */
+/** After this long without traffic, clients that follow `/readyz` are assumed to have moved. */
 const quietMs = 1000
 const closingShare = 0.75

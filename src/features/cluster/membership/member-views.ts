@@ -9,8 +9,9 @@ import { publishedCapacity } from './capacity.ts'
 import { drainingKey } from '../drain/draining-members.ts'
 
 /**
- * Gossip's view of the members beside Raft's: everyone whom either knows, or the directory, but for who has left and counts
- * no more. Of what a node is, its own word by gossip counts before the directory's, which is older.
+ * Combines the gossip and Raft views of the members. It includes every node known to gossip, Raft or the directory,
+ * except those that have left and are out of the configuration. Gossiped attributes take precedence over the
+ * directory's, which are older.
  */
 export function memberViews(sources: MemberSources): MemberView[] {
   const { self, directory, gossip, raft } = sources
@@ -42,7 +43,7 @@ export type MemberSources = {
   readonly self: NodeId
   readonly generation: number
   readonly directory: readonly Member[]
-  /** What operators want. */
+  /** The drains and leaves that operators have requested. */
   readonly drains: ReadonlyMap<NodeId, Drain>
   /** Null before the cluster has formed. */
   readonly raft: RaftStatus | null
@@ -95,14 +96,14 @@ function roleOf(id: NodeId, raft: RaftStatus | null): MemberView['raft'] {
 type Views = {
   readonly status: MemberView['status']
   readonly role: MemberView['raft']
-  /** Its own word of its role; null: none is known. */
+  /** The role that the node gossips. Null if unknown. */
   readonly says: string | null
-  /** This node leads, and heard nothing from it lately. */
+  /** This node leads and has not heard from the member recently. */
   readonly isSilent: boolean
   readonly isFormed: boolean
 }
 
-/** Where gossip and Raft differ about a member, as a sentence; null: they do not. */
+/** Describes how gossip and Raft disagree about a member. Null if they agree. */
 function disagreement({ status, role, says, isSilent, isFormed }: Views): string | null {
   if (!isFormed) return null
   const isLive = status === 'alive' || status === 'suspect'

@@ -11,18 +11,19 @@ import { syncFolder } from '../../../cluster/storage/sync-folder.ts'
 import { decodeJoinGrant } from '../../../net/wire/join-codec.ts'
 
 /**
- * What a node that joins by a token keeps in its data directory: its id from before it asks anybody, so that every try is of
- * one node, and what the cluster gave it once it was let in. It holds the cluster's secret: its owner alone may read it.
+ * What a node that joins with a token stores in its data directory. The id is stored before the first request, so that
+ * every attempt uses the same one, and the grant after admission. The file holds the cluster secret, so only its owner
+ * may read it.
  */
 export type StoredMembership = {
   readonly node: NodeId
-  /** Null: not let in yet. */
+  /** Null until the node is admitted. */
   readonly joined: JoinGrant | null
-  /** Of the start that joined, as its configuration had them: config/kept-addresses gives them to later ones. */
+  /** The addresses configured when the node joined. config/kept-addresses.ts applies them to later starts. */
   readonly addresses?: { readonly listen: unknown; readonly advertise: unknown }
 }
 
-/** Null: there is none. Error: `storage-failed`. */
+/** Null if there is no file. Fails with `storage-failed`. */
 export async function readMembership(dataDir: string): Promise<StoredMembership | null> {
   const file = path.join(dataDir, membershipFileName)
   let bytes: Buffer
@@ -41,8 +42,8 @@ export async function readMembership(dataDir: string): Promise<StoredMembership 
 }
 
 /**
- * Durable when it resolves; interrupted, the one before is there. Who has found none is `first`: with `locked` when another
- * process was so before, because only one of two ids could be kept. Error: `storage-failed`.
+ * Replaces the file atomically and durably. Pass `first` if no file existed: the write then fails with `locked` if
+ * another process has created one, because only one id can be kept. Other failures are `storage-failed`.
  */
 export async function writeMembership(
   dataDir: string,

@@ -16,9 +16,9 @@ import { readMembership, writeMembership } from './membership-file.ts'
 import type { StoredMembership } from './membership-file.ts'
 
 /**
- * Which cluster a node is of, before anything else of it starts: as configured; or as its data directory says, where it has
- * joined by a token; or of the cluster that it joins here and now. What comes out has a secret, and forms nothing where
- * it joined.
+ * Determines a node's cluster before anything else starts: from the configuration, from the data directory if it joined
+ * with a token earlier, or by joining now. The result always has a secret, and a joined node never bootstraps a
+ * cluster.
  */
 export async function settleMembership(config: Config, options: SettleOptions): Promise<Config> {
   const { dataDir } = config.node
@@ -58,7 +58,7 @@ export type SettleOptions = {
   readonly version: string
   /** Ends a join with `stopped`. */
   readonly signal: AbortSignal
-  /** Told what a join waits for, when that changes. */
+  /** Called whenever the reason that a join is waiting changes. */
   readonly waiting: (why: string) => void
   readonly clock: Clock
   readonly random: Random
@@ -90,7 +90,7 @@ async function startedFrom(config: Config, kept: Member, { isNameGiven, log }: S
   return asMember(config, kept)
 }
 
-/** Null: it has been taken away, or is no token any more, which does no harm now. */
+/** Null if the file is gone or holds no token, which is harmless after the join. */
 async function clusterNamedIn(tokenFile: string): Promise<ClusterId | null> {
   try {
     return parseJoinToken(decodeText(await readFile(tokenFile))).clusterId
@@ -99,7 +99,7 @@ async function clusterNamedIn(tokenFile: string): Promise<ClusterId | null> {
   }
 }
 
-/** A secret that is configured all the same counts: it is the operator's newer word. */
+/** A configured secret takes precedence, because the operator set it later. */
 function asMember(config: Config, { node, joined }: Member): Config {
   const { cluster } = config
   const { dataDir } = config.node
@@ -116,7 +116,7 @@ function asMember(config: Config, { node, joined }: Member): Config {
   }
 }
 
-/** What was formed, or joined in another way, needs the secret that it was formed with. */
+/** A node that bootstrapped, or joined without a token, needs its original secret. */
 async function refuseIfBootstrapped(dataDir: string): Promise<void> {
   await refuseUnfinished(dataDir)
   const names = await namesIn(dataDir)
@@ -129,7 +129,7 @@ async function refuseIfBootstrapped(dataDir: string): Promise<void> {
 
 async function readToken(file: string, log: Log): Promise<string> {
   if (/^qj\d+\./.test(file)) {
-    // Never repeated: it would stand in logs ever after.
+    // Never echo the value: it may be a token, and would stay in the logs.
     const message = 'cluster.tokenFile (--token-file) must be a path, not the token itself; save the token in a file'
     throw new OperatingError(
       'bad-config',

@@ -5,12 +5,12 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { Naming } from '../../../model/naming.ts'
 
 /**
- * Whether all nodes name tools and prompts alike: each says its own `mcp.naming` by gossip, and where another node's differs,
- * clients see other names there. Said once in the log, and to whoever asks for this node's status as long as it is so.
+ * Detects nodes whose gossiped `mcp.naming` differs from this node's, because their clients see different tool and
+ * prompt names. A difference is logged once, and is shown in the node's status while it lasts.
  */
 export class NamingDifferences {
   readonly #options: NamingDifferencesOptions
-  /** What was last said of them. */
+  /** The differences that were last logged. */
   #reported = ''
 
   constructor(options: NamingDifferencesOptions) {
@@ -26,7 +26,7 @@ export class NamingDifferences {
     this.#report()
   }
 
-  /** As sentences for operators. */
+  /** Messages for operators. */
   warnings(): readonly string[] {
     const others = this.#others()
     if (others.length === 0) return []
@@ -67,7 +67,7 @@ export type NamingDifferencesOptions = {
   readonly log: Log
 }
 
-/** Of gossip's state. */
+/** The gossip state key. */
 const namingKey = 'mcp.naming'
-/** Of the nodes that differ. */
+/** The most nodes that a warning lists. */
 const shownMax = 8

@@ -12,9 +12,9 @@ import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
 /**
- * What operators want of a node: to drain, to leave, to be taken out though it can not leave. Any node takes that. A wish is
- * made known to all, and the node that it is about acts on it; a removal is done here. What would do harm is refused with a
- * sentence that says what to do instead.
+ * Handles operator requests to drain a node, make it leave, or remove it. Any node accepts them. A drain or leave is
+ * replicated, and the target node acts on it. A removal is performed here. An unsafe request is refused with a message
+ * that says what to do instead.
  */
 export class NodeCommands {
   readonly #options: NodeCommandsOptions
@@ -79,14 +79,14 @@ export class NodeCommands {
     this.#removeFromGossip(node)
   }
 
-  /** By hand: whoever counts, whether it lives or not; a change that is under way is not waited for. */
+  /** Removes any member of the configuration, alive or not. It does not wait for another change to finish. */
   async removeMember(node: NodeId, timeoutMs: number): Promise<void> {
     this.checkRemoveMember(node)
     await this.#options.changeConfiguration({ kind: 'remove', node }, timeoutMs)
     this.#removeFromGossip(node)
   }
 
-  /** Takes this node out of the configuration, which it may be already. */
+  /** Removes this node from the configuration. Succeeds if it is already removed. */
   async leaveConfiguration(timeoutMs: number): Promise<void> {
     const { self: node, raft } = this.#options
     const isCounted = (): boolean => {
@@ -97,12 +97,12 @@ export class NodeCommands {
     try {
       await this.#removeFromConfiguration(node, { what: 'leave', timeoutMs })
     } catch (error) {
-      // That it is done may be all that is known of it.
+      // The removal may have succeeded despite the error.
       if (isCounted()) throw error
     }
   }
 
-  /** Whom gossip, Raft or the directory know; who has left for good is not among them. */
+  /** The node must be known to gossip, Raft or the directory, and must not have left permanently. */
   #known(id: string, what: string): NodeId {
     const { self, state, gossip } = this.#options
     const node = id as NodeId
@@ -112,7 +112,7 @@ export class NodeCommands {
     throw new OperatingError('not-found', `${what} ${id}: there is no such node; see: quorate node list`)
   }
 
-  /** As far as this node knows, which may lag behind. */
+  /** Uses this node's view, which may be stale. */
   #counts(node: NodeId): boolean {
     const configuration = this.#options.raft()?.configuration
     return configuration !== undefined && isMember(configuration, node)
@@ -144,7 +144,7 @@ export class NodeCommands {
     throw refused(`remove ${node}: gossip reports that it is ${status}; ${way}`)
   }
 
-  /** Who leaves is followed by those that are to leave already: somebody has to stay. */
+  /** At least one voter must remain, not counting those that are already leaving. */
   #refuseLastVoter(node: NodeId): void {
     const { state, raft } = this.#options
     const others = (raft()?.configuration.voters ?? []).filter((voter) => voter !== node)
@@ -155,7 +155,7 @@ export class NodeCommands {
     throw refused(`leave ${node}: the other voters (${others.join(', ')}) are already leaving; ${way}`)
   }
 
-  /** Those that are there have to be able to decide it, and those that are left to decide anything after it. */
+  /** The live voters must be able to commit the removal, and the remaining voters must still have a quorum. */
   #refuseWithoutQuorum(node: NodeId, what: string): void {
     const voters = this.#options.raft()?.configuration.voters ?? []
     if (!voters.includes(node)) return
@@ -166,7 +166,7 @@ export class NodeCommands {
         `${what} ${node}: it is the only voter; to shut down the cluster, stop the process; otherwise add another node first: quorate token create`,
       )
     }
-    // Of two neither decides anything without the other, not even that it is gone.
+    // With two voters, every decision needs both, including the removal of one.
     const needed = voters.length === 2 ? voters : rest
     const way = `start ${without(needed).join(', ')} first; if that is impossible: quorate raft recover --help`
     if (without(voters).length * 2 >= voters.length) {
@@ -193,8 +193,8 @@ export class NodeCommands {
   }
 
   /**
-   * Waits for another change to end, as long as there is time. Whether the rest can do without the node is looked at anew each
-   * time, and what else there is to `refuse`: others may have died or gone since the last, and the node be back.
+   * Waits for another change to finish, until the timeout. Each attempt repeats the quorum check and `refuse`, because
+   * other nodes may have failed or left meanwhile, and the target may have returned.
    */
   async #removeFromConfiguration(
     node: NodeId,
@@ -216,7 +216,7 @@ export class NodeCommands {
     }
   }
 
-  /** Of itself gossip says who has left; of the others the one who removed them does. */
+  /** A leaving node announces its own departure. A removed node is announced by the node that removed it. */
   #removeFromGossip(removed: NodeId): void {
     if (removed !== this.#options.self) this.#options.gossip.remove(removed)
   }

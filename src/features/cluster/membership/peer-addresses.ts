@@ -5,21 +5,21 @@ import type { Configuration } from '../../../cluster/raft/configuration.ts'
 import type { Member } from '../../../model/member.ts'
 
 /**
- * Where the other nodes listen, and who of them is dialled. Three tell of it: a node itself, when a link to it opens, the
- * directory, and gossip, which goes on where no majority is. The word of a node's newest start counts, whoever passes it
- * on, so who comes back under other addresses is found again. The peer listeners of all in the directory are dialled; of
- * the raft listeners a voter dials all, and everyone else the voters'.
+ * Tracks the addresses of other nodes and decides which to dial. Addresses come from link handshakes, the directory,
+ * and gossip, which works without a quorum. The newest generation wins whatever its source, so a node that restarts at
+ * another address is found again. Every peer listener in the directory is dialled. A voter dials every Raft listener,
+ * and other nodes dial only the voters'.
  */
 export class PeerAddresses {
   readonly #options: PeerAddressesOptions
-  /** What consensus was told last. */
+  /** The addresses last passed to consensus. */
   readonly #learned = new Map<NodeId, Place & { readonly raft: string }>()
 
   constructor(options: PeerAddressesOptions) {
     this.#options = options
   }
 
-  /** After a change of anything that tells of addresses, or of the voters. */
+  /** Call after a change to any source of addresses, or to the voters. */
   follow(): void {
     const { node, directory, dial } = this.#options
     const listed = directory()
@@ -35,7 +35,7 @@ export class PeerAddresses {
     const hear = (other: NodeId, told: Place): void => {
       const known = places.get(other)
       if (other === node || (known !== undefined && known.generation > told.generation)) return
-      // A start of a node never moves: two words of it only complete each other.
+      // Addresses never change within a generation, so two reports of it can be merged.
       const isSame = known !== undefined && known.generation === told.generation
       const [peer, raft] = [told.peer ?? (isSame ? known.peer : null), told.raft ?? (isSame ? known.raft : null)]
       places.set(other, { generation: told.generation, peer, raft })
@@ -49,7 +49,7 @@ export class PeerAddresses {
     return places
   }
 
-  /** Before there are voters, with everyone: they have to be found. */
+  /** Until the voters are known, dial every node to find them. */
   #speaksWith(other: NodeId): boolean {
     const { voters = [], votersOutgoing = [] } = this.#options.configuration() ?? {}
     if (voters.length === 0) return true
@@ -68,16 +68,16 @@ export class PeerAddresses {
 export type PeerAddressesOptions = {
   readonly node: NodeId
   readonly directory: () => readonly Member[]
-  /** What the nodes said of themselves to which there is a link now. */
+  /** The handshakes of the currently linked nodes. */
   readonly linked: () => Iterable<Pick<PeerHello, 'node' | 'generation' | 'addresses'>>
   readonly gossiped: () => readonly Pick<MemberView, 'node' | 'generation' | 'address'>[]
   /** Null before the cluster has formed. */
   readonly configuration: () => Configuration | null
-  /** The peer listeners to dial, instead of the earlier ones. */
+  /** Replaces the set of peer listeners to dial. */
   readonly dial: (addresses: readonly string[]) => void
-  /** Where the raft listener of a node is. */
+  /** Passes a node's Raft address to consensus. */
   readonly learn: (node: NodeId, raftAddress: string) => void
 }
 
-/** Null: whoever told did not know. */
+/** An address is null if the source did not know it. */
 type Place = { readonly generation: number; readonly peer: string | null; readonly raft: string | null }

@@ -3,7 +3,7 @@ import type { GossipPhase } from '../../../cluster/gossip/effects.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 
-/** Why a node ends whom the others take for gone, as gossip tells it. */
+/** The error with which a node stops when gossip reports that it was removed or superseded. */
 export function evictedByGossip(node: NodeId, phase: Extract<GossipPhase, 'removed' | 'superseded'>): OperatingError {
   if (phase === 'removed') return removedError(node)
   return new OperatingError(

@@ -15,8 +15,8 @@ import type { DrainStatus } from '../drain/draining-members.ts'
 import { rounded, serverGauges } from './server-gauges.ts'
 
 /**
- * What this node says of itself by gossip: who it is and what it does here (state, said once and when it changes), and how it
- * fares (gauges, every few seconds).
+ * Gossips this node's identity and role as state, sent once and on each change, and its load as gauges, sent every few
+ * seconds.
  */
 export class SelfReport {
   readonly #options: SelfReportOptions
@@ -44,7 +44,7 @@ export class SelfReport {
     this.#measure()
   }
 
-  /** After each new status of consensus. */
+  /** Call after each new consensus status. */
   statusChanged(): void {
     this.#options.gossip.setState('role', roleOf(this.#options.consensus()))
   }
@@ -85,7 +85,7 @@ export class SelfReport {
       ['queue.proposals', proposals],
       ['queue.reads', reads],
       ['queue.forwardedCalls', forwarded],
-      // Committed, and not applied here yet; the state may be newer than what consensus has told of itself.
+      // Committed but not yet applied. The state may be ahead of the last consensus status.
       ['queue.committedEntries', Math.max(0, (raft?.commitIndex ?? 0) - cluster.state.appliedIndex)],
       ...(diskFreeBytes === null ? [] : [['diskFreeBytes', diskFreeBytes] as const]),
     ])
@@ -101,16 +101,16 @@ export type SelfReportOptions = {
   readonly capacity: Config['node']['capacity']
   readonly consensus: () => ConsensusStatus
   readonly cluster: Pick<Cluster, 'queues'> & { readonly state: Pick<Cluster['state'], 'appliedIndex'> }
-  /** Those that came in here or are performed here, and have not ended; of these, those that wait for another node. */
+  /** Unfinished calls received or executed here, and how many of them wait for another node. */
   readonly calls: () => { readonly active: number; readonly forwarded: number }
-  /** How servers fared here since this was called last. */
+  /** Per-server statistics since the last call. */
   readonly takeServers: () => ReadonlyMap<ServerName, ServedCalls>
   readonly clock: Clock
 }
 
 const everyMs = 5000
 
-/** `gossip`: it has no part in the log. */
+/** `gossip` means that the node does not replicate the log. */
 function roleOf({ raft }: ConsensusStatus): 'voter' | 'learner' | 'gossip' {
   if (raft === null || !isMember(raft.configuration, raft.id)) return 'gossip'
   return raft.configuration.learners.includes(raft.id) ? 'learner' : 'voter'

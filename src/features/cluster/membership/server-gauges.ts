@@ -5,9 +5,9 @@ import { compareIds } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 
 /**
- * How servers fare on this node, as gauges beside the others: `latencyMs.{server}`, the mean, and `errorRate.{server}`, the
- * share of failed calls. What gossip takes of one node (`gaugeKeysMax`, `gaugeOwnerBytesMax`) bounds them: the least called
- * are left out, and `serversLeftOut` says how many.
+ * Per-server gauges of this node: `latencyMs.{server}` is the mean latency and `errorRate.{server}` the share of failed
+ * calls. Gossip's per-node limits (`gaugeKeysMax`, `gaugeOwnerBytesMax`) apply: the least-called servers are omitted,
+ * and `serversLeftOut` counts them.
  */
 export function serverGauges(
   servers: ReadonlyMap<ServerName, ServedCalls>,
@@ -27,7 +27,7 @@ export function serverGauges(
   return gauges
 }
 
-/** Gauges have three places, which is as much as anybody reads. */
+/** Three decimal places are enough for a gauge. */
 export function rounded(value: number): number {
   return Math.round(value * 1000) / 1000
 }

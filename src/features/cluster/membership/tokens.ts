@@ -9,8 +9,8 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 
 /**
- * Join tokens for operators: made of the cluster's secret and told to the cluster, listed and revoked. The text of one is
- * nowhere but in the answer to who asked for it.
+ * Creates, lists and revokes join tokens. A token is derived from the cluster secret, and its text appears only in the
+ * response to its creator.
  */
 export class OperatorTokens {
   readonly #options: OperatorTokensOptions

@@ -4,13 +4,13 @@ import type { NodeId } from '../../../model/ids.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 
 /**
- * Ends a node that can be of no use because so many voters speak no wire version that it speaks that there is no majority
- * with it: it was upgraded, or left behind, by more than a release reaches. The few that it would stand against go on, and
- * so does a node that has known a leader in its life: the others may come back as they were.
+ * Stops a node when so many voters share no wire version with it that it cannot be part of a majority. This happens
+ * when it is too many releases ahead or behind. The node keeps running if the incompatible voters are too few, or if it
+ * has known a leader since it started, because the others may be rolled back.
  */
 export class VersionMismatch {
   readonly #failed: (error: OperatingError) => void
-  /** Who has proven the secret and speaks no common version, with what is to be said of that. */
+  /** Authenticated peers that share no wire version, with the error to report for each. */
   readonly #mismatches = new Map<NodeId, OperatingError>()
   #raft: RaftStatus | null = null
   #hasKnownLeader = false

@@ -12,7 +12,7 @@ export async function watchFile(
   changed: () => void,
   { clock, signal }: { readonly clock: Clock; readonly signal: Signal },
 ): Promise<void> {
-  // The first look counts as a change, because the file may have been edited while the node was starting.
+  // The first check counts as a change, because the file may have been edited while the node was starting.
   let reported: string | null = null
   let previous: string | null = null
   while (!signal.aborted) {

@@ -8,7 +8,7 @@ import type { CommandResult } from '../../../state/machine/result.ts'
 import type { KvCommand, KvEntry } from './codec.ts'
 import { SortedKeys, compareBytewise, lowerBound } from './sorted-keys.ts'
 
-/** The key-value pairs, and what happened to them since somebody took that. Bounded by the log, which has a limit of its own. */
+/** The key-value pairs, and their changes since `takeEvents`. The size limit of the log bounds them. */
 export class KeyValues {
   #entries = new Map<string, KvEntry>()
   #keys = new SortedKeys()
@@ -20,7 +20,7 @@ export class KeyValues {
     this.#changing = changing
   }
 
-  /** Of all entries, about. */
+  /** The approximate size of all entries. */
   get bytes(): number {
     return this.#bytes
   }
@@ -29,7 +29,7 @@ export class KeyValues {
     return this.#entries.get(key)
   }
 
-  /** In the order in which the keys came to be. */
+  /** In order of creation. */
   all(): KvEntry[] {
     return [...this.#entries.values()]
   }
@@ -87,7 +87,7 @@ export class KeyValues {
     return { kind: 'done', revision: index }
   }
 
-  /** Every change since the last take, in the order of its application. */
+  /** Every change since the last call, in the order applied. */
   takeEvents(): KvEvent[] {
     const events = this.#events
     this.#events = []
@@ -95,8 +95,8 @@ export class KeyValues {
   }
 
   /**
-   * Makes these the entries, in the order given, when `commit` of what it returns is called; whoever asks may rest between
-   * the steps. Events that nobody has taken are lost.
+   * Prepares to replace all entries, in the given order; the returned `commit` applies the change. The caller may yield
+   * between steps. Events that were not taken are lost.
    */
   *restoring(entries: readonly KvEntry[]): Generator<void, { commit: () => void }, void> {
     const named = yield* byName(entries, ({ key }) => key)
@@ -112,7 +112,7 @@ export class KeyValues {
   }
 }
 
-/** 0: there is no such key. Revisions begin at 1, as the indexes of the log do. */
+/** 0 for a missing key. Like log indexes, revisions begin at 1. */
 function revisionOf(entry: KvEntry | undefined): Revision {
   return entry?.revision ?? 0
 }
@@ -121,7 +121,7 @@ function bytesOf(entry: KvEntry | undefined): number {
   return entry === undefined ? 0 : Buffer.byteLength(entry.key) + Buffer.byteLength(entry.value) + entryOverheadBytes
 }
 
-/** In a snapshot, beside key and value. */
+/** The size of a snapshot record apart from its key and value. */
 const entryOverheadBytes = 32
 
 function* bytesOfAll(entries: readonly KvEntry[]): Generator<void, number, void> {

@@ -1,13 +1,13 @@
 /**
- * Keys in the bytewise order of their UTF-8, kept cheap for long runs of writes between two reads: a change is noted at
- * once and merged by the next read.
+ * Keys sorted by their UTF-8 bytes. Changes are buffered and merged by the next read, which keeps long runs of writes
+ * cheap.
  */
 export class SortedKeys {
   #sorted: string[] = []
   readonly #added = new Set<string>()
   readonly #removed = new Set<string>();
 
-  /** These keys, sorted a slice at a time: whoever asks may rest between. */
+  /** Sorts the keys in slices, so that the caller can yield between them. */
   static *sorting(keys: readonly string[]): Generator<void, SortedKeys, void> {
     let runs: string[][] = []
     for (let at = 0; at < keys.length; at += runLength) {
@@ -24,12 +24,12 @@ export class SortedKeys {
     return sorted
   }
 
-  /** The key must not be there. */
+  /** The key must be absent. */
   add(key: string): void {
     if (!this.#removed.delete(key)) this.#added.add(key)
   }
 
-  /** The key must be there. */
+  /** The key must be present. */
   remove(key: string): void {
     if (!this.#added.delete(key)) this.#removed.add(key)
   }
@@ -77,7 +77,7 @@ function* merging(left: readonly string[], right: readonly string[]): Generator<
   }
 }
 
-/** The place of the first key that is not less than `bound`. */
+/** The index of the first key that is not less than `bound`. */
 export function lowerBound(keys: readonly string[], bound: string): number {
   let low = 0
   let high = keys.length
@@ -100,7 +100,7 @@ export function compareBytewise(a: string, b: string): number {
   return a.length - b.length
 }
 
-/** Surrogates stand for code points above all that one unit can hold. */
+/** Surrogates encode code points above any single unit, so they rank last. */
 function rank(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit
 }

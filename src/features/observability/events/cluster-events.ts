@@ -17,13 +17,13 @@ export class ClusterEvents {
   readonly #feeds = new Set<Feed>()
   #leader: string | null = null
   #configuration: Configuration | null = null
-  /** The newest that is not joint. */
+  /** The latest configuration that is not joint. */
   #settled: Configuration | null = null
-  /** Why this node's autopilot changes how the node counts; told once. */
+  /** Why autopilot is changing a node's role. Reported with the next event for that node. */
   #explained: { readonly node: NodeId; readonly why: string } | null = null
   #isStopped = false
 
-  /** `now`: wall time, ms. */
+  /** `now` returns the wall time in ms. */
   constructor(now: () => number) {
     this.#now = now
   }
@@ -63,7 +63,7 @@ export class ClusterEvents {
     this.#settled = configuration
   }
 
-  /** What is about to happen to the node, and why; null: it did not happen. */
+  /** Records the reason for an upcoming change to the node. Null means that the change was not made. */
   explain(node: NodeId, why: string | null): void {
     this.#explained = why === null ? null : { node, why }
   }
@@ -79,7 +79,7 @@ export class ClusterEvents {
     this.#emit({ kind, time: this.#now(), node, reason })
   }
 
-  /** From now on. Error: `overloaded`. */
+  /** Subscribes to future events. Fails with `overloaded`. */
   open(): ClusterEventsView {
     if (this.#isStopped) throw new OperatingError('stopped', 'events: this node is stopping')
     if (this.#feeds.size >= feedsMax)
@@ -139,7 +139,7 @@ type Feed = {
   taker: Deferred<void> | null
 }
 
-/** Listeners at once, and events that wait for one of them. */
+/** The limits on subscribers and on the events queued for each. */
 const feedsMax = 64
 const waitingMax = 8192
 

@@ -59,12 +59,12 @@ export type LocalServers = {
   readonly notificationQueues: NotificationQueues
   /** Calls from other nodes. */
   readonly serve: ServeCalls
-  /** Calls from other nodes that are in work here. */
+  /** The number of forwarded calls that are running here. */
   readonly servedActive: () => number
   readonly measurements: CallMeasurements
   /** Installs the stages that every attempt passes before it reaches a server. */
   executeAfter(stages: readonly Stage<Execute>[]): void
-  /** Forgets what is resumableCalls. */
+  /** Discards the resumable calls. */
   stop(): void
 }
 
@@ -77,7 +77,7 @@ export type LocalServersOptions = {
   readonly sealer: Sealer
   readonly sessions: ClientSessions
   readonly traffic: Traffic
-  /** Whether this node still performs calls of others. */
+  /** Whether this node still accepts forwarded calls. */
   readonly acceptsCalls: () => boolean
   readonly awaitsSessions: RunnerOptions['awaitsSessions']
   readonly publishEvent: (kind: string, data: Readonly<Record<string, unknown>>) => void

@@ -237,7 +237,7 @@ export const serverMatrix = defineOperation({
   mutates: false,
 })
 
-/** Whether the server has finished starting, for better or worse. */
+/** Whether the server has finished starting, successfully or not. */
 export function isSettled({ replicas, pending }: ServerView): boolean {
   return pending?.blocked !== false && replicas.every(({ status }) => status !== 'starting')
 }

@@ -19,16 +19,16 @@ import {
 
 /** Client session commands and records, and their stored form. */
 export type SessionCommand =
-  /** A client's session begins. Refused: an id that exists, and one session more than `clientSessionsMax`. */
+  /** Opens a session. Refused if the id exists or `clientSessionsMax` is reached. */
   | { readonly kind: 'session-open'; readonly session: SessionOpening }
   | { readonly kind: 'session-close'; readonly id: SessionId }
-  /** Sessions that were used since a node said so last: at most `touchesMax` of them. Unknown ones are ignored. */
+  /** Sessions used since the node's last report; at most `touchesMax`. Unknown ids are ignored. */
   | { readonly kind: 'session-touch'; readonly ids: readonly SessionId[] }
   | { readonly kind: 'session-level'; readonly id: SessionId; readonly level: LogLevel }
-  /** Refused beyond `subscriptionsMax` of one session. A repeat is done. */
+  /** Refused above `subscriptionsMax` per session. A repeated subscription succeeds. */
   | ({ readonly kind: 'session-subscribe'; readonly id: SessionId } & Subscription)
   | ({ readonly kind: 'session-unsubscribe'; readonly id: SessionId } & Subscription)
-  /** Where the session's own upstream of the server is. The oldest pin goes beyond `pinsMax`. */
+  /** The node that holds the per-session connection to the server. Above `pinsMax`, the oldest pin is dropped. */
   | { readonly kind: 'session-pin'; readonly id: SessionId; readonly server: ServerName; readonly node: NodeId }
 
 export const sessionCommands: CommandSpecs<SessionCommand> = {

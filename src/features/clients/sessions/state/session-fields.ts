@@ -57,7 +57,7 @@ export function sessionOf(fields: readonly unknown[]): SessionRecord | undefined
   return { ...opening, revision, openedAt, usedAt, level, subscriptions, pins }
 }
 
-/** UTF-16 units of the text that sessions may differ in. */
+/** The length of a session's variable text, in UTF-16 units. */
 export function sessionLength({ clientInfo, capabilities, subscriptions }: SessionRecord): number {
   return subscriptions.reduce((sum, { uri }) => sum + uri.length, clientInfo.length + capabilities.length)
 }
@@ -66,7 +66,7 @@ export function isSession(value: unknown): value is SessionId {
   return typeof value === 'string' && isSessionId(value)
 }
 
-/** Each once. */
+/** Duplicates are invalid. */
 export function touchedOf(fields: readonly unknown[]): SessionId[] | undefined {
   const ids = fields.filter(isSession)
   if (ids.length !== fields.length || ids.length > touchesMax || new Set(ids).size !== ids.length) return undefined
@@ -84,12 +84,12 @@ export function subscriptionOf(server: unknown, uri: unknown): Subscription | un
 
 const transports = ['streamable-http', 'sse'] as const
 const openingLength = 7
-/** Of a session's endpoint, in UTF-16 units. */
+/** The limit for a session's endpoint path, in UTF-16 units. */
 const pathLengthMax = 256
-/** Of a revision's name, in UTF-16 units. */
+/** The limit for a protocol revision's name, in UTF-16 units. */
 const versionLengthMax = 32
 
-/** Each once. */
+/** Duplicates are invalid. */
 function subscriptionsOf(value: unknown): Subscription[] | undefined {
   const pairs = pairsOf(value, subscriptionsMax)
   const subscriptions = new Map<string, Subscription>()
@@ -101,7 +101,7 @@ function subscriptionsOf(value: unknown): Subscription[] | undefined {
   return subscriptions.size === pairs?.length ? [...subscriptions.values()] : undefined
 }
 
-/** Each server once. */
+/** A server may appear only once. */
 function pinsOf(value: unknown): Map<ServerName, NodeId> | undefined {
   const pairs = pairsOf(value, pinsMax)
   const pins = new Map<ServerName, NodeId>()

@@ -13,15 +13,15 @@ import type { SessionCommand } from './codec.ts'
 import { sessionLength } from './session-fields.ts'
 
 /**
- * The sessions of MCP clients, and which have ended since somebody took that. A session ends when it is closed, or at the
- * entry at which it was unused in log time for as long as it may be, so it ends on every node at the same entry.
+ * The sessions of MCP clients, and the ids of those that ended since `takeEnded`. A session ends when it is closed or
+ * its idle timeout passes in log time, so it ends at the same entry on every node.
  */
 export class SessionStore {
-  /** In the order of their last use: log time never falls. */
+  /** Least recently used first, because log time never decreases. */
   #sessions = new Map<SessionId, SessionRecord>()
-  /** By how long they may be unused, in the order of their last use: the first is the first to expire. */
+  /** Grouped by idle timeout, least recently used first. The first of each group expires first. */
   #byIdleMs = new Map<number, Set<SessionId>>()
-  /** Of all, in UTF-16 units. */
+  /** The total length of all sessions, in UTF-16 units. */
   #length = 0
   #ended: SessionId[] = []
   #pinned: SessionPin[] = []
@@ -35,7 +35,7 @@ export class SessionStore {
     return this.#sessions.size
   }
 
-  /** Log time at which the next one expires unless it is used; null: there is none. */
+  /** The log time at which the next session expires unless it is used. Null without sessions. */
   get nextEnd(): number | null {
     let next: number | null = null
     for (const [idleMs, [id]] of this.#byIdleMs) {
@@ -49,12 +49,12 @@ export class SessionStore {
     return this.#sessions.get(id)
   }
 
-  /** In the order of their last use. */
+  /** Least recently used first. */
   all(): SessionRecord[] {
     return [...this.#sessions.values()]
   }
 
-  /** Log time, which never falls, has come to here: what was unused for too long ends. */
+  /** Advances log time, which never decreases, and ends the sessions that have been idle too long. */
   advance(time: number): void {
     for (const [idleMs, ids] of this.#byIdleMs) {
       for (const id of ids) {
@@ -87,14 +87,14 @@ export class SessionStore {
     }
   }
 
-  /** Those that have ended since the last take. */
+  /** The sessions that have ended since the last call. */
   takeEnded(): SessionId[] {
     const ended = this.#ended
     this.#ended = []
     return ended
   }
 
-  /** Those that were pinned, or are pinned and have subscribed to something, since the last take. */
+  /** The sessions that were pinned since the last call, and pinned sessions that have subscribed since. */
   takePinned(): SessionPin[] {
     const pinned = this.#pinned
     this.#pinned = []
@@ -102,9 +102,9 @@ export class SessionStore {
   }
 
   /**
-   * Makes these the sessions, in the order of their last use, when `commit` of what it returns is called; whoever asks may
-   * rest between the steps. Those that are not among them have ended then; those that have subscribed, and those that were
-   * known to be pinned elsewhere, are pinned anew.
+   * Prepares to replace all sessions, least recently used first; the returned `commit` applies the change. The caller
+   * may yield between steps. Sessions missing from the list count as ended. Pins are announced again for sessions that
+   * have subscriptions or were pinned to another node.
    */
   *restoring(sessions: readonly SessionRecord[]): Generator<void, { commit: () => void }, void> {
     const named = yield* byName(sessions, ({ id }) => id)
@@ -157,7 +157,7 @@ export class SessionStore {
     return { kind: 'done', revision: index }
   }
 
-  /** Those that there are. */
+  /** Ignores unknown ids. */
   #touch(ids: readonly SessionId[], { index, time }: Position): CommandResult {
     for (const id of ids) {
       const session = this.#sessions.get(id)
@@ -189,7 +189,7 @@ export class SessionStore {
     })
   }
 
-  /** What was not subscribed is done already. */
+  /** Succeeds if the session was not subscribed. */
   #unsubscribe(id: SessionId, unwanted: Subscription, index: Revision): CommandResult {
     return this.#change(id, index, (session) => {
       const subscriptions = session.subscriptions.filter((each) => !same(each, unwanted))
@@ -197,7 +197,7 @@ export class SessionStore {
     })
   }
 
-  /** A server that is pinned anew is the newest. */
+  /** Pinning a server again makes its pin the newest. */
   #pin(
     id: SessionId,
     { server, node }: { readonly server: ServerName; readonly node: NodeId },
@@ -212,7 +212,7 @@ export class SessionStore {
     })
   }
 
-  /** `changed`: the session as it was, as it is to be, or why it may not. */
+  /** `changed` maps the session to its new record, or to the reason for refusing the change. */
   #change(id: SessionId, index: Revision, changed: (session: SessionRecord) => SessionRecord | string): CommandResult {
     const session = this.#sessions.get(id)
     if (session === undefined) return { kind: 'not-found' }
@@ -247,7 +247,7 @@ function idsOf(byIdleMs: Map<number, Set<SessionId>>, idleMs: number): Set<Sessi
   return ids
 }
 
-/** `before`: what was known of it, as by a node that still keeps something for it. */
+/** `before` is the previous record. A node may still hold a connection for one of its pins. */
 function pinsToAnnounce({ id, subscriptions, pins }: SessionRecord, before: SessionRecord | undefined): SessionPin[] {
   const servers = new Set(subscriptions.map(({ server }) => server))
   const isNews = (server: ServerName, node: NodeId): boolean => before !== undefined && before.pins.get(server) !== node
@@ -260,5 +260,5 @@ function same(a: Subscription, b: Subscription): boolean {
   return a.uri === b.uri && a.server === b.server
 }
 
-/** The node keeps what the server keeps for the session. */
+/** The node that holds the server's state for the session. */
 export type SessionPin = { readonly session: SessionId; readonly server: ServerName; readonly node: NodeId }

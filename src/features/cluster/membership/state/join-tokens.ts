@@ -15,15 +15,15 @@ import type { CommandResult } from '../../../../state/machine/result.ts'
 import type { JoinToken, TokenCommand } from './token-codec.ts'
 
 /**
- * The join tokens that the cluster knows. What makes one a token is not here: that is derived from the cluster's secret.
+ * The cluster's join tokens. Their secret part is not stored; it is derived from the cluster secret.
  *
- * Tokens expire and are forgotten by log time alone, at most `joinTokensMax` of them are unexpired and `joinTokensKnownMax`
- * known, so every node lets in and refuses at the same entry.
+ * Tokens expire and are deleted by log time alone, so every node admits or refuses a join at the same entry. At most
+ * `joinTokensMax` are unexpired, and at most `joinTokensKnownMax` are stored.
  */
 export class JoinTokens {
   #tokens = new Map<string, JoinToken>()
   #sorted: readonly JoinToken[] | null = null
-  /** No token is to be forgotten before this log time. */
+  /** No token is due for deletion before this log time. */
   #forgetFrom = Infinity
   readonly #changing: RecordObserver<JoinToken>
 
@@ -35,18 +35,18 @@ export class JoinTokens {
     return this.#tokens.get(id)
   }
 
-  /** In the order in which they became known. */
+  /** In insertion order. */
   all(): JoinToken[] {
     return [...this.#tokens.values()]
   }
 
-  /** By creation, then id. */
+  /** Sorted by creation and then id. */
   sorted(): readonly JoinToken[] {
     this.#sorted ??= this.all().sort((a, b) => a.createdAt - b.createdAt || compareIds(a.id, b.id))
     return this.#sorted
   }
 
-  /** Log time has come to here. */
+  /** Advances log time. */
   advance(time: number): void {
     if (time < this.#forgetFrom) return
     for (const token of this.all()) if (forgottenAt(token) <= time) this.#replace(token, undefined)
@@ -78,7 +78,7 @@ export class JoinTokens {
     return { kind: 'done', revision: index }
   }
 
-  /** A repeat by a node that it has let in changes nothing, but is refused like the first when the token is over. */
+  /** A repeat by an admitted node changes nothing, but is still refused once the token is no longer valid. */
   #use(id: string, node: NodeId, { index, time }: Position): CommandResult {
     const token = this.#tokens.get(id)
     if (token === undefined) return refusedUse('unknown')
@@ -98,7 +98,7 @@ export class JoinTokens {
     return { kind: 'done', revision: index }
   }
 
-  /** Begins anew with these. */
+  /** Replaces all tokens. */
   restore(tokens: readonly JoinToken[]): void {
     this.#tokens = new Map(tokens.map((token) => [token.id, token]))
     this.#noteChange()
@@ -131,7 +131,7 @@ function refusedUse(refusal: TokenRefusal): CommandResult {
   return refused(refusal)
 }
 
-/** Why a join token does not let a node in. */
+/** The reasons for refusing a join token. */
 export const tokenRefusals = ['unknown', 'expired', 'used-up', 'revoked'] as const
 
 export type TokenRefusal = (typeof tokenRefusals)[number]

@@ -10,13 +10,13 @@ import type { RecordCodec } from '../../../../state/machine/records.ts'
 
 /** Commands and records of the member directory, and their stored form. */
 export type MemberCommand =
-  /** Upserts a node's entry in the directory. A newer generation is also word that the older one is down. */
+  /** Upserts a node's entry in the directory. A newer generation also marks the older one as down. */
   | { readonly kind: 'member-set'; readonly member: Member }
-  /** Takes a node that has left the configuration out of the directory, and its replicas; a newer generation stays. */
+  /** Deletes the entry and replicas of a node that has left the configuration. A newer generation is kept. */
   | { readonly kind: 'member-delete'; readonly node: NodeId; readonly generation: number }
-  /** The process of this generation has ended, or nobody hears it: its replicas have failed. What they offered stays. */
+  /** The process of this generation has ended or is unreachable. Its replicas fail but keep their listings. */
   | { readonly kind: 'member-down'; readonly node: NodeId; readonly generation: number }
-  /** What an operator wants of a node in the directory: null takes it back. */
+  /** An operator's drain or leave request for a node in the directory. Null cancels it. */
   | { readonly kind: 'member-drain'; readonly node: NodeId; readonly drain: Drain | null }
 
 export type DrainRecord = { readonly node: NodeId; readonly drain: Drain }

@@ -97,7 +97,7 @@ export class MemberDirectory {
     return { kind: 'done', revision: index }
   }
 
-  /** The map is another afterwards: readers may hold the old one. */
+  /** Copies the map, because readers may hold the old one. */
   #setDrain(node: NodeId, drain: Drain | null): void {
     if ((this.#drains.get(node) ?? null) === drain) return
     const before = this.#drainRecord(node)
@@ -123,5 +123,5 @@ type MemberEvents = {
   readonly removed: (node: NodeId) => void
 }
 
-/** Nodes in the directory: those that ever were, until they are removed. */
+/** The limit for the directory, in which a node stays until it is removed. */
 export const membersMax = 1024

@@ -14,24 +14,24 @@ import type { RecordCodec } from '../../../../state/machine/records.ts'
 
 /** Join token commands and records, and their stored form. */
 export type TokenCommand =
-  /** Makes a join token known that nobody has used. Refused: an id that exists, and what the limits do not allow. */
+  /** Adds an unused join token. Refused if the id exists or a limit is exceeded. */
   | { readonly kind: 'token-set'; readonly token: JoinToken }
-  /** A node uses it; a repeat by the same node is done without a further use. Refused with a `TokenRefusal` as reason. */
+  /** Records a use. A repeat by the same node succeeds and is not counted. A refusal's reason is a `TokenRefusal`. */
   | { readonly kind: 'token-use'; readonly id: string; readonly node: NodeId }
   | { readonly kind: 'token-revoke'; readonly id: string }
 
-/** A short-lived right to join, as all nodes know it: what its holder has to prove is not in it. */
+/** The replicated record of a short-lived join token. It does not contain the secret that the holder proves. */
 export type JoinToken = {
   /** 16 hexadecimal digits. */
   readonly id: string
   readonly createdAt: number
-  /** Log time, ms: at this time it lets nobody in any more. */
+  /** In log time, ms. From this time on the token admits no node. */
   readonly expiresAt: number
   readonly usesMax: number
-  /** Each once, in the order of their coming. */
+  /** Distinct nodes, in the order in which they joined. */
   readonly usedBy: readonly NodeId[]
   readonly isRevoked: boolean
-  /** What its maker wants to remember. */
+  /** A free-text note by the token's creator. */
   readonly note: string
 }
 
@@ -95,7 +95,7 @@ function tokenOf(fields: readonly unknown[]): JoinToken | undefined {
   return usedBy && { id, createdAt, expiresAt, usesMax, usedBy, isRevoked: revoked === 1, note }
 }
 
-/** Each once. */
+/** Duplicates are invalid. */
 function nodesOf(value: unknown, countMax: number): NodeId[] | undefined {
   if (!Array.isArray(value) || value.length > countMax) return undefined
   const nodes = new Set<NodeId>()

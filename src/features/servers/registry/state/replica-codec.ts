@@ -12,7 +12,7 @@ import type { RecordCodec } from '../../../../state/machine/records.ts'
 
 /** Replica commands and records, and their stored form. */
 export type ReplicaCommand =
-  /** Registers or changes what a node offers of a server. Refused when the generation is not the member's newest. */
+  /** Upserts a node's replica of a server. Refused unless the generation is the member's newest. */
   | { readonly kind: 'replica-set'; readonly replica: Replica }
   | { readonly kind: 'replica-delete'; readonly node: NodeId; readonly generation: number; readonly server: ServerName }
 
@@ -43,7 +43,7 @@ export const replicaRecords: RecordCodec<Replica> = {
   length: ({ offer }) => (offer === null ? 0 : offerFields(offer).reduce((sum, { length }) => sum + length, 0)),
 }
 
-/** Neither a node's id nor a server's name holds a slash. */
+/** Neither a node id nor a server name contains a slash. */
 export function replicaKey({ node, server }: { readonly node: NodeId; readonly server: ServerName }): string {
   return `${node}/${server}`
 }
@@ -51,9 +51,9 @@ export function replicaKey({ node, server }: { readonly node: NodeId; readonly s
 const transports = ['stdio', 'http'] as const
 const visibilities = ['keep', 'hide'] as const
 const statuses = ['starting', 'ready', 'failed'] as const
-/** Longest `reason` of a replica, in UTF-16 units. */
+/** The limit for a replica's `reason`, in UTF-16 units. */
 const reasonMax = 2048
-/** All parts of an offer together, in UTF-16 units. */
+/** The limit for all of a replica's listings together, in UTF-16 units. */
 const offerLengthMax = 4 * 1024 * 1024
 
 function replicaDeleteOf(fields: readonly unknown[]): ReplicaCommand | undefined {
@@ -96,7 +96,7 @@ function visibilityOf(
   return groups && { isolation, whenUnavailable, groups }
 }
 
-/** Each once, sorted. */
+/** The groups must be unique and sorted. */
 function groupsOf(value: unknown): string[] | undefined {
   if (!Array.isArray(value) || value.length > groupsMax) return undefined
   const groups: string[] = []

@@ -12,8 +12,8 @@ import { replicaKey } from './replica-codec.ts'
 import type { ReplicaCommand } from './replica-codec.ts'
 
 /**
- * What nodes offer of servers, one of each on each, as they last published it. A node that is down keeps its replicas, as
- * failed ones: whether what they offered is still shown is its operator's choice.
+ * The last published replica of each server on each node. The replicas of a node that is down stay, marked as failed.
+ * The operator decides whether their listings are still shown.
  */
 export class Replicas {
   #replicas = new Map<string, Replica>()
@@ -28,12 +28,12 @@ export class Replicas {
     return this.#replicas.get(key)
   }
 
-  /** In the order in which they came to be. */
+  /** In order of creation. */
   all(): Replica[] {
     return [...this.#replicas.values()]
   }
 
-  /** By server, then node id. */
+  /** Sorted by server and then node id. */
   sorted(): readonly Replica[] {
     this.#sorted ??= this.all().sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
     return this.#sorted
@@ -44,7 +44,7 @@ export class Replicas {
     return this.#set(command.replica, { index, member: findMember(command.replica.node) })
   }
 
-  /** `member`: what the directory has of its node. */
+  /** `member` is the directory entry of the replica's node. */
   #set(replica: Replica, { index, member }: { index: Revision; member: Member | undefined }): CommandResult {
     if (member === undefined) return refused(`node ${replica.node} is not in the directory`)
     if (member.generation !== replica.generation) {
@@ -61,7 +61,7 @@ export class Replicas {
     return { kind: 'done', revision: index }
   }
 
-  /** One that was published by another generation than the command means stays. */
+  /** Keeps a replica that another generation published. */
   #delete(command: ReplicaCommand & { kind: 'replica-delete' }, index: Revision): CommandResult {
     const known = this.#replicas.get(replicaKey(command))
     if (known?.generation !== command.generation) return { kind: 'not-found' }
@@ -69,12 +69,12 @@ export class Replicas {
     return { kind: 'done', revision: index }
   }
 
-  /** Those of a node that has left. */
+  /** Deletes the replicas of a node that has left. */
   withdraw(node: NodeId): void {
     for (const replica of this.all()) if (replica.node === node) this.#remove(replica)
   }
 
-  /** Those of a node's processes up to this generation, which run no more. */
+  /** Marks the replicas of a node's ended processes, up to this generation, as failed. */
   fail(node: NodeId, generation: number): void {
     for (const replica of this.all()) {
       if (replica.node !== node || replica.generation > generation || replica.status === 'failed') continue
@@ -82,7 +82,7 @@ export class Replicas {
     }
   }
 
-  /** Begins anew with these. */
+  /** Replaces all replicas. */
   restore(replicas: readonly Replica[]): void {
     this.#replicas = new Map(replicas.map((replica) => [replicaKey(replica), replica]))
     this.#sorted = null
@@ -103,6 +103,6 @@ export class Replicas {
   }
 }
 
-/** Replicas of all servers on all nodes. */
+/** The limit for all servers on all nodes together. */
 const replicasMax = 16_384
 const nodeDown = 'its node is down'
