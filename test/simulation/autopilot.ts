@@ -44,7 +44,7 @@ export class SimAutopilot {
       const { id } = this.#simulation.node(node)
       world.at(atMs * 1000, `${id} asks to be taken in`, () => this.#waiting.add(id))
     }
-    this.#check()
+    this.#reconcile()
   }
 
   /** While all is being healed it decides nothing: what is to be seen then is what is there. Gossip is right from then on. */
@@ -66,7 +66,7 @@ export class SimAutopilot {
     return voters.length >= (most % 2 === 1 ? most : most - 1)
   }
 
-  #check(): void {
+  #reconcile(): void {
     const { world, nodes } = this.#simulation
     for (const viewer of nodes) for (const other of nodes) this.#listen(viewer, other)
     if (!this.#isPaused) {
@@ -74,7 +74,7 @@ export class SimAutopilot {
       if (leader !== undefined) this.#takeIn(leader)
       for (const node of nodes) this.#decide(node)
     }
-    world.after(checkIntervalMs * 1000, 'autopilot looks', () => this.#check())
+    world.after(checkIntervalMs * 1000, 'autopilot looks', () => this.#reconcile())
   }
 
   #listen(viewer: SimNode, other: SimNode): void {
