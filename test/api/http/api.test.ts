@@ -111,7 +111,7 @@ describe('the views', () => {
     ['/v1/raft', raft],
     ['/v1/members', { members: [member] }],
     ['/v1/servers', { servers: [server] }],
-    ['/v1/servers/files', server],
+    ['/v1/servers/files', { ...server, warnings: [] }],
     ['/v1/sessions', { sessions: [session] }],
     ['/v1/prompts', { prompts: [{ name: 'files__sum', server: 'files', definition: { name: 'files__sum' } }] }],
     [

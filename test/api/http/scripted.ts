@@ -92,7 +92,11 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
   })
   handleServers(operations, {
     list: scripted.servers,
-    show: (name) => scripted.servers().find((it) => it.name === name),
+    show: (name) =>
+      scripted
+        .servers()
+        .map((it) => ({ ...it, warnings: [] }))
+        .find((it) => it.name === name),
   })
   handleTools(operations, {
     catalog: () => ({ all: Object.fromEntries(lists.map((name) => [name, listing(name)])) }),
