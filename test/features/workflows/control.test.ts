@@ -33,14 +33,9 @@ describe('a frozen node', () => {
     const run = await cluster.run({
       steps: {
         ...failsAfter(compensate),
-        nap: { sleepMs: 1000 },
-        a: { tool: 'a', idempotent: true, compensate, dependsOn: 'nap' },
+        a: { tool: 'a', idempotent: true, compensate },
       },
     })
-    // It reads the old request before any log entry.
-    const { process } = cluster.node(frozen)
-    process.isApplying = true
-    cluster.after(100, () => (process.isApplying = false))
     cluster.thaw(frozen)
     await cluster.advance(10_000)
     expect([frozen, run.status, tools()]).toEqual(['n3', 'compensated', ['a', 'fail', 'undo']])

@@ -47,6 +47,7 @@ export class SimulatedCluster {
     isDraining: false,
     /** While the process is frozen: the timers and messages that it finds when it wakes. */
     backlog: null,
+    thawedAt: 0,
     process: null,
   }))
   random
@@ -68,6 +69,7 @@ export class SimulatedCluster {
   thaw(id) {
     const node = this.node(id)
     const backlog = node.backlog ?? []
+    if (node.backlog) node.thawedAt = this.now
     node.backlog = null
     for (const fire of backlog) this.after(0, fire)
   }
@@ -197,7 +199,9 @@ export class SimulatedCluster {
       for (const request of process.requests) request.check()
       if (process.isApplying || node.isCut || process.applied === this.log.length) return
       process.isApplying = true
-      process.after(this.#delay(), () => this.#catchUp(process))
+      process.after(this.#delay(), () =>
+        node.thawedAt === this.now ? (process.isApplying = false) : this.#catchUp(process),
+      )
     }
   }
 
