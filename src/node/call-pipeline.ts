@@ -2,7 +2,8 @@
  * Everything that happens to a call or an operation, in order. Each list is outermost first, and is composed once.
  *
  * Both MCP eras, the HTTP API, built-in tools, queries and workflow steps make their calls through `receiving`. Its last step
- * routes each attempt to this node or to one other node, where the attempt passes `executing`.
+ * routes each attempt to this node or to one other node, where the attempt passes `executing`. A request is authenticated
+ * before it gets here (api/http/authentication.ts).
  */
 import { countCalls, drainOperations } from '../features/cluster/drain/stages.ts'
 import type { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
@@ -61,12 +62,13 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Metrics and audit precede every refusal, so that they see it.
     observing(recordMetrics, parts),
     observing((end) => audit.callEnded(end), parts),
+    // If so configured, no call runs while the audit log cannot be written.
     guarding(audit.refuseIfUnrecordable, waiting),
     // A drain also waits for a call that a later stage is holding.
     countCalls(traffic),
     // A call that is refused here uses up no rate limit.
     guarding(sessionSettings.refuseUnmounted, waiting),
-    // Before deduplication, so that a stored answer is replayed only to a caller who may still make the call.
+    // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
     // Before routing, so that all attempts share one claim of the idempotency key.
     keyed.deduplicate,
@@ -81,12 +83,14 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Before admission, so that a call keeps its slot while a stateless client fetches input.
     servers.suspended.suspendForInput,
     servers.admission.admit,
+    // Passes on the outcomes of one event loop turn together, which saves CPU.
     batchOutcomes(),
     // After admission, so that a queued call does not count as writing and delay a checkpoint.
     storeVolumeChanges,
     // After admission, so that time in the queue is not attributed to the server.
     servers.measurements.measure,
     traceAttempts(parts),
+    // A server cannot tell principals apart, so the node hides each principal's tasks from the others.
     checkTaskOwnership(),
   ]
   // The connection to the server follows.
@@ -98,7 +102,9 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     // Before authorization, to record denials.
     audit.recordOperations,
     authorizeOperations(access, limiter),
+    // A request that was admitted before the node had caught up must also pass the current rules.
     recheckAfterCatchUp(access, () => catchUp.isDone),
+    // After authorization: a right to the operation covers only the caller's own objects.
     checkOwnership(access, operations),
     // Last, so that only an authorized request learns of a drain or delays it.
     drainOperations(node, draining, traffic),

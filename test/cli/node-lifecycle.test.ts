@@ -25,7 +25,7 @@ const asked = (of: FakeNode): string[] =>
   of.seen.filter(({ method }) => method !== 'GET').map(({ method, url: path }) => `${method} ${path}`)
 
 describe('node drain', () => {
-  it('waits until the node is drained, and says how to take it back', async () => {
+  it('waits until the node is drained, and says how to cancel', async () => {
     node.answers.set('POST /v1/nodes/n2/drain', { body: { id: 'n2', wanted: 'drain' } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, n2), members(n1, { ...n2, draining: 'drained' })])
     expect(await runAgainst(url, ['node', 'drain', 'n2'])).toEqual({
@@ -38,7 +38,7 @@ describe('node drain', () => {
     expect(node.seen.filter(({ method }) => method === 'GET')).toHaveLength(3)
   })
 
-  it('--no-wait says that it has begun, --json the answer', async () => {
+  it('--no-wait reports that the drain has begun, and --json prints the response', async () => {
     node.answers.set('POST /v1/nodes/n2/drain', { body: { id: 'n2', wanted: 'drain' } })
     expect(await runAgainst(url, ['node', 'drain', 'n2', '--no-wait'])).toEqual({
       code: 0,
@@ -64,14 +64,14 @@ describe('node drain', () => {
       { ...n2, raft: 'none', draining: 'no' },
       'error: n2 has already left; it is too late to cancel',
     ],
-  ])('--cancel takes it back, and %s', async (_, code, later, text) => {
+  ])('--cancel cancels the drain, and %s', async (_, code, later, text) => {
     node.answers.set('DELETE /v1/nodes/n2/drain', { body: { id: 'n2', wanted: null } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, later)])
     expect(await runAgainst(url, ['node', 'drain', 'n2', '--cancel'])).toMatchObject({ code, stderr: `${text}\n` })
     expect(node.seen.filter(({ method }) => method === 'GET')).toHaveLength(2)
   })
 
-  it('--cancel --no-wait says what was asked only', async () => {
+  it('--cancel --no-wait reports only the request', async () => {
     node.answers.set('DELETE /v1/nodes/n2/drain', { body: { id: 'n2', wanted: null } })
     expect(await runAgainst(url, ['node', 'drain', 'n2', '--cancel', '--no-wait'])).toMatchObject({
       code: 0,
@@ -79,7 +79,7 @@ describe('node drain', () => {
     })
   })
 
-  it.each(['drain', 'leave'])('that waits ends with 1 when its %s is taken back meanwhile', async (what) => {
+  it.each(['drain', 'leave'])('exits with 1 when its %s is cancelled while it waits', async (what) => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set(`POST /v1/nodes/n2/${what}`, { body: {} })
     const serving = members(n1, { ...n2, draining: 'no' })
@@ -93,7 +93,7 @@ describe('node drain', () => {
   it.each([
     ['dies', { ...n2, status: 'dead' }, 'n2 died before finishing its drain; to remove it: quorate node remove n2'],
     ['stops', { ...n2, status: 'left' }, 'n2 stopped before the drain finished'],
-  ])('ends with 1 when the node %s meanwhile', async (_, gone, message) => {
+  ])('exits with 1 when the node %s meanwhile', async (_, gone, message) => {
     node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, gone)])
     const { code, stderr } = await runAgainst(url, ['node', 'drain', 'n2'])
@@ -103,7 +103,7 @@ describe('node drain', () => {
   it.each([
     [['drain', 'n2'], 'n2 has not received the request to drain: ', '; to cancel: quorate node drain n2 --cancel'],
     [['drain', 'n2', '--cancel'], 'n2 is not back in service yet: ', ''],
-  ])('does not wait for ever for a node that does not hear of it: %s', async (args, begin, end) => {
+  ])('does not wait forever for a node that never sees the request: %s', async (args, begin, end) => {
     node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
     node.answers.set('DELETE /v1/nodes/n2/drain', { body: {} })
     node.answers.set('GET /v1/members', members(n1, { ...n2, draining: 'wanted' }))
@@ -128,7 +128,7 @@ describe('node drain', () => {
 })
 
 describe('node leave', () => {
-  it('of another node waits until it is a member no more', async () => {
+  it('waits until another node is no longer a member', async () => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('POST /v1/nodes/n2/leave', { body: { id: 'n2', wanted: 'leave' } })
     node.answers.set('GET /v1/members', [members(n1, n2), members(n1, n2), members(n1)])
@@ -142,7 +142,7 @@ describe('node leave', () => {
     })
   })
 
-  it('is done when Raft does not count the node any more, though gossip lists it still', async () => {
+  it('finishes when the node is out of the Raft configuration, even if gossip still lists it', async () => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('POST /v1/nodes/n2/leave', { body: { id: 'n2', wanted: 'leave' } })
     const leaving = members(n1, { ...n2, raft: 'learner' })
@@ -152,7 +152,7 @@ describe('node leave', () => {
     expect([code, stderr.split('\n')[1]]).toEqual([0, expect.stringContaining('n2 has left')])
   })
 
-  it('without a name is of the node that is asked, and another says that it has left', async () => {
+  it('defaults to the connected node, and confirms through another that it has left', async () => {
     const witness = { ...n2, draining: 'no', addresses: { http: new URL(otherUrl).host } }
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('GET /v1/members', members(n1, witness))
@@ -167,7 +167,7 @@ describe('node leave', () => {
     expect(asked(node)).toEqual(['POST /v1/nodes/n1/leave'])
   })
 
-  it('of a node that dies meanwhile says how to take it out, by a node that still answers', async () => {
+  it('says how to remove a node that dies meanwhile, through a node that still answers', async () => {
     const witness = { ...n2, draining: 'no', addresses: { http: new URL(otherUrl).host } }
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set('GET /v1/members', members(n1, witness))
@@ -182,7 +182,7 @@ describe('node leave', () => {
 })
 
 describe('node remove', () => {
-  it('says who counts now, and what to do to replace it', async () => {
+  it('lists the remaining members, and says how to replace the node', async () => {
     node.answers.set('DELETE /v1/nodes/n2', { body: { id: 'n2' } })
     node.answers.set('GET /v1/members', [members(n1, { ...n2, status: 'dead' }), members(n1)])
     node.answers.set('GET /v1/raft', { body: { voters: ['n1', 'n3'] } })
@@ -194,7 +194,7 @@ describe('node remove', () => {
     expect(asked(node)).toEqual(['DELETE /v1/nodes/n2'])
   })
 
-  it('--force says so to the node', async () => {
+  it('--force is passed to the node', async () => {
     node.answers.set('DELETE /v1/nodes/n2', refuse(409, 'change-refused'))
     expect((await runAgainst(url, ['node', 'remove', 'n2', '--force'])).code).toBe(1)
     expect(asked(node)).toEqual(['DELETE /v1/nodes/n2?force=true'])

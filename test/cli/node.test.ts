@@ -38,7 +38,7 @@ describe('node list', () => {
     expect((JSON.parse(stdout) as { members: unknown[] }).members[0]).toEqual(member)
   })
 
-  it('--watch prints them once the stream is open, then a line for each event, and says when it ends', async () => {
+  it('--watch prints the members once the stream is open, then one line per event, and reports the end', async () => {
     node.answers.set('GET /v1/members', { body: { members: [member] } })
     node.answers.set('GET /v1/events', {
       stream: [
@@ -67,7 +67,7 @@ describe('node list', () => {
 })
 
 describe('node show', () => {
-  it('prints one fact a line', async () => {
+  it('prints one field per line', async () => {
     node.answers.set('GET /v1/members', { body: { members: [member] } })
     const { code, stdout } = await runAgainst(url, ['node', 'show', 'n2'])
     expect(code).toBe(0)
@@ -83,7 +83,7 @@ describe('node show', () => {
       expect(stdout.split('\n')).toContain(each)
   })
 
-  it('of nobody is 3', async () => {
+  it('exits with 3 for an unknown node', async () => {
     node.answers.set('GET /v1/members', { body: { members: [] } })
     expect(await runAgainst(url, ['node', 'show', 'n9'])).toMatchObject({ code: 3, stdout: '' })
   })

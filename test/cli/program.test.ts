@@ -48,7 +48,7 @@ const server = {
 }
 
 describe('usage', () => {
-  it('answers help and version on stdout with 0', async () => {
+  it('prints help and version on stdout and exits with 0', async () => {
     expect(await run(['--version'])).toEqual({ code: 0, stdout: '1.2.3\n', stderr: '' })
     const help = await run(['kv', '--help'])
     expect(help).toMatchObject({ code: 0, stderr: '' })
@@ -56,7 +56,7 @@ describe('usage', () => {
   })
 
   it.each([[[]], [['kv']], [['frobnicate']], [['kv', 'get']], [['status', '--nope']]])(
-    '%j is bad usage: 2, and only talk',
+    '%j is bad usage: exit code 2, and output only on stderr',
     async (args) => {
       const { code, stdout, stderr } = await run(args)
       expect({ code, stdout }).toEqual({ code: 2, stdout: '' })
@@ -64,7 +64,7 @@ describe('usage', () => {
     },
   )
 
-  it('takes --url and --json before the command as well as behind it', async () => {
+  it('accepts --url and --json before or after the command', async () => {
     node.answers.set('GET /v1/raft', { body: { id: 'n1' } })
     for (const args of [
       ['--url', url, '--json', 'raft', 'status'],
@@ -101,7 +101,7 @@ describe('a key', () => {
 })
 
 describe('failures', () => {
-  it('every code has an exit code, and the node’s message is told once', async () => {
+  it('every code has an exit code, and the node’s message is printed once', async () => {
     for (const code of errorCodes) {
       node.answers.set('GET /v1/raft', refuse(500, code))
       expect(await run(['raft', 'status'])).toEqual({
@@ -123,20 +123,20 @@ describe('failures', () => {
     ['bad-config', exitCodes.badUsage],
   ] as const)('%s ends with %d', (code, exit) => expect(exitCodeOf[code]).toBe(exit))
 
-  it('nothing that answers is 4, and says what to do', async () => {
+  it('an unreachable node exits with 4, and says what to do', async () => {
     const { code, stderr } = await run(['status', '--url', 'http://127.0.0.1:1'])
     expect(code).toBe(4)
     expect(stderr).toMatch(/^error: cannot connect to http:\/\/127.0.0.1:1; start a node there, or choose another/)
   })
 
-  it('a write whose answer never came is 5, a read 4', async () => {
+  it('a write without a response exits with 5, and a read with 4', async () => {
     node.answers.set('PUT /v1/kv/a', { cut: true })
     node.answers.set('GET /v1/kv/a', { cut: true })
     expect((await run(['kv', 'put', 'a', '1'])).code).toBe(5)
     expect((await run(['kv', 'get', 'a'])).code).toBe(4)
   })
 
-  it('a proxy that got no answer from its node says no more than none', async () => {
+  it("a proxy's gateway error counts as no response", async () => {
     node.answers.set('PUT /v1/kv/a', { status: 504, text: '<html>' })
     node.answers.set('GET /v1/kv/a', { status: 502, body: { message: 'Bad Gateway' } })
     const put = await run(['kv', 'put', 'a', '1'])
@@ -147,7 +147,7 @@ describe('failures', () => {
     })
   })
 
-  it('an answer that is no JSON is told as such', async () => {
+  it('a response that is not JSON is reported as such', async () => {
     node.answers.set('GET /v1/raft', { text: '<html>' })
     expect(await run(['raft', 'status'])).toMatchObject({
       code: 1,
@@ -155,7 +155,7 @@ describe('failures', () => {
     })
   })
 
-  it('an unusable address is 2', async () => {
+  it('an invalid address exits with 2', async () => {
     expect((await run(['status', '--url', 'localhost:6270'])).code).toBe(2)
   })
 
@@ -167,18 +167,15 @@ describe('failures', () => {
     expect(await ended).toEqual({ code: 130, stdout: '', stderr: 'error: interrupted\n' })
   })
 
-  it.each(['kv put a -', 'tool call slow --args -'])(
-    'an interrupt ends %s while nothing comes on stdin',
-    async (args) => {
-      const abort = new AbortController()
-      const stdin = (async function* () {
-        abort.abort()
-        yield await new Promise<string>(() => undefined)
-      })()
-      const { code } = await run(args.split(' '), { interrupt: abort.signal, stdin })
-      expect([code, node.seen]).toEqual([130, []])
-    },
-  )
+  it.each(['kv put a -', 'tool call slow --args -'])('an interrupt ends %s while it waits for stdin', async (args) => {
+    const abort = new AbortController()
+    const stdin = (async function* () {
+      abort.abort()
+      yield await new Promise<string>(() => undefined)
+    })()
+    const { code } = await run(args.split(' '), { interrupt: abort.signal, stdin })
+    expect([code, node.seen]).toEqual([130, []])
+  })
 
   it('says when to try again', async () => {
     node.answers.set('GET /v1/raft', refuse(503, 'overloaded', { retryAfterMs: 2000 }))
@@ -216,7 +213,7 @@ describe('views', () => {
     )
   })
 
-  it('status says what autopilot wants, does, and does not do', async () => {
+  it("status shows autopilot's target, decision and reasons for holding back", async () => {
     const next = { kind: 'promote', node: 'n4', why: 'the target is 5 voters' }
     const autopilot = { voterTarget: 5, failureTolerance: 1, next, holds: ['n5 stays a learner for now'] }
     node.answers.set('GET /v1/status', { body: { ...status, autopilot, warnings: ['4 voters: even'] } })
@@ -240,7 +237,7 @@ describe('views', () => {
     expect((await run(['status'])).stderr).toBe(`no leader is known: ${why}\n`)
   })
 
-  it('status prints tab-separated lines without a terminal, cleaned of what would break a line', async () => {
+  it('status prints tab-separated lines in a pipe, without characters that would break a line', async () => {
     node.answers.set('GET /v1/status', { body: status })
     node.answers.set('GET /v1/servers', { body: { servers: [server] } })
     const { code, stdout, stderr } = await run(['status'])
@@ -258,7 +255,7 @@ describe('views', () => {
     ])
   })
 
-  it('server list tells what of a server its name hides', async () => {
+  it('server list reports the entries that a name collision hides', async () => {
     const hidden = ['x', 'y'].map((name) => ({ path: '/mcp', list: 'tools', name, own: name, shown: 'sql' }))
     node.answers.set('GET /v1/servers', { body: { servers: [{ ...server, replicas: [], hidden }] } })
     const { stdout } = await run(['server', 'list'])
@@ -289,7 +286,7 @@ describe('views', () => {
     ['server list', 'GET /v1/servers', { servers: [server] }],
     ['session list', 'GET /v1/sessions', { sessions: [{ id: 's', client: 'c 1' }] }],
     ['tool list', 'GET /v1/tools', { tools: [{ name: 'a__b', server: 'a', definition: { description: 'x' } }] }],
-  ])('%s --json prints what the node said', async (command, path, body) => {
+  ])("%s --json prints the node's response", async (command, path, body) => {
     node.answers.set(path, { body })
     const { code, stdout } = await run([...command.split(' '), '--json'])
     expect(code).toBe(0)
@@ -320,7 +317,7 @@ describe('kv', () => {
     expect(node.seen[1]?.url).toBe('/v1/kv/a%2Fb%20c?consistency=stale')
   })
 
-  it('put says what changed and what to run next, and sends stdin as it came', async () => {
+  it('put reports the change and the next command, and sends stdin unchanged', async () => {
     node.answers.set('PUT /v1/kv/k', { body: { key: 'k', revision: 12 } })
     const stdin = (async function* () {
       yield '{"a":'
@@ -334,13 +331,13 @@ describe('kv', () => {
     expect(node.seen[0]).toMatchObject({ body: '{"a": 1}', headers: { 'if-match': '"0"' } })
   })
 
-  it('what to run next talks to the node that was named', async () => {
+  it('the suggested command uses the same node', async () => {
     node.answers.set('PUT /v1/kv/k', { body: { key: 'k', revision: 12 } })
     const { stderr } = await run(['kv', 'put', 'k', '1', '--url', url])
     expect(stderr).toBe(`stored k at revision 12; next: quorate kv get k --url ${url}\n`)
   })
 
-  it('put refuses what is no JSON before it asks anybody', async () => {
+  it('put refuses invalid JSON before sending a request', async () => {
     expect(await run(['kv', 'put', 'k', 'hello'])).toEqual({
       code: 2,
       stdout: '',
@@ -349,7 +346,7 @@ describe('kv', () => {
     expect(node.seen).toEqual([])
   })
 
-  it('put refuses what is no UTF-8, instead of storing other characters', async () => {
+  it('put refuses invalid UTF-8 instead of replacing characters', async () => {
     const stdin = (async function* () {
       yield Buffer.from([0x22, 0xff, 0x22])
     })()
@@ -360,7 +357,7 @@ describe('kv', () => {
     expect(node.seen).toEqual([])
   })
 
-  it('delete of another revision fails with 1, of nothing with 3', async () => {
+  it('delete exits with 1 on a revision mismatch, and with 3 for a missing key', async () => {
     node.answers.set('DELETE /v1/kv/k', [refuse(412, 'revision-mismatch'), refuse(404, 'not-found')])
     expect((await run(['kv', 'delete', 'k', '--if-revision', '2000000095'])).code).toBe(1)
     expect((await run(['kv', 'delete', 'k'])).code).toBe(3)
@@ -386,7 +383,7 @@ describe('kv', () => {
 describe('tool call', () => {
   const callPath = 'POST /v1/tools/files__read/call'
 
-  it('prints the text of the result, and sends the arguments as they came', async () => {
+  it('prints the text of the result, and sends the arguments unchanged', async () => {
     node.answers.set(callPath, {
       body: {
         result: {
@@ -412,7 +409,7 @@ describe('tool call', () => {
     expect((await run(['tool', 'call', 'files__read'])).stdout).toBe('{"rows":3}\n')
   })
 
-  it('ends with 1 when the tool says that it failed, and prints its words', async () => {
+  it('exits with 1 when the tool reports a failure, and prints its message', async () => {
     node.answers.set(callPath, {
       body: { result: { isError: true, content: [{ type: 'text', text: 'no such file' }] } },
     })
@@ -423,7 +420,7 @@ describe('tool call', () => {
     })
   })
 
-  it("tells the server's own error", async () => {
+  it("prints the server's own error", async () => {
     node.answers.set(callPath, refuse(502, 'server-failed', { details: { error: { code: -32602, message: 'bad n' } } }))
     expect(await run(['tool', 'call', 'files__read'])).toMatchObject({
       code: 1,
@@ -451,7 +448,7 @@ describe('config', () => {
     return file
   }
 
-  it('validate says that it is valid, and what more can be checked', async () => {
+  it('validate confirms a valid file, and suggests further checks', async () => {
     const file = write(secretLine)
     expect(await run(['config', 'validate', '--config', file])).toEqual({
       code: 0,
@@ -460,7 +457,7 @@ describe('config', () => {
     })
   })
 
-  it('validate ends with 2 and the place of what is wrong', async () => {
+  it('validate exits with 2 and the location of the error', async () => {
     const file = write(`${secretLine}log: { levle: info }`)
     expect(await run(['config', 'validate', '--config', file])).toEqual({
       code: 2,
@@ -469,7 +466,7 @@ describe('config', () => {
     })
   })
 
-  it('show masks secrets and tells origins', async () => {
+  it('show masks secrets and lists origins', async () => {
     const file = write(secretLine)
     const { code, stdout } = await run(['config', 'show', '--config', file], { env: { QUORATE_NODE_ID: 'n9' } })
     expect(code).toBe(0)
@@ -504,7 +501,7 @@ describe('config', () => {
     expect(stderr).toContain('db | Error: rejected [redacted]')
   })
 
-  it('validate --connect starts each server and says which answer', async () => {
+  it('validate --connect starts each server and reports which respond', async () => {
     const echo = path.resolve(import.meta.dirname, '../fixtures/echo.mjs')
     const file = write(
       `${secretLine}mcpServers:\n  good: { command: ${process.execPath}, args: [${echo}] }\n  bad: { command: /nonexistent }\n`,
@@ -515,7 +512,7 @@ describe('config', () => {
     expect(stderr).toBe(`${file} is valid; 1 of 2 servers are ready\n`)
   })
 
-  it('validate --connect says of a server that takes too long how long it was waited for', async () => {
+  it('validate --connect reports how long it waited for a slow server', async () => {
     const file = write(
       `${secretLine}mcpServers:\n  silent: { command: ${process.execPath}, args: [-e, "process.stdin.resume()"] }\n`,
     )
@@ -582,7 +579,7 @@ describe('start', () => {
     expect(fake.stops()).toBe(1)
   })
 
-  it('waits for what is in flight, as long as nobody insists, and says so', async () => {
+  it('waits for work in flight until a second signal, and says so', async () => {
     const abort = new AbortController()
     const insist = new AbortController()
     const fake = fakeNode({ isBusy: true, drain: () => new Promise(() => undefined) })
@@ -599,7 +596,7 @@ describe('start', () => {
     expect(fake.stops()).toBe(1)
   })
 
-  it('ends with 0 when the node has left the cluster', async () => {
+  it('exits with 0 when the node has left the cluster', async () => {
     const fake = fakeNode()
     const ended = run(['start', '--config', file()], { startNode: fake.start })
     await waitFor('the start', () => fake.dataDir() !== '')
@@ -608,7 +605,7 @@ describe('start', () => {
     expect(fake.stops()).toBe(1)
   })
 
-  it('stops and ends with 1 when the node can not go on', async () => {
+  it('stops and exits with 1 on a fatal error', async () => {
     const fake = fakeNode()
     const ended = run(['start', '--config', file()], { startNode: fake.start })
     await waitFor('the start', () => fake.dataDir() !== '')
@@ -628,7 +625,7 @@ describe('start', () => {
     expect(fake.stops()).toBe(1)
   })
 
-  it('refuses the example file, and an HTTP address that others reach, before it starts anything', async () => {
+  it('refuses the example file and a public HTTP address before it starts anything', async () => {
     const example = path.resolve(import.meta.dirname, '../../cluster.example.yaml')
     expect(await run(['start', '--config', example])).toMatchObject({
       code: 2,

@@ -41,7 +41,7 @@ describe('raft', () => {
     progress: [{ id: 'n2', matchIndex: 8, state: 'replicate', active: true }],
   }
 
-  it('status prints one fact a line, and who is how far', async () => {
+  it("status prints one field per line, and each member's progress", async () => {
     node.answers.set('GET /v1/raft', { body: view })
     const { code, stdout } = await run(['raft', 'status'])
     expect(code).toBe(0)
@@ -72,7 +72,7 @@ describe('raft', () => {
     ],
     [['promote', 'n4'], 'POST /v1/raft/promote', '{"id":"n4"}', { id: 'n4' }, 'n4 is a voter'],
     [['remove', 'n4'], 'DELETE /v1/raft/members/n4', '', { id: 'n4' }, 'removed n4, whose process may be stopped now'],
-  ])('%j asks the node and says what is done', async (args, path, body, answer, said) => {
+  ])('%j sends the request and reports the result', async (args, path, body, answer, said) => {
     node.answers.set(path, { body: answer })
     expect(await run(['raft', ...args])).toEqual({
       code: 0,
@@ -83,7 +83,7 @@ describe('raft', () => {
     expect(JSON.parse((await run(['raft', ...args, '--json'])).stdout)).toEqual(answer)
   })
 
-  it('transfer goes on to the leader that a follower names', async () => {
+  it('transfer follows a redirect to the leader', async () => {
     const address = new URL(otherUrl).host
     node.answers.set('POST /v1/raft/transfer', refuse(421, 'not-leader', { details: { leader: 'n2', address } }))
     other.answers.set('POST /v1/raft/transfer', { body: { leader: 'n3' } })
@@ -107,7 +107,7 @@ describe('raft', () => {
 })
 
 describe('kv', () => {
-  it.each(['put k 1', 'delete k'])('%s hands an idempotency key on', async (command) => {
+  it.each(['put k 1', 'delete k'])('%s passes on an idempotency key', async (command) => {
     const [verb = ''] = command.split(' ')
     node.answers.set(`${verb.toUpperCase()} /v1/kv/k`, { body: { key: 'k', revision: 12 } })
     expect((await run(['kv', ...command.split(' '), '--idempotency-key', 'once'])).code).toBe(0)
@@ -140,7 +140,7 @@ describe('kv watch', () => {
     return ended
   }
 
-  it('prints one line a change, whole values and large numbers too', async () => {
+  it('prints one line per change, with whole values and exact numbers', async () => {
     const text = put('a', '{\n"n": 12345678901234567890}', 7)
     const stream = [
       open(5),
@@ -164,7 +164,7 @@ describe('kv watch', () => {
     )
   })
 
-  it('goes on behind the last change after the node was lost, however it was', async () => {
+  it('resumes after the last change, however the node was lost', async () => {
     node.answers.set('GET /v1/kv', [
       { stream: [open(5), put('a', '1', 6)], after: 'cut' },
       { cut: true },
@@ -192,7 +192,7 @@ describe('kv watch', () => {
     ])
   })
 
-  it('goes on at the place where it began when it was lost before any change', async () => {
+  it('resumes at its starting revision if the node was lost before any change', async () => {
     node.answers.set('GET /v1/kv', [
       { stream: [open(5)], after: 'cut' },
       { stream: [open(5), put('a', '1', 5)], after: 'hold' },
@@ -201,7 +201,7 @@ describe('kv watch', () => {
     expect(watches(node)[1]).toBe('/v1/kv?watch=*&from=5')
   })
 
-  it('ends when the node can not go back so far, at once or later', async () => {
+  it('exits when the history is compacted, at the start or later', async () => {
     node.answers.set('GET /v1/kv', { status: 410, body: { error: { ...compacted, traceId: 't' } } })
     expect(await run(['kv', 'watch', '*', '--from', '5'])).toEqual({
       code: 1,
@@ -217,7 +217,7 @@ describe('kv watch', () => {
     })
   })
 
-  it('goes on with the other nodes of the cluster, also when the first has lost its history', async () => {
+  it('continues on other nodes, also when the first has lost its history', async () => {
     const members = [
       { id: 'n1', addresses: { http: new URL(url).host } },
       { id: 'n0', addresses: { http: 'no%address:1' } },
@@ -248,7 +248,7 @@ describe('kv watch', () => {
     expect(watches(other)).toEqual(['/v1/kv?watch=*&from=7', '/v1/kv?watch=*&from=9'])
   })
 
-  it('of what is no node, as a web page, fails at once', async () => {
+  it('fails at once on a server that is not a node, such as a web page', async () => {
     node.answers.set('GET /v1/kv', { text: '<html>' })
     expect(await run(['kv', 'watch', '*'])).toMatchObject({
       code: 1,
@@ -256,11 +256,11 @@ describe('kv watch', () => {
     })
   })
 
-  it('that never reached a node fails as every command does', async () => {
+  it('fails like any other command if it never reached a node', async () => {
     expect((await runAgainst('http://127.0.0.1:1', ['kv', 'watch', '*'])).code).toBe(4)
   })
 
-  it.each(['0', 'x', '1.5', '-1'])('refuses --from %s before it asks anybody', async (from) => {
+  it.each(['0', 'x', '1.5', '-1'])('refuses --from %s before sending a request', async (from) => {
     expect((await run(['kv', 'watch', '*', `--from=${from}`])).code).toBe(2)
     expect(node.seen).toEqual([])
   })

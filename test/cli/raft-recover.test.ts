@@ -94,7 +94,7 @@ async function* typed(line: string): AsyncIterable<string> {
 const isUntouched = async (): Promise<boolean> => !(await readdir(dir)).some((name) => name.startsWith('before-'))
 
 describe('raft recover without --force-new-cluster', () => {
-  it('tells what the node has, so that survivors can be compared, and changes nothing', async () => {
+  it("shows the node's data for comparing survivors, and changes nothing", async () => {
     await survivor()
     const { code, stdout, stderr } = await recover()
     expect(code).toBe(0)
@@ -122,7 +122,7 @@ describe('raft recover without --force-new-cluster', () => {
     expect((await recover(force)).stderr).toContain('acknowledged writes that this node once had may be lost too')
   })
 
-  it('names the directory of a node that runs', async () => {
+  it('names the directory of a running node', async () => {
     await survivor()
     // The lock is between processes.
     const script =
@@ -136,13 +136,13 @@ describe('raft recover without --force-new-cluster', () => {
     expect(stderr).not.toContain('likeness')
   })
 
-  it('names a directory in which no node lives', async () => {
+  it('names a directory that holds no node', async () => {
     const { code, stderr } = await recover()
     expect([code, stderr]).toEqual([3, expect.stringContaining(`no node data in ${dir}`)])
     expect(await readdir(dir)).toEqual([])
   })
 
-  it('tells of damage, and leaves every byte of it as it is', async () => {
+  it('reports damage, and changes no byte', async () => {
     await survivor()
     await damageLog()
     const before = await bytesIn(dir)
@@ -153,7 +153,7 @@ describe('raft recover without --force-new-cluster', () => {
 })
 
 describe('raft recover --force-new-cluster', () => {
-  it('refuses while a member that is known, or one that is named, says that somebody leads', async () => {
+  it('refuses while a known or named member reports a leader', async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: { ...leaderless, leader: 'n3' } })
     const { code, stderr } = await recover(force)
@@ -170,7 +170,7 @@ describe('raft recover --force-new-cluster', () => {
     expect(await isUntouched()).toBe(true)
   })
 
-  it('refuses while a listener of a member accepts connections and nothing says that it is without a leader', async () => {
+  it("refuses while a member's listener accepts connections and it is not known to be leaderless", async () => {
     await survivor({ peer: await listener() })
     node.answers.set('GET /v1/raft', { status: 404, body: {} })
     const refused = await recover(force)
@@ -180,7 +180,7 @@ describe('raft recover --force-new-cluster', () => {
     expect((await recover(force)).code).toBe(0)
   })
 
-  it('refuses while members answer that are a quorum without it: they are about to elect', async () => {
+  it('refuses while the other responding members form a quorum and can elect a leader', async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: leaderless })
     const third = new FakeNode()
@@ -192,7 +192,7 @@ describe('raft recover --force-new-cluster', () => {
     expect(await isUntouched()).toBe(true)
   })
 
-  it('ends when it is interrupted while it asks', async () => {
+  it('exits when it is interrupted while probing', async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: leaderless })
     const interrupt = new AbortController()
@@ -206,13 +206,13 @@ describe('raft recover --force-new-cluster', () => {
     expect([await isUntouched(), (await readdir(dir)).includes('founding')]).toEqual([true, false])
   })
 
-  it('takes a leader of another cluster for none', async () => {
+  it('ignores the leader of another cluster', async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: { ...leaderless, leader: 'n3', clusterId: 'another' } })
     expect((await recover(force)).code).toBe(0)
   })
 
-  it('asks for a word, and changes nothing when it is not typed', async () => {
+  it('asks for confirmation, and changes nothing without it', async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: leaderless })
     const refused = await recover(['--force-new-cluster'], { stdin: typed('yes\n') })
@@ -225,7 +225,7 @@ describe('raft recover --force-new-cluster', () => {
     expect(await isUntouched()).toBe(false)
   })
 
-  it('makes a cluster of one, with every entry that the node has, beside a copy of what was there', async () => {
+  it("creates a one-node cluster from all of the node's entries, and keeps a copy of the old files", async () => {
     await survivor()
     node.answers.set('GET /v1/raft', { body: leaderless })
     const { code, stdout, stderr } = await recover(force)

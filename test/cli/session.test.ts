@@ -38,7 +38,7 @@ describe('session list', () => {
 })
 
 describe('session close', () => {
-  it('says what it means, or prints the answer as JSON', async () => {
+  it('explains the effect, or prints the response as JSON', async () => {
     node.answers.set(`DELETE /v1/sessions/${id}`, { body: { id } })
     const { code, stdout, stderr } = await runAgainst(url, ['session', 'close', id])
     expect([code, stdout]).toEqual([0, ''])

@@ -39,7 +39,7 @@ afterEach(async () => {
 })
 
 describe('snapshot save', () => {
-  it('writes the bytes of the node, for their owner alone, and tells what they hold', async () => {
+  it("writes the node's bytes to an owner-only file, and summarizes them", async () => {
     await serve(savedSnapshot(3))
     const file = path.join(dir, 'one.snapshot')
     const { code, stdout, stderr } = await run('save', file)
@@ -61,7 +61,7 @@ describe('snapshot save', () => {
     expect(stderr).toContain(`quorate snapshot inspect ${file}`)
   })
 
-  it('replaces a file only when it is told to, and asks a node of its own word for its own copy', async () => {
+  it('replaces a file only on request, and requests a stale snapshot only on request', async () => {
     await serve(savedSnapshot(3))
     const file = path.join(dir, 'kept')
     await writeFile(file, 'kept')
@@ -79,7 +79,7 @@ describe('snapshot save', () => {
   it.each([
     ['is cut short on its way', { cutAt: 100 }, 4],
     ['is not what was sent', {}, 1],
-  ])('leaves nothing, and what was there as it was, when it %s', async (_, how, exit) => {
+  ])('leaves no file and keeps an existing one when it %s', async (_, how, exit) => {
     const bytes = savedSnapshot(50)
     if (!('cutAt' in how)) flip(bytes, bytes.length - 5)
     await serve(bytes, how)
@@ -90,7 +90,7 @@ describe('snapshot save', () => {
     expect([await readdir(dir), await readFile(file, 'utf8')]).toEqual([['kept'], 'kept'])
   })
 
-  it.each([[[]], [['--force']]])('puts nothing in the place of what is no file: %j', async (flags) => {
+  it.each([[[]], [['--force']]])('does not replace anything but a regular file: %j', async (flags) => {
     await serve(savedSnapshot(3))
     const folder = path.join(dir, 'folder')
     await mkdir(folder)
@@ -99,7 +99,7 @@ describe('snapshot save', () => {
     expect(stderr).toContain(`${folder} is not a regular file`)
   })
 
-  it('does not write where a link of its temporary name leads to', async () => {
+  it('does not follow a symbolic link at its temporary name', async () => {
     await serve(savedSnapshot(3))
     const [file, victim] = [path.join(dir, 'one'), path.join(dir, 'victim')]
     await writeFile(victim, 'kept')
@@ -108,7 +108,7 @@ describe('snapshot save', () => {
     expect([await readFile(victim, 'utf8'), (await lstat(file)).isFile()]).toEqual(['kept', true])
   })
 
-  it('prints a command that a shell takes as it is meant', async () => {
+  it('quotes the suggested command for a shell', async () => {
     await serve(savedSnapshot(3))
     const file = path.join(dir, "monday's one")
     expect((await run('save', file)).stderr).toContain(`quorate snapshot inspect '${dir}/monday'\\''s one'`)
@@ -147,7 +147,7 @@ describe('snapshot inspect', () => {
     return run('inspect', file, ...args)
   }
 
-  it('tells what a sound one holds, for people and for programs', async () => {
+  it('summarizes a valid file as text and as JSON', async () => {
     expect((await inspect(savedSnapshot(2))).stdout).toContain('keys\t2\n')
     const { code, stdout } = await inspect(savedSnapshot(2), '--json')
     expect(code).toBe(0)
@@ -161,7 +161,7 @@ describe('snapshot inspect', () => {
     })
   })
 
-  it('names what is wrong with every other file, and fails', async () => {
+  it('names the fault of each invalid file, and fails', async () => {
     const sound = savedSnapshot(20)
     const newer = savedSnapshot(20).fill(0x7f, 4, 5).fill(0x80, 5, 6)
     const damaged = savedSnapshot(20)
@@ -196,7 +196,7 @@ describe('snapshot restore', () => {
   const restore = (...args: string[]): ReturnType<typeof runAgainst> =>
     run('restore', file(), '--data-dir', path.join(dir, 'data'), ...args)
 
-  it('tells the other voters what to say, and makes the same cluster of it there', async () => {
+  it('prints the command for the other voters, which creates the same cluster there', async () => {
     const first = await restore('--node-id', 'n1', '--voters', 'n3,n1,n2')
     expect(first.code).toBe(0)
     const command = /quorate (snapshot restore .* --data-dir) DIR (--node-id n3 .*)/.exec(first.stderr)
@@ -214,7 +214,7 @@ describe('snapshot restore', () => {
     expect(cluster).not.toBe(savedCluster)
   })
 
-  it('refuses on another voter what would be another cluster under the same id', async () => {
+  it('refuses to create a different cluster under the same id on another voter', async () => {
     const { stdout } = await restore('--node-id', 'n1', '--voters', 'n1,n2')
     const same = ['--cluster-id', /^cluster\t(.*)$/m.exec(stdout)?.[1] ?? '', '--data-dir', path.join(dir, 'other')]
     const others = await run('restore', file(), ...same, '--node-id', 'n2', '--voters', 'n1,n2,n3')
@@ -226,7 +226,7 @@ describe('snapshot restore', () => {
     expect((await run('restore', file(), ...same, '--node-id', 'n2', '--voters', 'n2,n1')).code).toBe(0)
   })
 
-  it('refuses a directory that holds anything, and leaves it as it was', async () => {
+  it('refuses a non-empty directory, and leaves it unchanged', async () => {
     await mkdir(path.join(dir, 'data'))
     await writeFile(path.join(dir, 'data', 'mine'), '')
     const { code, stderr } = await restore('--node-id', 'n1')
@@ -241,13 +241,13 @@ describe('snapshot restore', () => {
     [['--node-id', 'a', '--voters', 'a,b,c,d,e,f,g,h'], 'at most 7'],
     [['--node-id', 'n1', '--cluster-id', 'mine'], 'a UUID'],
     [['--node-id', 'n1', '--cluster-id', savedCluster], 'the id of the original cluster'],
-  ])('refuses %j and makes nothing', async (args, said) => {
+  ])('refuses %j and creates nothing', async (args, said) => {
     const { code, stderr } = await restore(...args)
     expect([code, stderr]).toEqual([2, expect.stringContaining(said)])
     expect(await readdir(dir)).toEqual(['file'])
   })
 
-  it('makes nothing of a file that is damaged', async () => {
+  it('creates nothing from a damaged file', async () => {
     await writeFile(file(), savedSnapshot(2).subarray(0, 100))
     expect((await restore('--node-id', 'n1')).code).toBe(1)
     expect(await readdir(dir)).toEqual(['file'])

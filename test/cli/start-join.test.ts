@@ -22,7 +22,7 @@ function waiting(): { start: StartNode; given: () => Parameters<StartNode> | nul
 }
 
 describe('start of a node that joins', () => {
-  it('needs no secret, and ends with 0 when it is interrupted while it waits to be let in', async () => {
+  it('needs no secret, and exits with 0 when interrupted while waiting to join', async () => {
     const abort = new AbortController()
     const node = waiting()
     const ended = runAgainst('', joins, { startNode: node.start, interrupt: abort.signal })
@@ -38,7 +38,7 @@ describe('start of a node that joins', () => {
     expect(await ended).toEqual({ code: 0, stdout: '', stderr: 'it waited\n' })
   })
 
-  it('says that the name of the cluster is given when it is', async () => {
+  it('passes on whether the cluster name was configured', async () => {
     const abort = new AbortController()
     const node = waiting()
     const env = { QUORATE_CLUSTER_NAME: 'prod' }
@@ -62,7 +62,7 @@ describe('start of a node that joins', () => {
     expect(stderr).toContain('error: cannot join through a:1: refused: it is so\n')
   })
 
-  it('is refused a token without anybody to show it to, before anything is started', async () => {
+  it('refuses a token without join addresses before anything starts', async () => {
     const { code, stderr } = await runAgainst('', ['start', '--token-file', 'token'])
     expect([code, stderr]).toEqual([
       2,

@@ -53,7 +53,7 @@ function answered({ lines }: UnderTest, count = 1): Promise<unknown[]> {
 const named = (node: ScriptedNode, name: string): Asked[] => node.asked.filter((asked) => asked.name === name)
 
 describe('lines', () => {
-  it('pass byte for byte, both ways, with the session and its version on all that follows initialize', async () => {
+  it('pass byte for byte both ways, with the session and version headers after initialize', async () => {
     const answer = '{ "jsonrpc":"2.0",\n"id":  "\\u0061b",\r\n"result":{"n":12345678901234567890,"x":null}, "more":1 }'
     const node = await startNode(({ name, response }) => {
       if (name === 'tools/call') response.writeHead(200, { 'content-type': 'application/json' }).end(answer)
@@ -87,7 +87,7 @@ describe('lines', () => {
     expect(node.asked).toEqual([])
   })
 
-  it('before initialize are answered here: a ping with its result, other requests with what is missing', async () => {
+  it('before initialize are answered locally: a ping with a result, other requests with an error', async () => {
     const node = await startNode()
     const under = bridgeTo([node])
     await under.bridge.take('{"jsonrpc":"2.0","id":"p","method":"ping"}')
@@ -99,7 +99,7 @@ describe('lines', () => {
     expect(node.asked).toEqual([])
   })
 
-  it('leave in order: what follows a notification waits until that is accepted', async () => {
+  it('are sent in order: a message waits until an earlier notification is accepted', async () => {
     const held: Asked[] = []
     const node = await startNode((asked) => {
       if (asked.name === 'notifications/roots/list_changed') held.push(asked)
@@ -114,7 +114,7 @@ describe('lines', () => {
     await answered(under)
   })
 
-  it("a node's refusal is the client's answer, under its own id", async () => {
+  it("a node's refusal is returned to the client under the request's id", async () => {
     const node = await startNode(({ name, response }) => {
       if (name === 'tools/call')
         answerJson(response, { id: null, error: { code: -32_000, message: 'too large', data: { n: 1 } } }, 413)
@@ -138,7 +138,7 @@ describe('a batch', () => {
       return true
     })
 
-  it('goes message by message, and its answers are one line; what else is said comes at once', async () => {
+  it('is sent message by message and answered in one line; other messages pass at once', async () => {
     let late: ServerResponse | null = null
     const node = await startOld(({ id, response }) => {
       if (id === 1) {
@@ -180,7 +180,7 @@ describe('a batch', () => {
     expect(node.asked.slice(-3).map(({ name }) => name)).toEqual(['notifications/x', 'HTTP POST', 'tools/call'])
   })
 
-  it('has an error for each answer that its line can not hold', () => {
+  it('has an error for each response that does not fit in the line', () => {
     const answers = new BatchAnswers()
     const half = `"${'x'.repeat(40 * 1024 * 1024)}"`
     for (const id of ['1', '2', '3']) answers.add(asJsonText(id), id === '3' ? '{"id":3}' : half)
@@ -193,8 +193,8 @@ describe('a batch', () => {
   })
 })
 
-describe('questions and cancels', () => {
-  it('a question in the stream of a call reaches the client, and its answer the node', async () => {
+describe('server-initiated requests and cancellations', () => {
+  it('a server-initiated request reaches the client, and its response reaches the node', async () => {
     let stream: ServerResponse | null = null
     const node = await startNode(({ name, text, response }) => {
       if (name === 'tools/call') {
@@ -216,7 +216,7 @@ describe('questions and cancels', () => {
     expect((await answered(under, 2))[1]).toEqual({ jsonrpc: '2.0', id: 1, result: { ok: true } })
   })
 
-  it('a cancel follows its request, and nothing is answered', async () => {
+  it('a cancellation follows its request, which gets no response', async () => {
     const streams = new Map<unknown, ServerResponse>()
     const node = await startNode(({ name, id, text, response }) => {
       if (name === 'tools/call') streams.set(id, response)
@@ -235,7 +235,7 @@ describe('questions and cancels', () => {
     expect(await answered(under)).toMatchObject([{ id: 1, error: { code: rpcCodes.outcomeUnknown } }])
   })
 
-  it('what waits for a connection can be taken back, what has left can not', async () => {
+  it('a request can be withdrawn while it waits for a connection, but not once it is sent', async () => {
     const node = await startNode(() => true)
     const nodes = new BridgedNodes({ urls: [node.url], connections: 1, silence: silenceDefaults })
     onTestFinished(() => nodes.close())
@@ -251,7 +251,7 @@ describe('questions and cancels', () => {
     expect(node.asked).toHaveLength(1)
   })
 
-  it('a cancel of what no node has taken yet is told to none', async () => {
+  it('a request that no node has accepted is cancelled without notifying any', async () => {
     const node = await startNode()
     const under = await open([node])
     await under.bridge.finish(10_000)
@@ -263,8 +263,8 @@ describe('questions and cancels', () => {
   })
 })
 
-describe('another node', () => {
-  it('takes over with the same session when one does not answer', async () => {
+describe('failover', () => {
+  it('continues the same session on another node when one does not answer', async () => {
     const [first, second] = [await startNode(), await startNode()]
     const under = await open([first, second])
     await waitFor('the GET', () => named(first, 'HTTP GET')[0])
@@ -278,7 +278,7 @@ describe('another node', () => {
     expect(under.said.at(-1)).toMatch(/is unavailable \((?:ECONNREFUSED|UND_ERR_SOCKET)\); switching to http/)
   })
 
-  it('takes a request that has provably not been sent to the first', async () => {
+  it('resends a request that provably never reached the first node', async () => {
     const [first, second] = [await startNode(), await startNode()]
     await first.close()
     const under = bridgeTo([first, second])
@@ -287,7 +287,7 @@ describe('another node', () => {
     expect(under.said).toEqual([expect.stringMatching(/is unavailable \(ECONNREFUSED\); switching to http/)])
   })
 
-  it('takes what a node that drains refuses', async () => {
+  it('resends a request that a draining node refuses', async () => {
     const first = await startNode(({ name, response }) => {
       if (name === 'tools/call') answerJson(response, { id: 1, error: { code: -31_001, message: 'drains' } }, 503)
       return name === 'tools/call'
@@ -300,7 +300,7 @@ describe('another node', () => {
   it.each([
     ['was cut', 'another node'],
     ['its node has ended', 'the same node'],
-  ])('resumes a stream that %s at %s, with nothing twice and nothing missed', async (how, where) => {
+  ])('resumes a stream that %s at %s, without repeating or missing events', async (how, where) => {
     const progress = (value: number): object => ({ method: 'notifications/progress', params: { progress: value } })
     const answer = ({ name, method, headers, response }: Asked): boolean => {
       if (name === 'tools/call') {
@@ -329,7 +329,7 @@ describe('another node', () => {
     expect(resumed.flat()[0]?.headers).toMatchObject({ 'last-event-id': 'e1', 'mcp-session-id': 'session-1' })
   })
 
-  it('goes on with what belongs to no call, from where that broke off', async () => {
+  it('resumes the standalone stream where it broke', async () => {
     const first = await startNode(({ method, response }) => {
       if (method !== 'GET') return false
       sendEvent(response, 'm1', { method: 'notifications/tools/list_changed' })
@@ -349,7 +349,7 @@ describe('another node', () => {
     expect(named(second, 'HTTP GET')[0]?.headers['last-event-id']).toBe('m1')
   })
 
-  it('takes a node that says nothing more for dead: a stream goes on elsewhere, the rest is of unknown outcome', async () => {
+  it('treats a silent node as dead: streams resume elsewhere, and other calls have an unknown outcome', async () => {
     const first = await startNode(({ name, text, response }) => {
       if (name !== 'tools/call') return false
       // One has an id to come back with; of the other nothing is heard.
@@ -373,13 +373,13 @@ describe('another node', () => {
     expect([named(first, 'tools/call').length, named(second, 'tools/call').length]).toEqual([2, 0])
   })
 
-  it('gives a node that lives the time that it needs for a sign of life', () => {
+  it('gives a live node enough time to send a keep-alive', () => {
     const { keepAliveMs, streamAfterMs } = defaultLimits
     expect(silenceDefaults.streamMaxMs).toBeGreaterThanOrEqual(2 * keepAliveMs)
     expect(silenceDefaults.headMaxMs).toBeGreaterThanOrEqual(2 * streamAfterMs)
   })
 
-  it('a call whose answer broke off without an event id is of unknown outcome; a list is asked for again', async () => {
+  it('reports an unknown outcome for a call that broke without an event id, but repeats a list', async () => {
     const first = await startNode(({ name, response }) => {
       if (name.startsWith('tools/')) response.destroy()
       return name.startsWith('tools/')
@@ -396,7 +396,7 @@ describe('another node', () => {
     expect(await answered(other)).toEqual([{ jsonrpc: '2.0', id: 2, result: {} }])
   })
 
-  it('is waited for anew each time that one has had the call, for however long', async () => {
+  it('restarts the timeout whenever a node has had the call, however long it ran', async () => {
     const deliveryTimeoutMs = 20
     let tries = 0
     const node = await startNode(({ name, headers, response }) => {
@@ -416,7 +416,7 @@ describe('another node', () => {
     expect(await answered(under)).toMatchObject([{ id: 1, result: {} }])
   })
 
-  it('a call that no node knows any more is of unknown outcome at once', async () => {
+  it('reports an unknown outcome at once for a call that no node knows', async () => {
     const first = await startNode(({ name, response }) => {
       if (name !== 'tools/call') return false
       sendEvent(response, 'e0')
@@ -437,7 +437,7 @@ describe('another node', () => {
   it.each([
     [200, rpcCodes.outcomeUnknown, `no result received (${isItOne}); the request may have been executed`],
     [404, rpcCodes.unavailable, `HTTP status 404: ${isItOne}`],
-  ])('is asked for where a web page answers with %d', async (status, code, message) => {
+  ])('tries another node when a web page answers with %d', async (status, code, message) => {
     const page = await startNode(({ response }) => {
       response.writeHead(status, { 'content-type': 'text/html' }).end('<p>Hello</p>')
       return true
@@ -447,14 +447,14 @@ describe('another node', () => {
     expect(await answered(under)).toMatchObject([{ id: 0, error: { code, message } }])
   })
 
-  it('is found behind a web page', async () => {
+  it('finds a node after a web page', async () => {
     const page = await startNode(({ response }) => response.end('<p>Hello</p>').writableEnded)
     const under = bridgeTo([page, await startNode()])
     await under.bridge.take(initialize)
     expect(await answered(under)).toMatchObject([{ id: 0, result: {} }])
   })
 
-  it('that nobody is there is said after a while, and a later message may find one', async () => {
+  it('reports that no node is reachable after a timeout, and tries again for a later message', async () => {
     const node = await startNode()
     const under = await open([node], 200)
     await node.close()
@@ -466,7 +466,7 @@ describe('another node', () => {
 })
 
 describe('a session that the cluster has forgotten', () => {
-  it('is made anew with its level and subscriptions, and the client looks at the lists again', async () => {
+  it('is recreated with its log level and subscriptions, and the client is told to list again', async () => {
     let opened = 0
     let forgotten = ''
     const node = await startNode(({ name, id, headers, response }) => {
@@ -517,7 +517,7 @@ describe('a session that the cluster has forgotten', () => {
     ])
   })
 
-  it('is made anew when its stream finds that out, without a word of the client, however long that takes', async () => {
+  it('is recreated when its stream detects the loss, without a client message, however long that takes', async () => {
     let opened = 0
     let refused = 0
     const answer: Parameters<typeof startNode>[0] = ({ name, method, headers, response }) => {
@@ -539,7 +539,7 @@ describe('a session that the cluster has forgotten', () => {
     expect(under.said.filter((text) => text.includes('status 404'))).toEqual([])
   })
 
-  it('listens once, also when the session is lost before the client has said that it is ready', async () => {
+  it('opens one stream, even if the session is lost before the client has sent initialized', async () => {
     let opened = 0
     const node = await startNode(({ name, method, headers, response }) => {
       if (name === 'initialize') {
@@ -568,7 +568,7 @@ describe('a session that the cluster has forgotten', () => {
   })
 })
 
-describe('the end', () => {
+describe('shutdown', () => {
   it('waits for answers, and then ends the session', async () => {
     const node = await startNode(({ name, id, response }) => {
       if (name === 'tools/call') setImmediate(() => answerJson(response, { id, result: {} }))

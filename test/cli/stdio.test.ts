@@ -23,7 +23,7 @@ const initialize = '{"jsonrpc":"2.0","id":0,"method":"initialize","params":{"pro
 const ended = ({ out }: Running): Promise<unknown> => waitFor('the end', () => out.code !== null, 30_000)
 
 describe('quorate stdio', () => {
-  it('answers on stdout, talks one line on stderr, and ends its session with stdin', async () => {
+  it('answers on stdout, prints one line on stderr, and ends its session when stdin ends', async () => {
     const node = await startNode()
     const running = start(['--url', `http://127.0.0.1:1,${node.url.origin}`, '--path', '/mcp/files'])
     running.child.stdin?.end(`${initialize}\n{"jsonrpc":"2.0","id":1,"method":"tools/list"}`)
@@ -38,7 +38,7 @@ describe('quorate stdio', () => {
     expect(node.asked.map(({ path: asked }) => asked)).toEqual(['/mcp/files', '/mcp/files', '/mcp/files'])
   })
 
-  it('answers a line that is too long to be read, and goes on with the next', async () => {
+  it('answers an oversized line with an error, and continues with the next', async () => {
     const node = await startNode()
     const running = start(['--url', node.url.origin])
     running.child.stdin?.write(initialize)
@@ -64,7 +64,7 @@ describe('quorate stdio', () => {
     expect([running.out.code, node.asked.at(-1)?.name]).toEqual([0, 'HTTP DELETE'])
   })
 
-  it('ends its session when its client is gone without a word', async () => {
+  it('ends its session when its client disappears', async () => {
     const node = await startNode(({ name }) => name === 'tools/call')
     const running = start(['--url', node.url.href])
     running.child.stdin?.write(initialize)

@@ -37,7 +37,7 @@ function answering(members: readonly object[] = [member('n1')], answer: object =
 }
 
 describe('token create', () => {
-  it('prints the token alone, and says beside it what to run on the new machine', async () => {
+  it('prints only the token on stdout, and the join command on stderr', async () => {
     answering([member('n1'), member('n2', { raft: 'learner' }), member('n3', { status: 'dead' })])
     const { code, stdout, stderr } = await runAgainst(url, ['token', 'create'])
     expect([code, stdout]).toEqual([0, `${token}\n`])
@@ -69,13 +69,13 @@ describe('token create', () => {
     ['--expires', '1 h'],
     ['--uses', '0'],
     ['--uses', 'many'],
-  ])('refuses %s %s before it asks anybody', async (option, value) => {
+  ])('refuses %s %s before sending a request', async (option, value) => {
     const { code, stdout, stderr } = await runAgainst(url, ['token', 'create', option, value])
     expect([code, stdout, node.seen]).toEqual([2, '', []])
     expect(stderr).toContain(`error: ${option} must be`)
   })
 
-  it('--out writes it into a new file that only its owner reads, and nothing to stdout', async () => {
+  it('--out writes a new owner-only file, and nothing to stdout', async () => {
     answering(undefined, { body: { ...made, usesMax: 2 } })
     const file = path.join(folder, 'new node.token')
     const { code, stdout, stderr } = await runAgainst(url, ['token', 'create', '--out', file])
@@ -90,7 +90,7 @@ describe('token create', () => {
     expect(stderr).not.toContain(token)
   })
 
-  it('--out overwrites no file, and then makes no token', async () => {
+  it('--out never overwrites a file, and then creates no token', async () => {
     answering()
     const file = path.join(folder, 't')
     writeFileSync(file, 'before')
@@ -109,7 +109,7 @@ describe('token create', () => {
     expect([code, stderr, existsSync(file)]).toEqual([1, 'error: message of change-refused\n', false])
   })
 
-  it('--json prints the answer, and the file in place of the token where there is one', async () => {
+  it('--json prints the response, with the file instead of the token if there is one', async () => {
     answering()
     expect(JSON.parse((await runAgainst(url, ['token', 'create', '--json'])).stdout)).toEqual(made)
     const file = path.join(folder, 't')
@@ -118,7 +118,7 @@ describe('token create', () => {
     expect(readFileSync(file, 'utf8')).toBe(`${token}\n`)
   })
 
-  it('names at most three addresses, and says where one belongs when it knows none', async () => {
+  it('lists at most three addresses, and prints a placeholder if it knows none', async () => {
     answering(['n1', 'n2', 'n3', 'n4'].map((id) => member(id)))
     expect((await runAgainst(url, ['token', 'create'])).stderr).toContain('--join n1:2,n2:2,n3:2 --token-file')
     answering([member('n1', { raft: 'none' })])
@@ -127,14 +127,14 @@ describe('token create', () => {
     expect((await runAgainst(url, ['token', 'create'])).stderr).toContain("--join '$(id);[::1]:2' --token-file")
   })
 
-  it('needs no address of another machine where all nodes are on this one', async () => {
+  it('needs no remote address when all nodes are on this machine', async () => {
     answering([member('n1', { addresses: { peer: '127.0.0.1:6271' } })])
     expect((await runAgainst(url, ['token', 'create'])).stderr).toMatch(
       /--join 127.0.0.1:6271 --token-file join.token\n$/,
     )
   })
 
-  it('is no success when the answer holds no token', async () => {
+  it('fails when the response has no token', async () => {
     answering(undefined, { body: {} })
     expect(await runAgainst(url, ['token', 'create'])).toMatchObject({ code: 1, stdout: '' })
   })
@@ -164,7 +164,7 @@ describe('token list', () => {
     expect(JSON.parse((await runAgainst(url, ['token', 'list', '--json'])).stdout)).toEqual(body)
   })
 
-  it('says how to make one where there is none', async () => {
+  it('says how to create a token when there is none', async () => {
     node.answers.set('GET /v1/tokens', { body: { tokens: [] } })
     expect(await runAgainst(url, ['token', 'list'])).toEqual({
       code: 0,
@@ -175,7 +175,7 @@ describe('token list', () => {
 })
 
 describe('token revoke', () => {
-  it('says what it means, or prints the answer as JSON', async () => {
+  it('explains the effect, or prints the response as JSON', async () => {
     node.answers.set(`DELETE /v1/tokens/${made.id}`, { body: { id: made.id } })
     const { code, stdout, stderr } = await runAgainst(url, ['token', 'revoke', made.id])
     expect([code, stdout]).toEqual([0, ''])
@@ -183,7 +183,7 @@ describe('token revoke', () => {
     expect((await runAgainst(url, ['token', 'revoke', made.id, '--json'])).stdout).toBe(`{"id":"${made.id}"}\n`)
   })
 
-  it('of one that nobody made is 3', async () => {
+  it('exits with 3 for an unknown token', async () => {
     node.answers.set('DELETE /v1/tokens/n%2F4', refuse(404, 'not-found'))
     expect(await runAgainst(url, ['token', 'revoke', 'n/4'])).toMatchObject({ code: 3 })
   })

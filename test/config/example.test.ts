@@ -51,7 +51,7 @@ describe('cluster.example.yaml', () => {
     },
   )
 
-  it('gives no key of a node another value than its default, but for the secret and the built-in tools', () => {
+  it('sets every node key to its default, except the secret and the built-in tools', () => {
     const others = configKeys.filter(
       ({ path: [section, key], note }) => section !== 'mcpServers' && key !== 'builtinTools' && note.default !== null,
     )
@@ -77,7 +77,7 @@ describe('start', () => {
     listen: { ...example.config.listen, http },
   })
 
-  it('refuses an HTTP address that other machines reach, unless it is told to be insecure', () => {
+  it('refuses a public HTTP address unless it is told to be insecure', () => {
     expect(() => checkStart(config('10.0.0.1:6270'), { insecure: false })).toThrow(/pass --insecure where/)
     expect(() => checkStart(config('10.0.0.1:6270'), { insecure: true })).not.toThrow()
     expect(() => checkStart(config('[::1]:6270'), { insecure: false })).not.toThrow()

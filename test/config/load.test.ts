@@ -38,7 +38,7 @@ function refusal(text: string, options?: Options): string {
   throw new Error('the configuration was taken')
 }
 
-describe('a configuration that can not be used is refused with key, line and way out', () => {
+describe('an invalid configuration is refused with key, line and remedy', () => {
   const cases: readonly [name: string, yaml: string, message: string, env?: Record<string, string>][] = [
     [
       'a key that stands twice',
@@ -337,7 +337,7 @@ describe('a configuration that can not be used is refused with key, line and way
     expect(message).not.toMatch(/s3cr3t|53137/)
   })
 
-  it('text that is no YAML is told with its line', () => {
+  it('invalid YAML is reported with its line', () => {
     expect(refusal('cluster: {\nlog: [')).toMatch(/^cluster.yaml:\d: invalid YAML: /)
   })
 
@@ -348,11 +348,11 @@ describe('a configuration that can not be used is refused with key, line and way
     ],
     [`cluster:\n  secret: |${secret}`, '2: invalid YAML: Block scalar header includes extra characters'],
     ['cluster:\n  secret: !s3cr3t!', '2: invalid YAML: quote a string that starts with "!"'],
-  ])('text that is no YAML is told once, and never quoted: %j', (text, told) => {
+  ])('invalid YAML is reported once, and never quoted: %j', (text, told) => {
     expect(refusal(text)).toBe(`cluster.yaml:${told}`)
   })
 
-  it('a file that is not there is named', () => {
+  it('a missing file is named', () => {
     expect(() => loadConfig({ file: '/nonexistent/a.yaml', env: {}, flags: [] })).toThrow(
       'cannot read configuration file /nonexistent/a.yaml (ENOENT); check the path given with --config',
     )
@@ -363,7 +363,7 @@ describe('a configuration that can not be used is refused with key, line and way
     expect(refusal(`x0: &x0 [a]\n${levels.join('\n')}`)).toContain('is too deep or too large')
   })
 
-  it('all problems of a file are told together, in the order of their lines', () => {
+  it('all problems of a file are reported together, in line order', () => {
     const message = refusal(
       'cluster:\n  secret: ${NOWHERE}\n  nmae: x\nconsensus:\n  heartbeatMs: 2\nlisten:\n  peer: 0.0.0.0:1\nmcpServers:\n  group: { command: a }',
     )
@@ -378,8 +378,8 @@ describe('a configuration that can not be used is refused with key, line and way
   })
 })
 
-describe('a configuration that can be used', () => {
-  it('is a node of its own when it says nothing of others', () => {
+describe('a valid configuration', () => {
+  it('is a single node if it names no others', () => {
     const { config, warnings } = load(secretLine)
     expect(config.cluster).toEqual({
       name: 'quorate',
@@ -394,13 +394,13 @@ describe('a configuration that can be used', () => {
     expect(warnings).toEqual([])
   })
 
-  it('joins a cluster that exists, and never forms one, when it has others to join and no number of founders', () => {
+  it('joins an existing cluster, and never bootstraps, with join but no bootstrapExpect', () => {
     const { config, warnings } = load(`cluster:\n  secret: ${secret}\n  join: [127.0.0.2:6271, 127.0.0.1:6271]`)
     expect(config.cluster).toMatchObject({ join: ['127.0.0.2:6271', '127.0.0.1:6271'], bootstrapExpect: null })
     expect(warnings).toEqual([])
   })
 
-  it('needs no secret with a join token, nor once its data directory keeps what a join gave it', () => {
+  it('needs no secret with a join token, or with the stored credentials of a join', () => {
     const { config, warnings } = load('cluster: { tokenFile: t, join: [localhost:1] }')
     expect(config.cluster).toMatchObject({ secret: null, bootstrapExpect: null })
     expect(warnings).toEqual([])
@@ -424,7 +424,7 @@ describe('a configuration that can be used', () => {
     expect(showConfig(loaded)).toContainEqual(expect.objectContaining({ key: 'node.capacity.memory', value: memory }))
   })
 
-  it('takes flags before the environment, and that before the file', () => {
+  it('prefers flags to the environment, and the environment to the file', () => {
     const flags = [{ key: 'node.id', flag: '--node-id', value: 'from-flag' }]
     const env = { QUORATE_NODE_ID: 'from-env', QUORATE_NODE_DATA_DIR: '/env', QUORATE_CONSENSUS_HEARTBEAT_MS: '50' }
     const { config, origins } = load(`${secretLine}\nnode:\n  id: from-file\n  dataDir: /file`, { env, flags })
@@ -435,13 +435,13 @@ describe('a configuration that can be used', () => {
     expect(origins.get('cluster.secret')).toEqual({ kind: 'file', file, line: 1 })
   })
 
-  it('says that there is no file when the environment does not say enough', () => {
+  it('mentions the missing file when the environment is incomplete', () => {
     expect(() => loadConfig({ file: null, env: {}, flags: [] })).toThrow(
       /^without a configuration file: cluster\.secret: is not set; set cluster/,
     )
   })
 
-  it('needs no file when the environment says enough', () => {
+  it('needs no file when the environment is complete', () => {
     const env = {
       QUORATE_CLUSTER_SECRET: secret,
       QUORATE_CLUSTER_JOIN: 'a:1, b:1',
@@ -451,7 +451,7 @@ describe('a configuration that can be used', () => {
     expect(config.cluster).toMatchObject({ secret, join: ['a:1', 'b:1'], bootstrapExpect: 3 })
   })
 
-  it('fills in variables, their defaults also for empty ones, and turns them into what the key takes', () => {
+  it("expands variables, uses defaults for empty ones too, and converts them to the key's type", () => {
     const env = { NAME: 'prod', EMPTY: '', HEARTBEAT: '80' }
     const { config } = load(
       `cluster: { secret: ${secret}, name: "\${NAME}-1" }\nnode: { dataDir: "\${EMPTY:-/var}/$\${x}" }\nconsensus: { heartbeatMs: "\${HEARTBEAT}" }`,
@@ -476,7 +476,7 @@ describe('a configuration that can be used', () => {
     ])
   })
 
-  it('warns where other machines are named, and this one listens to itself alone', () => {
+  it('warns when it names other machines but listens only on loopback', () => {
     const others = `cluster: { secret: ${secret}, join: [10.0.0.2:6271] }\n`
     const unreachable = (name: string, address: string): string =>
       `${name} is ${address}, which the other machines in cluster.join cannot reach; use a network address of this machine`
@@ -505,7 +505,7 @@ describe('a configuration that can be used', () => {
     expect(refusal(`cluster: { secretFile: ${secretFile} }`)).toContain('secret (larger than 4096 bytes)')
   })
 
-  it('has any number of listeners on a port that the system chooses', () => {
+  it('allows any number of listeners on port 0', () => {
     const any = '127.0.0.1:0'
     const { listen } = load(`${secretLine}\nlisten: { http: "${any}", peer: "${any}", raft: "${any}" }`).config
     expect(listen).toEqual({ http: any, peer: any, raft: any })
@@ -581,7 +581,7 @@ describe('the transport of a server with a url', () => {
 })
 
 describe('config show', () => {
-  it('tells every value with its origin, and no secret', () => {
+  it('lists every value with its origin, and no secret', () => {
     const hidden = ['s3cr3t-env', 's3cr3t-head', 's3cr3t-arg', 's3cr3t-url', 's3cr3t-var', secret]
     const loaded = load(
       [

@@ -27,7 +27,7 @@ afterEach(async () => {
 const call = (name: string, args: Record<string, unknown> = {}): Promise<Answer> => callTool(demo.client, name, args)
 
 describe('the files server', () => {
-  it('makes a missing folder with example files and lists them', async () => {
+  it('creates a missing folder with example files and lists them', async () => {
     const { entries } = (await call('list', { recursive: true })).structured as { entries: { path: string }[] }
     expect(entries.map((entry) => entry.path)).toEqual([
       'README.md',
@@ -41,7 +41,7 @@ describe('the files server', () => {
     ])
   })
 
-  it('does not put examples into a folder that was there', async () => {
+  it('does not put examples into an existing folder', async () => {
     const own = path.join(home, 'own')
     await mkdir(own)
     const other = await connectDemo('files', [own])
@@ -110,7 +110,7 @@ describe('the files server', () => {
     expect(await readdir(path.join(sandbox, 'a'))).toEqual(['b.txt'])
   })
 
-  it('edits a text that is there exactly once', async () => {
+  it('edits text that occurs exactly once', async () => {
     await call('write', { path: 'a.txt', content: 'x=1 y=1' })
     expect((await call('edit', { path: 'a.txt', oldText: '=1', newText: '=$&' })).text).toContain('2 times')
     expect((await call('edit', { path: 'a.txt', oldText: 'z', newText: '' })).text).toContain('does not contain')
@@ -118,7 +118,7 @@ describe('the files server', () => {
     expect((await call('read', { path: 'a.txt' })).text).toBe('x=$& y=$&')
   })
 
-  it('reads ranges that put together give the file, whatever characters they cut', async () => {
+  it('reads ranges that add up to the file, even if they split characters', async () => {
     const text = 'aé€😀'.repeat(20)
     await call('write', { path: 'wide.txt', content: text })
     let read = ''
@@ -174,7 +174,7 @@ describe('the files server', () => {
       await expect(demo.client.readResource({ uri })).rejects.toMatchObject({ code: -32002 })
   })
 
-  it('tells that the list of files changed when a tool adds, moves or deletes one, not when one is replaced', async () => {
+  it('announces a list change when a tool adds, moves or deletes a file, but not when it replaces one', async () => {
     let changes = 0
     demo.client.setNotificationHandler(ResourceListChangedNotificationSchema, () => void (changes += 1))
     await call('write', { path: 'n.txt', content: '1' })
@@ -224,7 +224,7 @@ describe('the files server', () => {
     await expect(outside).rejects.toThrow('leads out')
   })
 
-  it('ends when its stdin ends, and says how to use it without a folder', async () => {
+  it('exits when stdin ends, and prints its usage without a folder', async () => {
     const script = new URL('../../dist/demo/files.js', import.meta.url).pathname
     const child = spawn(process.execPath, [script, sandbox], { stdio: ['pipe', 'ignore', 'inherit'] })
     child.stdin.end()

@@ -22,7 +22,7 @@ const rowsOf = async (sql: string, params: unknown = []): Promise<unknown> =>
 const endless = 'SELECT count(*) FROM orders a, orders b, orders c'
 
 describe('the sql server', () => {
-  it('answers a query with columns and rows, and takes parameters by place and by name', async () => {
+  it('answers a query with columns and rows, and accepts positional and named parameters', async () => {
     const answer = await call('query', { sql: 'SELECT id, name FROM products WHERE id = ?', params: [1] })
     expect(answer.structured).toEqual({ columns: ['id', 'name'], rows: [[1, 'Desk lamp']], truncated: false })
     expect(await rowsOf('SELECT name FROM products WHERE id = :id', { ':id': 2 })).toEqual([['Floor lamp']])
@@ -39,7 +39,7 @@ describe('the sql server', () => {
     expect(await rowsOf('SELECT count(*) FROM orders')).toEqual([[4000]])
   })
 
-  it('answers at once to a statement of nothing but comments, however many', async () => {
+  it('answers a statement of only comments at once, however many there are', async () => {
     expect((await call('query', { sql: `${'/**/'.repeat(4000)}1` })).text).toContain('query takes a SELECT')
     expect(await rowsOf('/* a * b */ -- c\n/***/ SELECT 1')).toEqual([[1]])
   })
@@ -77,7 +77,7 @@ describe('the sql server', () => {
     expect(answer.text).toContain(reason)
   })
 
-  it('executes a change whole or not at all', async () => {
+  it('executes a change atomically', async () => {
     const insert = "INSERT INTO products VALUES (50, 'Clock', 'accessories', 35), (51, 'Rug', 'accessories', 80)"
     expect((await call('execute', { sql: insert })).structured).toEqual({ changes: 2 })
     const half = "INSERT INTO products VALUES (52, 'Vase', 'accessories', 12), (53, 'Clock', 'accessories', 1)"
@@ -93,7 +93,7 @@ describe('the sql server', () => {
     },
   )
 
-  it('does not let the database grow without end', async () => {
+  it('limits the size of the database', async () => {
     const sql =
       'CREATE TABLE big AS WITH RECURSIVE r (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r) ' +
       'SELECT hex(randomblob(1000)) FROM r'

@@ -60,8 +60,8 @@ const noop = (index: number): Entry => ({
   data: new Uint8Array(),
 })
 
-describe('the state of a node that starts again', () => {
-  it('is regained once it is what the log had committed before', async () => {
+describe('the state of a restarted node', () => {
+  it('is regained once it reaches the previous commit index', async () => {
     const { consensus, events } = await start(3)
     let isRegained = false
     const regained = consensus.regained.then(() => (isRegained = true))
@@ -73,7 +73,7 @@ describe('the state of a node that starts again', () => {
     await consensus.stop()
   })
 
-  it('is there at once where there was no log', async () => {
+  it('is regained at once without a log', async () => {
     const { consensus } = await start(null)
     await expect(consensus.regained).resolves.toBeUndefined()
     await consensus.stop()

@@ -133,7 +133,7 @@ async function outcomeAt(
 }
 
 describe('three nodes', () => {
-  it('one of which applies an entry otherwise: it stops, the others go on, and it comes back as they are', async () => {
+  it('a node that applies an entry differently stops, the others continue, and it returns with their state', async () => {
     const nodes = new Nodes()
     const [n1, , n3] = (await Promise.all(ids.map((id) => nodes.start(id)))) as [Node, Node, Node]
     for (const { id: node } of nodes.all.values()) {

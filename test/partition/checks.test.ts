@@ -52,13 +52,13 @@ const good: Partial<Run> = {
 }
 
 describe('the checks of a run', () => {
-  it('pass one in which nothing is wrong, and name what they looked at', () => {
+  it('pass a correct run, and say what they examined', () => {
     const results = checkRun(madeRun(good))
     expect(results.filter(({ isOk }) => !isOk)).toEqual([])
     expect(results.map(({ check }) => check)).toEqual(Object.keys(weakening))
   })
 
-  it('have a switch each, and every switch breaks one', () => {
+  it('each have a switch that makes them fail', () => {
     expect(Object.values(weakening).filter((each) => !(each in weakenings))).toEqual([])
     expect(Object.keys(weakenings).filter((each) => !Object.values<string>(weakening).includes(each))).toEqual([])
   })
@@ -70,7 +70,7 @@ describe('linearizable', () => {
     expect(failure('linearizable', { history })).toContain('no order explains it')
   })
 
-  it('takes all attempts of a write for one, that ends with the first answer', () => {
+  it('treats all attempts of a write as one that ends with the first response', () => {
     const answered = put('b', [60, 70], { attempt: 2, revision: 5 })
     const attempts = [put('b', [20, null]), answered, { ...answered, attempt: 3, answeredUs: 200_000 }]
     const early = [put('a', [0, 10], { revision: 4 }), ...attempts, get('b', [30, 35], { revision: 5 })]
@@ -80,7 +80,7 @@ describe('linearizable', () => {
     expect(failure('linearizable', { history: late })).toContain('no order explains it')
   })
 
-  it('lets a write of unknown outcome happen, and a refused one not', () => {
+  it('allows a write with an unknown outcome to take effect, but not a refused one', () => {
     const history = [put('a', [0, null]), get('a', [10, 20], { revision: 4 })]
     expect(failure('linearizable', { history })).toBe(null)
     const [write, read] = history
@@ -92,7 +92,7 @@ describe('linearizable', () => {
 describe('no-lost-write', () => {
   const history = [put('a', [0, 10], { revision: 4 })]
 
-  it('fails when one node has nothing of it in the end, or something older', () => {
+  it('fails when one node ends without the write, or with an older value', () => {
     const finals = [...atTheEnd('a', 4).slice(0, 2), finalNode('n3')]
     expect(failure('no-lost-write', { history, finals })).toContain('n3 has nothing in the end')
     expect(failure('no-lost-write', { history, finals: atTheEnd('z', 3) })).toContain('n1 has z of revision 3')
@@ -102,15 +102,15 @@ describe('no-lost-write', () => {
     expect(failure('no-lost-write', { history, finals: atTheEnd('z', 4) })).toContain('acknowledged at revision 4')
   })
 
-  it('passes what a later write went over', () => {
+  it('passes a write that a later one overwrote', () => {
     expect(failure('no-lost-write', { history, finals: atTheEnd('z', 5) })).toBe(null)
   })
 
-  it('fails when no node tells what it has', () => {
+  it('fails when no node reports its state', () => {
     expect(failure('no-lost-write', { history, finals: ids.map((id) => finalNode(id, null)) })).toContain('no node')
   })
 
-  it('fails when the newest write is taken out by its switch', () => {
+  it('fails when its switch removes the newest write', () => {
     expect(failure('no-lost-write', { ...good, weaken: 'drop-write' })).toContain('n1 has nothing in the end')
   })
 })
@@ -118,19 +118,19 @@ describe('no-lost-write', () => {
 describe('no-refused-write', () => {
   const history = [refused(put('a', [0, 10]))]
 
-  it('fails when a reader sees it, and when it is there in the end', () => {
+  it('fails when a read or the final state contains it', () => {
     expect(failure('no-refused-write', { history: [...history, get('a', [20, 30], { revision: 4 })] })).toContain(
       'saw a, which was refused',
     )
     expect(failure('no-refused-write', { history, finals: atTheEnd('a', 4) })).toContain('n1 in the end saw a')
   })
 
-  it('fails when somebody sees what nobody wrote', () => {
+  it('fails when a read returns a value that was never written', () => {
     const seen = [staleGet(4, [20, 30])]
     expect(failure('no-refused-write', { history: seen })).toContain('saw v4, which nobody wrote')
   })
 
-  it('passes what was refused first and acknowledged then', () => {
+  it('passes a write that was refused and later acknowledged', () => {
     const again = [...history, put('a', [20, 30], { attempt: 2, revision: 4 }), get('a', [40, 50], { revision: 4 })]
     expect(failure('no-refused-write', { history: again })).toBe(null)
   })
@@ -175,14 +175,14 @@ describe('stale-never-back', () => {
     expect(failure('stale-never-back', { history: [newer, staleGet(0, [20, 30])] })).toContain('n1 gave revision 0')
   })
 
-  it('passes reads of two nodes, of two lives of one, and at the same time', () => {
+  it('passes reads from two nodes, from two processes of one node, and concurrent reads', () => {
     expect(failure('stale-never-back', { history: [newer, { ...older, node: 'n2' }] })).toBe(null)
     expect(failure('stale-never-back', { history: [newer, older], timeline: [started('n1', 15)] })).toBe(null)
     expect(failure('stale-never-back', { history: [newer, older], timeline: [started('n1', 25)] })).toBe(null)
     expect(failure('stale-never-back', { history: [newer, staleGet(4, [5, 30])] })).toBe(null)
   })
 
-  it('looks at one life even when the node had others', () => {
+  it('checks each process of a restarted node', () => {
     const timeline = [started('n1', -10), started('n1', 100), started('n2', 15)]
     expect(failure('stale-never-back', { history: [newer, older], timeline })).toContain('n1 gave revision 4')
   })
@@ -232,14 +232,14 @@ describe('the checks of the cluster', () => {
     expect(failure('members-agree', { finals: odd })).toContain('n1 on n3: it says')
   })
 
-  it('fail when members and Raft count differently, on one node or between nodes', () => {
+  it('fail when the members and the Raft configuration differ, on one node or between nodes', () => {
     const uncounted = seenBy((id) => (id === 'n3' ? { raft: 'none' } : {}))
     expect(failure('members-agree', { finals: uncounted })).toContain('n1 lists n1, n2 as counted')
     const led = [{ ...n1, raft: { ...n1.raft, leader: 'n2' } }, ...others]
     expect(failure('members-agree', { finals: led })).toContain('leader n2')
   })
 
-  it('fail when a node is a member no more, and still seen', () => {
+  it('fail when a removed node is still listed', () => {
     const left = [n1, ...others].filter(({ id }) => id !== 'n3')
     expect(failure('members-agree', { finals: left })).toContain('members are n1, n2')
   })
@@ -258,12 +258,12 @@ describe('the checks of the cluster', () => {
     expect(failure('states-equal', { finals: [sum, ...others] })).toContain('the state of n2 at 9 is abc, of n1')
   })
 
-  it('fail when a process is left, or ended by itself', () => {
+  it('fail when a process is leaked or exits by itself', () => {
     expect(failure('no-leftover', { leftovers: [{ pid: 7, of: 'node' }] })).toContain('process 7 of node was left')
     expect(failure('no-lost-process', { timeline: [ended('n2', 1500, false)] })).toContain('n2 ended at 1.50 s')
   })
 
-  it('fail when there was no load to speak of', () => {
+  it('fail when there was too little load', () => {
     expect(failure('load-is-real', {})).toContain('only 0 kv-put went well')
     const history = good.history?.filter(({ kind }) => kind !== 'call') ?? []
     expect(failure('load-is-real', { ...good, history })).toBe('only 0 call went well')

@@ -101,7 +101,7 @@ afterEach(async () => {
 })
 
 describe('a link', () => {
-  it('passes on what is said, both ways, when it has no fault', async () => {
+  it('forwards data both ways when it has no fault', async () => {
     const { dialer, listener } = await connected()
     dialer.socket.send('one')
     dialer.socket.send('two')
@@ -128,7 +128,7 @@ describe('a link', () => {
     expect(dialer.isClosed || listener.isClosed).toBe(false)
   })
 
-  it('that is cut the other way lets the listener hear and not answer', async () => {
+  it('that is cut the other way lets the listener receive but not respond', async () => {
     const { dialer, listener } = await connected()
     links.change('b', 'a', { isCut: true })
     listener.socket.send('lost')
@@ -138,7 +138,7 @@ describe('a link', () => {
     expect(dialer.texts).toEqual([])
   })
 
-  it('that is cut and healed delivers what was said meanwhile, in order', async () => {
+  it('that is cut and healed delivers the delayed data in order', async () => {
     const { dialer, listener } = await connected()
     links.change('a', 'b', { isCut: true })
     for (const text of ['one', 'two', 'three']) dialer.socket.send(text)
@@ -148,7 +148,7 @@ describe('a link', () => {
     expect(listener.texts).toEqual(['one', 'two', 'three'])
   })
 
-  it('that is cut does not tell of the end of a connection either, until it is healed', async () => {
+  it('that is cut also withholds the end of a connection until it is healed', async () => {
     const { dialer, listener } = await connected()
     links.change('a', 'b', { isCut: true })
     dialer.socket.terminate()
@@ -159,7 +159,7 @@ describe('a link', () => {
     await waitFor('the end there', () => listener.isClosed)
   })
 
-  it('that is cut lets the listener hear nothing of new connections, and lets them through when healed', async () => {
+  it('that is cut withholds new connections until it is healed', async () => {
     links.change('a', 'b', { isCut: true })
     const dialer = new Dialled('a')
     await once(dialer.socket, 'open')
@@ -232,7 +232,7 @@ describe('a link', () => {
     expect(listener.texts).toEqual([])
   })
 
-  it('with little bandwidth takes its time, which connections of the link share', async () => {
+  it('with low bandwidth is slow, and its connections share the bandwidth', async () => {
     const big = await connected()
     const small = await connected()
     const bytesPerSecond = 50 * 1024
@@ -250,7 +250,7 @@ describe('a link', () => {
     recordDuration(tookMs, 5000)
   })
 
-  it('to a node that does not run is refused, and hangs while the node is cut off', async () => {
+  it('to a stopped node is refused, and hangs while the node is partitioned', async () => {
     await links.setRunning('b', false)
     const refused = new Dialled('a')
     const [error] = (await once(refused.socket, 'error')) as [NodeJS.ErrnoException]
@@ -267,7 +267,7 @@ describe('a link', () => {
     await connected()
   })
 
-  it('to a node whose port another has is a failure that is told, and is there as soon as the port is free', async () => {
+  it('to a node whose port is in use reports the failure, and works as soon as the port is free', async () => {
     await links.setRunning('b', false)
     const other = createServer().listen(front, '127.0.0.1')
     await once(other, 'listening')
@@ -281,7 +281,7 @@ describe('a link', () => {
     await connected()
   })
 
-  it('takes a request to join for its joiner', async () => {
+  it('attributes a join request to the joining node', async () => {
     let asked: string | null = null
     server.on('request', (incoming: IncomingMessage, outgoing) => {
       asked = incoming.url ?? ''
@@ -310,7 +310,7 @@ describe('a link', () => {
     expect(asked).toBe('/join')
   })
 
-  it('ends the connection of a dialer that is no node', async () => {
+  it('closes a connection that does not come from a node', async () => {
     const dialer = new Dialled('a')
     dialer.socket.removeAllListeners('open')
     await once(dialer.socket, 'open')

@@ -27,7 +27,7 @@ function putAnswered(answer: FakeAnswer): Promise<Answer> {
 }
 
 describe('a write', () => {
-  it('is ok with its revision, sends what it is asked to send, and asks for an answer in time', async () => {
+  it('succeeds with its revision, and sends the given request with a timeout', async () => {
     node.answer = () => ({ status: 200, body: { key: plain.key, revision: 7 } })
     const answer = await requests.put(node.target(), { ...plain, idempotencyKey: 'i', expects: 0 })
     expect(answer).toMatchObject({ outcome: 'ok', revision: 7 })
@@ -51,7 +51,7 @@ describe('a write', () => {
     expect(await requests.put(target, plain)).toMatchObject({ outcome: 'refused', why: 'ECONNREFUSED' })
   })
 
-  it('is of unknown outcome after every other answer, and without one', async () => {
+  it('has an unknown outcome after any other response, or none', async () => {
     expect(await putAnswered({ status: 504, body: error('outcome-unknown') })).toMatchObject({
       outcome: 'unknown',
       why: '504 outcome-unknown',
@@ -63,7 +63,7 @@ describe('a write', () => {
 })
 
 describe('a read', () => {
-  it('sees a value with its revision, or that nothing is there', async () => {
+  it('returns a value with its revision, or that the key is absent', async () => {
     node.answer = () => ({ status: 200, body: { key: 'k', value: 'a', revision: 7 } })
     expect(await requests.get(node.target(), 'k', 'stale')).toMatchObject({ outcome: 'ok', value: 'a', revision: 7 })
     expect(node.asked[0]?.path).toBe('/v1/kv/k?consistency=stale')
@@ -95,18 +95,18 @@ describe('a call', () => {
     expect(streamed).toMatchObject({ outcome: 'ok', value: 'c-1' })
   })
 
-  it('is refused by the codes that say that no server has seen it', async () => {
+  it('is refused on the codes that prove that no server received it', async () => {
     for (const code of [rpcCodes.unavailable, rpcCodes.rejected, rpcCodes.overloaded, rpcCodes.invalidParams])
       expect((await called(rpcError(code))).outcome).toBe('refused')
     expect(await called(rpcError(rpcCodes.unavailable))).toMatchObject({ why: '-31001 c' })
     expect(await called({ status: 503, body: {} })).toMatchObject({ outcome: 'refused', isGone: false })
   })
 
-  it('is refused by a node that does not know its session, which is gone then', async () => {
+  it('is refused by a node that does not know its session, which is then dropped', async () => {
     expect(await called({ status: 404, body: {} })).toMatchObject({ outcome: 'refused', isGone: true })
   })
 
-  it('is of unknown outcome after every other answer, and without one', async () => {
+  it('has an unknown outcome after any other response, or none', async () => {
     for (const code of [rpcCodes.outcomeUnknown, rpcCodes.nodeInternalError, rpcCodes.internalError])
       expect((await called(rpcError(code))).outcome).toBe('unknown')
     expect((await called({ status: 200, body: { id: 1, result: { isError: true, content: [] } } })).outcome).toBe(

@@ -13,7 +13,7 @@ function step(text: string): Action | undefined {
 }
 
 describe('a scenario', () => {
-  it('says what it is about, who forms the cluster, what happens when, when it ends and what is expected', () => {
+  it('has a description, nodes, timed steps, an end and expectations', () => {
     const text =
       '# The leader\n# is cut off.\nnodes 3\n\nat 8s heal # again\nat 2s isolate leader\nend 14s\nexpect gap <= 5s\nfails with stale-reads\n'
     expect(parseScenario(text)).toEqual({
@@ -114,7 +114,7 @@ describe('a scenario', () => {
   })
 
   const files = readdirSync(folder)
-  it('is there at least fourteen times, each with what it is about and what it fails with', () => {
+  it('exists at least fourteen times, each with a description and a way to fail', () => {
     expect(files.length).toBeGreaterThanOrEqual(14)
     for (const file of files) {
       const scenario = parseScenario(readFileSync(path.join(folder, file), 'utf8'))

@@ -12,7 +12,7 @@ function leader(id: string, term: number, seenBy = 'n1', atMs = 0): TimelineEntr
   return { kind: 'leader', seenBy, leader: id, term, atUs: atMs * ms }
 }
 
-describe('a deed', () => {
+describe('an operation', () => {
   it('is ok when one attempt was, refused when all were, and unknown otherwise', () => {
     const outcomes = (...attempts: Operation[]): string[] => deedsOf(attempts).map(({ outcome }) => outcome)
     const lost = put('a', [0, null])
@@ -24,7 +24,7 @@ describe('a deed', () => {
     expect(deedsOf([yes, no, lost])[0]).toMatchObject({ calledUs: 0, okUs: 40 * ms, revision: 4 })
   })
 
-  it('is each read by itself, and each put of another key', () => {
+  it('is counted separately for each read, and for each put of another key', () => {
     expect(
       deedsOf([get('a', [0, 1]), get('a', [0, 1]), put('a', [0, 1]), put('a', [0, 1], { key: 'k' })]),
     ).toHaveLength(4)
@@ -34,7 +34,7 @@ describe('a deed', () => {
 describe('availability', () => {
   const window = { fromUs: 0, toUs: 1000 * ms }
 
-  it('is the share of quarter seconds with an ok answer, and the longest gap, ends counted', () => {
+  it('is the share of quarter seconds with a success, and the longest gap including both ends', () => {
     const deeds = deedsOf([put('a', [0, 100]), put('b', [0, 200]), put('c', [0, 600]), put('d', [0, null])])
     expect(availabilityOf(deeds, window)).toEqual({
       ok: 3,
@@ -47,12 +47,12 @@ describe('availability', () => {
     expect(availabilityOf([], window)).toMatchObject({ availability: 0, longestGapMs: 1000 })
   })
 
-  it('counts what another revision refused by itself', () => {
+  it('counts revision mismatches separately', () => {
     const deeds = deedsOf([refused(put('a', [0, 1]), '412 revision-mismatch'), refused(put('b', [0, 1]))])
     expect(availabilityOf(deeds, window)).toMatchObject({ refused: 1, mismatched: 1 })
   })
 
-  it('has gaps that lie side by side', () => {
+  it('handles adjacent gaps', () => {
     expect(gapsOf([300, 100], { fromUs: 0, toUs: 500 })).toEqual([
       { fromUs: 0, toUs: 100 },
       { fromUs: 100, toUs: 300 },
@@ -75,7 +75,7 @@ describe('recovery', () => {
     expect(recoveryMs({ timeline: healed, history, members })).toBe(240)
   })
 
-  it('is none without a call on every member, and without healing', () => {
+  it('is absent without a call on every member, and without healing', () => {
     const history = [...all('n1', 110), ...all('n2', 110), ...all('n3', 110).slice(0, 2)]
     expect(recoveryMs({ timeline: healed, history, members })).toBe(null)
     expect(recoveryMs({ timeline: [], history: [...history, ...all('n3', 110)], members })).toBe(null)
@@ -83,7 +83,7 @@ describe('recovery', () => {
 })
 
 describe('leaders', () => {
-  it('are counted once a term, whoever sees them', () => {
+  it('are counted once per term, whichever node sees them', () => {
     expect(leaderCount([leader('n1', 2), leader('n1', 2, 'n2'), leader('n2', 3), leader('n1', 4)])).toBe(3)
   })
 })
@@ -107,7 +107,7 @@ describe('the summary', () => {
   })
   const text = printSummary(run, summarize(run, checkRun(run)))
 
-  it('tells what happened in its order, each thing once, and when no write was acknowledged', () => {
+  it('lists events in order and once each, and the periods without an acknowledged write', () => {
     const lines = text.split('\n').flatMap((line) => /^\s+[\d.]+ s {2}(.+)$/.exec(line)?.[1]?.trim() ?? [])
     expect(lines).toEqual([
       '-- workload started',
@@ -122,7 +122,7 @@ describe('the summary', () => {
     ])
   })
 
-  it('tells what clients got, the verdicts, and that it failed', () => {
+  it("lists the clients' results, the verdicts and the failure", () => {
     expect(text).toMatch(/^writes +2 +0 +0 +0 +18\.2 +1500$/m)
     expect(text).toMatch(/^ {2}1 calls unknown: null$/m)
     expect(text).toMatch(/^ok +linearizable +2 writes and reads$/m)

@@ -83,7 +83,7 @@ describe('the workload', () => {
     expect(noted.toSorted()).toEqual(sent.toSorted())
   })
 
-  it('writes no value twice by itself, and asks for revisions that it has seen', async () => {
+  it('writes no value twice, and uses only revisions that it has seen', async () => {
     const history = await load(answerRising(), { isDone: () => puts().length >= 60 })
     const first = history.filter(({ kind, attempt }) => kind === 'kv-put' && attempt === 1)
     expect(new Set(first.map(({ value }) => value)).size).toBe(first.length)
@@ -102,7 +102,7 @@ describe('the workload', () => {
     expect(new Set(repeated().map(({ headers }) => headers['idempotency-key']))).toEqual(new Set([undefined]))
   })
 
-  it('asks the nodes that are there: a new one too, and one that has left no more', async () => {
+  it('uses the current nodes, including a new one and excluding one that has left', async () => {
     const second = new FakeNode()
     await second.listen()
     const workload = createWorkload({ seed: 1, now: () => 0, weaken: null })
@@ -127,7 +127,7 @@ describe('the workload', () => {
     }
   })
 
-  it('notes a tenth of what was done as refused, an other node, or another consistency, when it is weakened so', async () => {
+  it('misreports a tenth of the successes as refused, or the node or consistency, when it is weakened that way', async () => {
     const ok: FakeAnswer = { status: 200, body: { value: 'v', revision: 1 } }
     const mistaken = await load(() => ok, { isDone: () => puts().length >= 60, weaken: 'ok-is-refused' })
     expect(mistaken.some(({ kind, why }) => kind === 'kv-put' && why === 'ok-is-refused')).toBe(true)

@@ -6,9 +6,9 @@ import type { Outcome } from './simulation.ts'
 // JOINING_SEEDS=2000 plays more. To look into one that failed: node --import tsx scripts/simulate.ts --joins --seed 17.
 const seeds = Number(process.env['JOINING_SEEDS'] ?? '120')
 
-describe('simulated clusters that nodes join, and in which autopilot decides who votes', () => {
+describe('simulated clusters with joining nodes and autopilot', () => {
   it(
-    'keep every claim, and have the voters that they want in the end',
+    'keep every invariant, and end with the target number of voters',
     { tags: ['soak'], timeout: 60_000 + 4_000 * seeds },
     async () => {
       const total = new Map<string, number>()
@@ -26,7 +26,7 @@ describe('simulated clusters that nodes join, and in which autopilot decides who
     },
   )
 
-  it('go the same way when a seed is played again', async () => {
+  it('behave identically when a seed is replayed', async () => {
     for (const seed of [2, 9]) {
       const [first, second] = [await simulate(drawJoiningPlan(seed)), await simulate(drawJoiningPlan(seed))]
       expect({ seed, hash: second.hash, violation: second.violation }).toEqual({

@@ -11,17 +11,17 @@ function read(value: string | null, calledUs: number, answeredUs: number, key = 
 }
 
 describe('the linearizability check', () => {
-  it('accepts operations one after the other', () => {
+  it('accepts sequential operations', () => {
     expect(checkHistory([read(null, 0, 1), write('a', 2, 3), read('a', 4, 5), write('b', 6, 7), read('b', 8, 9)])).toBe(
       null,
     )
   })
 
-  it('accepts a read that sees a write which is still under way, and one beside it that does not yet', () => {
+  it('accepts one read that sees a pending write and a concurrent one that does not', () => {
     expect(checkHistory([write('a', 0, 10), read('a', 4, 5), read(null, 1, 3)])).toBe(null)
   })
 
-  it('rejects a read that sees less than an earlier read has seen', () => {
+  it('rejects a read that is older than an earlier read', () => {
     expect(checkHistory([write('a', 0, 10), read('a', 1, 3), read(null, 4, 5)])).toContain('no order explains it')
   })
 
@@ -29,17 +29,17 @@ describe('the linearizability check', () => {
     expect(checkHistory([write('a', 0, 1), write('b', 2, 3), read('a', 4, 5)])).toContain('no order explains it')
   })
 
-  it('lets a write without an answer happen late, or never', () => {
+  it('lets an unanswered write take effect late or never', () => {
     expect(checkHistory([write('a', 0, 1), write('b', 2, Infinity), read('a', 50, 51), read('b', 60, 61)])).toBe(null)
     expect(checkHistory([write('a', 0, 1), write('b', 2, Infinity), read('a', 50, 51)])).toBe(null)
   })
 
-  it('rejects a write without an answer that happens twice', () => {
+  it('rejects an unanswered write that takes effect twice', () => {
     const history = [write('b', 0, Infinity), read('b', 1, 2), write('a', 3, 4), read('a', 5, 6), read('b', 7, 8)]
     expect(checkHistory(history)).toContain('no order explains it')
   })
 
-  it('judges each key by itself', () => {
+  it('checks each key separately', () => {
     expect(checkHistory([write('a', 0, 1, 'x'), read(null, 2, 3, 'y'), read('a', 2, 3, 'x')])).toBe(null)
     expect(checkHistory([write('a', 0, 1, 'x'), read(null, 2, 3, 'x')])).toContain('x: ')
   })

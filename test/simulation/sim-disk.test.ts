@@ -28,7 +28,7 @@ const told = (): boolean => true
 const stream = new Stream(1, 'test')
 
 describe('simulated records', () => {
-  it('keep through a power cut what was synced, and what was before it', () => {
+  it('keep synced batches and all earlier ones through a power cut', () => {
     const records = new SimRecords()
     put(records, writeOf({ a: 1 }, false), writeOf({ b: 2 }))
     records.crash('power', stream, told)
@@ -36,7 +36,7 @@ describe('simulated records', () => {
     expect(records.isDamaged).toBe(false)
   })
 
-  it('lose a batch that the disk only said it had written, alone, and not what was written again', () => {
+  it('lose only the batch that the disk falsely acknowledged, and not what was rewritten', () => {
     const records = new SimRecords()
     put(records, writeOf({ a: 1, head: 1 }))
     records.loseNext('alone')
@@ -50,7 +50,7 @@ describe('simulated records', () => {
     expect(records.isDamaged).toBe(false)
   })
 
-  it('lose all behind such a batch, and nothing when nobody could tell', () => {
+  it('lose everything after such a batch, and nothing if the loss would be undetectable', () => {
     const records = new SimRecords()
     put(records, writeOf({ a: 1 }))
     records.loseNext('tail')
@@ -65,14 +65,14 @@ describe('simulated records', () => {
     expect(records.isDamaged).toBe(false)
   })
 
-  it('are cut by their last batches', () => {
+  it('can lose their last batches', () => {
     const records = new SimRecords()
     put(records, writeOf({ a: 1 }), writeOf({ a: 2, b: 2 }), writeOf({ b: 3 }))
     expect(records.cutTail(2, told)).toBe(true)
     expect(contentOf(records)).toEqual({ a: 1 })
   })
 
-  it('put a record of a batch in the place of another', () => {
+  it('can misplace a record of a batch', () => {
     const records = new SimRecords()
     put(records, writeOf({ a: 1, b: 2 }))
     records.misdirectNext(0)
@@ -81,7 +81,7 @@ describe('simulated records', () => {
     expect(records.isDamaged).toBe(true)
   })
 
-  it('rot in one bit, by key, or are gone', () => {
+  it('can have a bit flipped by key, or be deleted', () => {
     for (const how of ['value', 'gone', 'block'] as const) {
       const records = new SimRecords()
       put(records, writeOf({ a: 1, b: 1, c: 1, d: 1 }))
@@ -95,7 +95,7 @@ describe('simulated records', () => {
 })
 
 describe('a simulated vote file', () => {
-  it('keeps through a power cut what was synced, and of the rest all, nothing or a beginning', () => {
+  it('keeps synced data through a power cut, and all, none or a prefix of the rest', () => {
     const kept = new Set<string>()
     for (let seed = 0; seed < 50; seed += 1) {
       const slots = new SimSlots()
@@ -109,7 +109,7 @@ describe('a simulated vote file', () => {
     expect([...kept].sort()).toEqual(['1,1', '1,1,2', '1,1,2,2'])
   })
 
-  it('loses a sync that the disk only said it had made, until it was written again', () => {
+  it('loses a falsely acknowledged sync until it is rewritten', () => {
     const slots = new SimSlots()
     slots.write({ at: 0, bytes: bytes(1) })
     slots.sync()
@@ -125,7 +125,7 @@ describe('a simulated vote file', () => {
     expect(slots.isDamaged).toBe(false)
   })
 
-  it('is sound again where it is written again, and where nobody reads what an older, longer piece has left', () => {
+  it('is valid again once rewritten, and ignores the remains of an older, longer write', () => {
     for (const how of ['value', 'gone', 'block'] as const) {
       const slots = new SimSlots()
       slots.write({ at: 0, bytes: bytes(1, 2, 3) })
@@ -147,7 +147,7 @@ describe('a simulated vote file', () => {
     expect(slots.isDamaged).toBe(true)
   })
 
-  it('rots, is cut, and is gone', () => {
+  it('can be corrupted, truncated and deleted', () => {
     for (const damage of [
       (slots: SimSlots) => slots.rot('value', 0),
       (slots: SimSlots) => slots.rot('gone', 0),

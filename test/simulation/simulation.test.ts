@@ -23,7 +23,7 @@ async function play(seed: number): Promise<Outcome> {
 
 describe('simulated clusters', () => {
   it(
-    'keep every claim from fixed seeds, in eventful lives',
+    'keep every invariant on fixed seeds with many faults',
     async () => {
       const total = new Map<string, number>()
       for (let seed = 1; seed <= fixedSeeds; seed += 1) {
@@ -44,7 +44,7 @@ describe('simulated clusters', () => {
     60_000 + 2_000 * fixedSeeds,
   )
 
-  it('keep every claim from fresh seeds', { tags: ['soak'], timeout: 60_000 + 2 * freshMs }, async () => {
+  it('keep every invariant on fresh seeds', { tags: ['soak'], timeout: 60_000 + 2 * freshMs }, async () => {
     const first = 1_000_000 + (Date.now() % 1_000_000_000)
     const untilMs = performance.now() + freshMs
     let seed = first
@@ -54,7 +54,7 @@ describe('simulated clusters', () => {
     expect(seed).toBeGreaterThan(first)
   })
 
-  it('go the same way when a seed is played again', async () => {
+  it('behave identically when a seed is replayed', async () => {
     for (const seed of [3, 7, 11, 19, 23]) {
       const first = await simulate(drawPlan(seed))
       const second = await simulate(drawPlan(seed), { traced: true })
@@ -68,10 +68,10 @@ describe('simulated clusters', () => {
 })
 
 // Plans of seeds that once broke a claim, made small by --shrink.
-describe('plans that once broke a claim', () => {
+describe('plans that once violated an invariant', () => {
   const folder = path.join(import.meta.dirname, 'plans')
   for (const name of readdirSync(folder)) {
-    it(`${name.replace('.json', '').replaceAll('-', ' ')}: keeps them now`, async () => {
+    it(`${name.replace('.json', '').replaceAll('-', ' ')}: keeps every invariant`, async () => {
       const plan = JSON.parse(readFileSync(path.join(folder, name), 'utf8')) as Plan
       expect((await simulate(plan)).violation).toBe(null)
     })

@@ -48,18 +48,20 @@ import { onTargetUnreachable, startTransfer } from './transfer.ts'
  *
  * Comments in the core, its driver and the stores cite these rules by number.
  *
- * - R1: A message that promises something is sent only once the promise is durable.
+ * - R1: Vote requests, votes, and responses to appends and snapshots are sent only once the state behind them is durable.
+ *   Heartbeats and their responses promise nothing, and do not wait.
  * - R2: A leader replicates in parallel with its own write, and counts itself only for what is durable.
- * - R3: A batch is written atomically.
+ * - R3: A batch is written atomically, so no entry is durable without its term.
  * - R4: The log has one writer, and batches become durable in order.
- * - R5: A follower truncates its log only at a conflicting entry.
+ * - R5: A follower truncates its log only at a conflicting entry, and never at or below its commit index.
  * - R6: A snapshot is durable before the log refers to it.
  * - R7: An entry is applied only once it is committed and locally durable.
  * - R8: The stored commit index is a hint, and needs no fsync.
  * - R9: Read contexts are never reused, and no read outlives its role and term.
  * - R10: A failed write stops the node, and is never retried.
- * - R11: A paused process or stalled disk must not depose a working leader, or keep a stalled one in office.
- * - R12: A configuration takes effect when it is appended.
+ * - R11: A leader whose disk stalls transfers leadership or steps down. A node that resumes from a pause reads its
+ *   pending messages before it ticks, so that it does not depose a working leader.
+ * - R12: A configuration takes effect when it is appended, and is undone if its entry is truncated.
  * - R13: Messages are validated before use.
  *
  * An invalid message never causes an exception. A violated invariant does (std/assert.ts), and the node must then stop.

@@ -123,7 +123,7 @@ describe('the views', () => {
         ],
       },
     ],
-  ])('GET %s answers what the node knows', async (path, json) => {
+  ])("GET %s returns the node's view", async (path, json) => {
     const { send } = await start(views)
     const answer = await send({ path })
     expect(answer).toMatchObject({ status: 200, headers: { 'content-type': 'application/json' } })
@@ -154,7 +154,7 @@ describe('the views', () => {
 })
 
 describe('health', () => {
-  it('GET /healthz says that the process lives', async () => {
+  it('GET /healthz reports that the process is alive', async () => {
     const { send } = await start()
     expect(await send({ path: '/healthz' })).toMatchObject({ status: 200, text: 'ok' })
   })
@@ -183,7 +183,7 @@ describe('POST /v1/tools/{name}/call', () => {
   const post = (running: Running, body: string, name = 'files__read') =>
     running.send({ method: 'POST', path: `/v1/tools/${name}/call`, body })
 
-  it('hands the arguments on byte for byte and answers the result untouched', async () => {
+  it('passes the arguments byte for byte and returns the result unchanged', async () => {
     const calls: ToolCall[] = []
     const running = await start({
       callTool: async (call) => {
@@ -200,7 +200,7 @@ describe('POST /v1/tools/{name}/call', () => {
     ])
   })
 
-  it('takes no arguments for empty ones, and no time for the server own', async () => {
+  it("defaults to empty arguments and to the server's timeout", async () => {
     const calls: ToolCall[] = []
     const running = await start({
       callTool: async (call) => {
@@ -256,7 +256,7 @@ describe('POST /v1/tools/{name}/call', () => {
   it.each([
     '{"code":{"toString":1},"message":{"toString":1}}',
     `{"code":1,"message":"no","data":${'['.repeat(20_000)}12345678901234567890${']'.repeat(20_000)}}`,
-  ])('answers an error of the server with 502 and every byte of it, however odd it is', async (error) => {
+  ])("returns a server's error with 502 byte for byte, however unusual it is", async (error) => {
     const running = await start({ callTool: async () => ({ kind: 'error', error: asJsonText(error) }) })
     const { status, text } = await post(running, '{}')
     expect(status).toBe(502)
@@ -351,14 +351,14 @@ describe('paths and methods', () => {
     expect(await send({ method: 'HEAD', path: '/v1/nothing' })).toMatchObject({ status: 404, text: '' })
   })
 
-  it('OPTIONS names the methods and lets no other site in', async () => {
+  it('OPTIONS lists the methods and allows no other origin', async () => {
     const { send } = await start()
     const answer = await send({ method: 'OPTIONS', path: '/v1/kv/a' })
     expect(answer).toMatchObject({ status: 204, headers: { allow: 'GET, PUT, DELETE, HEAD, OPTIONS' } })
     expect(answer.headers).not.toHaveProperty('access-control-allow-origin')
   })
 
-  it('a request target that is none is 400 in JSON', async () => {
+  it('an invalid request target is 400 in JSON', async () => {
     const { send } = await start()
     expect(await send({ path: '*', method: 'OPTIONS' })).toMatchObject({
       status: 400,
@@ -385,7 +385,7 @@ describe('Host and Origin', () => {
     }
   })
 
-  it.each(['localhost', '[::1]:99', 'node1.example:6270'])('the Host %s is let in', async (host) => {
+  it.each(['localhost', '[::1]:99', 'node1.example:6270'])('the Host %s is accepted', async (host) => {
     const { send } = await start()
     expect((await send({ path: '/healthz', headers: { Host: host } })).status).toBe(200)
     expect((await send({ path: '/healthz', headers: { Host: host, Origin: 'https://console.example' } })).status).toBe(
@@ -410,7 +410,7 @@ describe('Host and Origin', () => {
   })
 })
 
-describe('an accident', () => {
+describe('an internal error', () => {
   it.each<[string, Error]>([
     ['an error', new Error('secret /etc/path')],
     ['an operating error of ours', new OperatingError('internal', 'secret /etc/path')],
@@ -433,7 +433,7 @@ describe('an accident', () => {
     expect(broken).toEqual([])
   })
 
-  it('that breaks an invariant stops the node', async () => {
+  it('stops the node if it is a violated invariant', async () => {
     const { send, broken } = await start({
       raft: () => {
         throw new InvariantError('two leaders in one term')

@@ -35,7 +35,7 @@ function events(
 }
 
 describe('GET /v1/events', () => {
-  it('tells who speaks, then each event under its kind, until there are no more', async () => {
+  it('identifies the node, then sends each event under its kind until the feed ends', async () => {
     const scripted = events([[leader, joined], [leader]], null)
     admin = await startAdmin(scripted)
     const { status, headers, text } = await admin.send({ path: '/v1/events' })
@@ -49,13 +49,13 @@ describe('GET /v1/events', () => {
     expect(scripted.closed).toBeGreaterThan(0)
   })
 
-  it('tells what ends the stream as an error', async () => {
+  it('reports the error that ends the stream', async () => {
     admin = await startAdmin(events([[leader]], new OperatingError('overloaded', 'too many wait')))
     const { text } = await admin.send({ path: '/v1/events' })
     expect(text).toMatch(/event: error\ndata: \{"error":\{"code":"overloaded","message":"too many wait"/)
   })
 
-  it('waits for a client that reads slowly, also where a sign of life would be due', async () => {
+  it('waits for a slow reader, even when a keep-alive is due', async () => {
     const large: ClusterEventView = { ...leader, leader: 'x'.repeat(16 * 1024 * 1024) }
     const scripted = events([[large], [joined]], null)
     const clock = new ManualClock()
@@ -72,7 +72,7 @@ describe('GET /v1/events', () => {
     expect(end).toContain('event: joined')
   })
 
-  it('has nothing behind its head for HEAD, and takes no question', async () => {
+  it('sends no body for HEAD, and accepts no query parameters', async () => {
     const scripted = events([[leader]], null)
     admin = await startAdmin(scripted)
     expect(await admin.send({ path: '/v1/events', method: 'HEAD' })).toMatchObject({ status: 200, text: '' })

@@ -17,7 +17,7 @@ const aborted = (signal: AbortSignal): Promise<unknown> =>
   })
 
 describe('the signal of a step', () => {
-  it('is aborted when the client goes away, also before the step asks for it', async () => {
+  it('is aborted when the client disconnects, even before the step reads it', async () => {
     const [there, gone] = [client(), client(true)]
     const clock = new ManualClock()
     const step = new Deadline({ clock, timeoutMs: 1000, client: there }).step(late, ({ signal }) => aborted(signal))
@@ -28,7 +28,7 @@ describe('the signal of a step', () => {
     expect([clock.timers, there.listenerCount('close'), gone.listenerCount('close')]).toEqual([0, 0, 0])
   })
 
-  it('is aborted when the time is over, and the step may still say what it knows better', async () => {
+  it('is aborted on timeout, and the step can still report a more precise error', async () => {
     const [clock, there] = [new ManualClock(), client()]
     const deadline = new Deadline({ clock, timeoutMs: 1000, client: there })
     const better = deadline.step(late, async ({ signal }) => `after ${String(await aborted(signal))}`)

@@ -26,7 +26,7 @@ async function open(): Promise<string> {
 }
 
 describe('the HTTP listener of a node that is starting', () => {
-  it('says that the process lives, that it is not ready and why, and that all else may be tried again', async () => {
+  it('reports that it is alive, why it is not ready, and that other requests can be retried', async () => {
     const url = await open()
     expect(await (await fetch(`${url}/alive`)).text()).toBe('here')
     const ready = await fetch(`${url}/readyz`)
@@ -36,7 +36,7 @@ describe('the HTTP listener of a node that is starting', () => {
     expect(await other.json()).toMatchObject({ error: { code: 'no-leader', retry: 'after' } })
   })
 
-  it('names the address that it can not have', async () => {
+  it('names the address that it cannot bind', async () => {
     const { port } = new URL(await open())
     const second = new HttpListener(options)
     await expect(second.open({ host: '127.0.0.1', port: Number(port) }, null)).rejects.toMatchObject({
@@ -47,8 +47,8 @@ describe('the HTTP listener of a node that is starting', () => {
   })
 })
 
-describe('the HTTP listener of a node whose state is not to be believed', () => {
-  it('answers nothing from it any more, whatever it served before, and says why', async () => {
+describe('the HTTP listener of a node whose state cannot be trusted', () => {
+  it('stops serving that state, and says why', async () => {
     listener.serve((_, res) => res.end('served'))
     const url = await open()
     expect(await (await fetch(`${url}/mcp`)).text()).toBe('served')
@@ -62,7 +62,7 @@ describe('the HTTP listener of a node whose state is not to be believed', () => 
 })
 
 describe('the HTTP listener of a node that stops', () => {
-  it('cuts a request that does not end within the grace', async () => {
+  it('closes a request that outlasts the grace period', async () => {
     const taken = deferred<void>()
     listener.serve(() => taken.resolve())
     const answer = fetch(await open()).catch(() => 'cut')
@@ -96,7 +96,7 @@ describe('a foreign Host or Origin', () => {
   const paths = ['/alive', '/readyz', '/mcp', '/mcp/files', '/sse', '/v1/status', '/v1/kv/a', '/']
   const foreign = [{ Host: 'evil.example' }, { Origin: 'https://evil.example' }, { Origin: 'null' }]
 
-  it.each(paths)('is refused on %s, whether the node serves or not', async (path) => {
+  it.each(paths)('is refused on %s, whether or not the node is serving', async (path) => {
     const served: unknown[] = []
     const url = await open()
     const refused = async (): Promise<void> => {
@@ -113,7 +113,7 @@ describe('a foreign Host or Origin', () => {
     expect(served).toEqual([])
   })
 
-  it('is none that is configured or advertised', async () => {
+  it('does not include configured or advertised names', async () => {
     const [port = 0] = await freePorts(1)
     expect(await listener.open({ host: '127.0.0.1', port }, `node1.example:${port}`)).toBe(`node1.example:${port}`)
     const ask = (headers: Record<string, string>): Promise<string> =>
@@ -124,7 +124,7 @@ describe('a foreign Host or Origin', () => {
   })
 })
 
-describe('what one client may take', () => {
+describe('client limits', () => {
   const soon = { connectionsCheckingInterval: 10, keepAliveTimeout: 60 }
   const soonWithHeaders = { ...soon, headersTimeout: 60 }
   const soonWithAll = { ...soonWithHeaders, requestTimeout: 60 }
@@ -138,13 +138,13 @@ describe('what one client may take', () => {
     ['one that has its answer and says nothing more', soon, whole, ['200']],
     ['one whose headers are too large', {}, head('GET /', { X: 'x'.repeat(32_768) }), ['431']],
     ['one that speaks something else', {}, 'EHLO localhost\r\n', ['400']],
-  ])('is a connection for a while: %s', async (_, limits, sent, expected) => {
+  ])('close a connection after a timeout: %s', async (_, limits, sent, expected) => {
     listener = new HttpListener({ ...options, limits })
     listener.serve((req, res) => req.resume().on('end', () => res.end()))
     expect(statuses(await answers(await open(), sent))).toEqual(expected)
   })
 
-  it('is one of so many connections, and a further one is closed at once', async () => {
+  it('close connections above the maximum at once', async () => {
     listener = new HttpListener({ ...options, limits: { connectionsMax: 2 } })
     const url = await open()
     const sockets: Socket[] = []
@@ -161,7 +161,7 @@ describe('what one client may take', () => {
     sockets.pop()?.destroy()
   })
 
-  it('is an answer for as long as it reads on', async () => {
+  it('keep a response open while the client keeps reading', async () => {
     listener = new HttpListener({ ...options, limits: { unreadTimeout: 1000 } })
     const gone = { count: 0 }
     listener.serve((req, res) => {

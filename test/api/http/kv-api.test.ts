@@ -20,7 +20,7 @@ async function start(scripted: Scripted): Promise<Running> {
 const startKv = (): Promise<Running> => start({ kv: kvInMemory() })
 
 describe('PUT, GET and DELETE /v1/kv/{key}', () => {
-  it('answer as the contract says', async () => {
+  it('respond as the API specifies', async () => {
     const { send } = await startKv()
     const put = await send({ method: 'PUT', path: '/v1/kv/a', body: '{"x":1}' })
     expect(put).toMatchObject({ status: 200, text: '{"key":"a","revision":1}' })
@@ -120,7 +120,7 @@ describe('PUT, GET and DELETE /v1/kv/{key}', () => {
   })
 
   it.each(['', '{', '{"a":1}x', 'undefined', "'a'", '\uFEFF1', Buffer.from([0x22, 0xff, 0x22]), 'NaN'])(
-    'refuse a body that is no JSON: %j',
+    'refuse a body that is not JSON: %j',
     async (body) => {
       const { send } = await start({})
       expect(await send({ method: 'PUT', path: '/v1/kv/a', body })).toMatchObject({
@@ -139,7 +139,7 @@ describe('bytes outside ASCII in a path', () => {
 })
 
 describe('If-Match on a write', () => {
-  it('compares: the revision, or "0" for a key that must not exist', async () => {
+  it('compares the revision, with "0" for a key that must not exist', async () => {
     const { send } = await startKv()
     const put = (ifMatch: string) =>
       send({ method: 'PUT', path: '/v1/kv/a', headers: { 'If-Match': ifMatch }, body: '1' })
@@ -178,7 +178,7 @@ describe('If-Match on a write', () => {
 })
 
 describe('an Idempotency-Key on a write', () => {
-  it('is handed on with the write', async () => {
+  it('is passed on with the write', async () => {
     const kv = kvInMemory()
     const { send } = await start({ kv })
     const key = `~!${'x'.repeat(253)}`
@@ -212,7 +212,7 @@ describe('an Idempotency-Key on a write', () => {
     },
   )
 
-  it('is refused where it is not kept', async () => {
+  it('is refused where it is not supported', async () => {
     const { send } = await start({})
     for (const path of ['/v1/raft/promote']) {
       expect(await send({ method: 'POST', path, headers: { 'Idempotency-Key': 'x' }, body: '{}' })).toMatchObject({
@@ -223,7 +223,7 @@ describe('an Idempotency-Key on a write', () => {
   })
 })
 
-describe('a promise that this version does not keep', () => {
+describe('an unsupported precondition', () => {
   it.each(['If-None-Match', 'If-Unmodified-Since'])('%s on a write is refused', async (name) => {
     const { send } = await start({})
     for (const [method, path] of [
@@ -249,14 +249,14 @@ describe('a promise that this version does not keep', () => {
 describe('a body past its limit', () => {
   const limit = 1024 * 1024
 
-  it('is taken up to the limit', async () => {
+  it('is accepted up to the limit', async () => {
     const { send } = await startKv()
     const value = `"${'x'.repeat(limit - 2)}"`
     expect(await send({ method: 'PUT', path: '/v1/kv/a', body: value })).toMatchObject({ status: 200 })
     expect(await send({ method: 'PUT', path: '/v1/kv/a', body: `${value} ` })).toMatchObject({ status: 413 })
   })
 
-  it.each(['a declared length', 'chunks'])('is answered 413 before it is all there: %s', async (form) => {
+  it.each(['a declared length', 'chunks'])('gets 413 before it has fully arrived: %s', async (form) => {
     const { port } = await start({})
     const socket = connect(port, '127.0.0.1')
     let answer = ''
@@ -272,7 +272,7 @@ describe('a body past its limit', () => {
     socket.destroy()
   })
 
-  it('ends the connection when it does not end', async () => {
+  it('closes the connection if it never ends', async () => {
     const { port } = await start({})
     const socket = connect(port, '127.0.0.1')
     let ended = false
@@ -319,7 +319,7 @@ describe('GET /v1/kv', () => {
     expect((await send({ path: '/v1/kv?prefix=a' })).text).toBe('{"entries":[],"revision":0}')
   })
 
-  it('cuts a page at 8 MiB of values and says where it goes on', async () => {
+  it('ends a page at 8 MiB of values and returns a cursor', async () => {
     const value = asJsonText(`"${'x'.repeat(3 * 1024 * 1024)}"`)
     const entries = ['a', 'b', 'c', 'd'].map((key, at) => ({ key, value, revision: at + 1 }))
     const { send } = await start({ kv: { list: async () => ({ entries, revision: 4, next: null }) } })
@@ -369,7 +369,7 @@ describe('the consistency of a read', () => {
   })
 })
 
-describe('the time of a request', () => {
+describe('the timeout of a request', () => {
   const never = (): Promise<never> => new Promise(() => undefined)
   const headers = { 'X-Request-Timeout-Ms': '50' }
 
@@ -381,7 +381,7 @@ describe('the time of a request', () => {
     })
   })
 
-  it('is handed on, 5 s by default, less a little for the way back', async () => {
+  it('is passed on, 5 s by default, less a margin for the response', async () => {
     const given: number[] = []
     const { send } = await start({
       kv: {
@@ -412,7 +412,7 @@ describe('the time of a request', () => {
     })
   })
 
-  it('aborts the signal first, and takes what is then known better', async () => {
+  it('aborts the signal first, and reports the more precise error that follows', async () => {
     const { send, operations } = await start({})
     const refuseOnAbort = async ({ context: { signal } }) => {
       await new Promise((resolve) => {
@@ -427,7 +427,7 @@ describe('the time of a request', () => {
     })
   })
 
-  it('ends a body that does not arrive, and writes nothing when the rest of it comes after all', async () => {
+  it('ends a request whose body stalls, and writes nothing if the rest arrives later', async () => {
     const { port, send } = await startKv()
     const socket = connect(port, '127.0.0.1')
     let answer = ''
@@ -441,7 +441,7 @@ describe('the time of a request', () => {
     socket.destroy()
   })
 
-  it('is over for the work when the client goes away', async () => {
+  it('aborts the work when the client disconnects', async () => {
     const begun = deferred<AbortSignal>()
     const { port, operations } = await start({})
     const hang = ({ context: { signal } }) => {
@@ -461,7 +461,7 @@ describe('the time of a request', () => {
 })
 
 describe('a body that is cut off because the client goes away', () => {
-  it.each(['PUT /v1/kv/a', 'POST /v1/tools/x/call'])('is no accident of ours: %s', async (target) => {
+  it.each(['PUT /v1/kv/a', 'POST /v1/tools/x/call'])('is not an internal error: %s', async (target) => {
     const { port, lines } = await start({})
     const socket = connect(port, '127.0.0.1')
     let answer = ''
@@ -474,7 +474,7 @@ describe('a body that is cut off because the client goes away', () => {
   })
 })
 
-describe('what the cluster says of a write', () => {
+describe("the cluster's error for a write", () => {
   it.each<[ErrorCode, number, string | undefined]>([
     ['no-leader', 503, '1'],
     ['no-quorum', 503, '1'],
@@ -495,7 +495,7 @@ describe('what the cluster says of a write', () => {
     expect(answer.headers['retry-after']).toBe(retryAfter)
   })
 
-  it('a wait that the error names is passed on, in ms and in whole seconds', async () => {
+  it("passes on the error's retry delay, in ms and in whole seconds", async () => {
     const { send } = await start({
       kv: {
         get: async () => {

@@ -98,7 +98,7 @@ const put = (key: string, value: string, revision: number): object => ({
 })
 
 describe('GET /v1/kv?watch=', () => {
-  it('tells where it begins, and each change, with an id to come back with', async () => {
+  it('sends its starting revision and each change, with ids for resuming', async () => {
     const { watch, asked } = await startWatch()
     const stream = await listen('/v1/kv?watch=a%2F*&from=5')
     expect(stream.status).toBe(200)
@@ -119,7 +119,7 @@ describe('GET /v1/kv?watch=', () => {
     await waitFor('the watch to be closed', () => watch.closed > 0)
   })
 
-  it('goes on behind Last-Event-ID, whatever from says', async () => {
+  it('resumes after Last-Event-ID, ignoring from', async () => {
     const { asked } = await startWatch()
     const streams = [
       await listen('/v1/kv?watch=*&from=5', { 'Last-Event-ID': '41' }),
@@ -152,7 +152,7 @@ describe('GET /v1/kv?watch=', () => {
     })
   })
 
-  it('answers 410 with the revision to begin from when the history does not go back so far', async () => {
+  it('answers 410 with the earliest revision when the history is compacted', async () => {
     admin = await startAdmin({
       kv: {
         watch: () => {
@@ -166,7 +166,7 @@ describe('GET /v1/kv?watch=', () => {
     })
   })
 
-  it('ends with an error event when it can not go on', async () => {
+  it('ends with an error event when it cannot continue', async () => {
     const { watch } = await startWatch()
     const stream = await listen('/v1/kv?watch=*')
     watch.give(new OperatingError('compacted', 'watch: gone', { details: { revision: 77 } }))
@@ -175,7 +175,7 @@ describe('GET /v1/kv?watch=', () => {
     expect(watch.closed).toBeGreaterThan(0)
   })
 
-  it('masks an accident in its error event, and logs it', async () => {
+  it('masks an internal error in its error event, and logs it', async () => {
     const { watch } = await startWatch()
     const stream = await listen('/v1/kv?watch=*')
     watch.give(new TypeError('secret inner words'))
@@ -185,7 +185,7 @@ describe('GET /v1/kv?watch=', () => {
     expect(admin?.lines.map((line) => line.event)).toContain('admin-accident')
   })
 
-  it('says in silence that it lives, and where it is when changes have passed that do not match', async () => {
+  it('sends keep-alives when idle, and its position after changes that do not match', async () => {
     const clock = new ManualClock()
     const { watch } = await startWatch(clock)
     const stream = await listen('/v1/kv?watch=*')
@@ -201,7 +201,7 @@ describe('GET /v1/kv?watch=', () => {
     await waitFor('the watch to be closed', () => watch.closed > 0)
   })
 
-  it('takes nothing more for a client that does not read, until it does', async () => {
+  it('pauses while the client does not read', async () => {
     const { watch } = await startWatch()
     const socket = connect(admin?.port ?? 0, '127.0.0.1')
     socket.write('GET /v1/kv?watch=* HTTP/1.1\r\nHost: localhost\r\n\r\n')

@@ -30,7 +30,7 @@ function recording() {
 }
 
 describe('/v1/raft', () => {
-  it('hands each operation on and answers what became of it', async () => {
+  it('passes on each operation and returns its result', async () => {
     const { asked, membership } = recording()
     const { send } = await start(membership)
     const post = async (path: string, body: string): Promise<unknown> =>
@@ -72,7 +72,7 @@ describe('/v1/raft', () => {
     })
   })
 
-  it('refuses to remove what is no id, and every other method', async () => {
+  it('refuses to remove an invalid id, and refuses other methods', async () => {
     const { send } = await start()
     expect((await send({ method: 'DELETE', path: '/v1/raft/members/n%204' })).status).toBe(400)
     expect(await send({ path: '/v1/raft/members/n4' })).toMatchObject({
@@ -105,7 +105,7 @@ describe('/v1/raft', () => {
     }
   })
 
-  it('says that the outcome of a change is unknown when the time of the request is over', async () => {
+  it('reports an unknown outcome when a change times out', async () => {
     const { send } = await start({ change: () => new Promise(() => undefined) })
     const headers = { 'X-Request-Timeout-Ms': '50' }
     expect(await send({ method: 'POST', path: '/v1/raft/promote', headers, body: '{"id":"n2"}' })).toMatchObject({

@@ -14,7 +14,7 @@ async function start(nodes: Scripted['nodes'] = {}): Promise<Running> {
 }
 
 describe('/v1/nodes', () => {
-  it('hands each wish on and answers what is wanted now', async () => {
+  it('passes on each request and returns the desired state', async () => {
     const asked: unknown[] = []
     const { send } = await start({
       drain: async (id) => void asked.push({ drain: id }),
@@ -71,7 +71,7 @@ describe('/v1/nodes', () => {
     ['POST', 'n2/drain', 'node.drain n2'],
     ['DELETE', 'n2/drain', 'node.undrain n2'],
     ['DELETE', 'n2', 'node.remove n2'],
-  ])('says of %s %s what it is that has no outcome in time', async (method, path, what) => {
+  ])('names the action when %s %s times out with an unknown outcome', async (method, path, what) => {
     const never = (): Promise<never> => new Promise(() => undefined)
     const { send } = await start({ drain: never, undrain: never, remove: never })
     const body = method === 'POST' ? { body: '{}' } : {}
@@ -86,7 +86,7 @@ describe('/v1/nodes', () => {
     })
   })
 
-  it('knows no other methods', async () => {
+  it('refuses other methods', async () => {
     const { send } = await start()
     expect(await send({ path: '/v1/nodes/n2' })).toMatchObject({ status: 405, headers: { allow: 'DELETE, OPTIONS' } })
     expect(await send({ path: '/v1/nodes/n2/drain' })).toMatchObject({ status: 405 })

@@ -44,7 +44,7 @@ class Parts {
 const partBytes = 64 * 1024
 
 describe('GET /v1/snapshot', () => {
-  it('is linearizable unless told otherwise, states its length, and is closed at its end', async () => {
+  it('is linearizable by default, states its length, and is closed at the end', async () => {
     let barriers = 0
     const parts = new Parts(3)
     running = await startAdmin({ snapshot: async () => parts.view(), barrier: () => (barriers += 1) })
@@ -63,20 +63,20 @@ describe('GET /v1/snapshot', () => {
     expect((await send({ path: '/v1/snapshot', method: 'POST' })).status).toBe(405)
   })
 
-  it('says why there is none', async () => {
+  it('reports why no snapshot is available', async () => {
     const { send } = await start(() => Promise.reject(new OperatingError('overloaded', 'one is under way')))
     const answer = await send({ path: '/v1/snapshot' })
     expect([answer.status, answer.json]).toMatchObject([503, { error: { code: 'overloaded' } }])
   })
 
-  it('breaks off, and never ends short, when it fails in the middle', async () => {
+  it('aborts the connection on a failure midway, instead of ending short', async () => {
     const parts = new Parts(10, true)
     const { send } = await start(async () => parts.view())
     await expect(send({ path: '/v1/snapshot' })).rejects.toThrow('aborted')
     await waitFor('it to be closed', () => parts.closed === 1)
   })
 
-  it('takes no more parts than the client reads, and none for a client that is gone', async () => {
+  it('produces parts only as fast as the client reads, and stops when it disconnects', async () => {
     const parts = new Parts(10_000)
     const { port } = await start(async () => parts.view())
     const asked = request({ host: '127.0.0.1', port, path: '/v1/snapshot', agent: false })

@@ -16,7 +16,7 @@ async function start(tokens: Scripted['tokens'] = {}): Promise<Running> {
 const id = '0123456789abcdef'
 
 describe('/v1/tokens', () => {
-  it('makes a token for an hour and one node, unless it is asked for another, and answers with its text', async () => {
+  it('creates a token for one hour and one node by default, and returns its text', async () => {
     const asked: unknown[] = []
     const made = { token: 'qj1.x', id, expiresAt: 7, usesMax: 1 }
     const { send } = await start({
@@ -49,7 +49,7 @@ describe('/v1/tokens', () => {
     ['{"expires":"1h"}', 'unknown field "expires" (known fields: expiresInMs, uses, note)'],
     ['{"note":7}', 'invalid "note": expected a string of at most 200 characters'],
     [JSON.stringify({ note: 'x'.repeat(201) }), 'invalid "note": expected a string of at most 200 characters'],
-  ])('refuses to make one of %s', async (body, message) => {
+  ])('refuses to create one from %s', async (body, message) => {
     const { send } = await start()
     expect(await send({ method: 'POST', path: '/v1/tokens', body })).toMatchObject({
       status: 400,
@@ -57,14 +57,14 @@ describe('/v1/tokens', () => {
     })
   })
 
-  it('lists what is known of them', async () => {
+  it('lists the tokens', async () => {
     const view = { id, createdAt: 1, expiresAt: 2, usesMax: 3, uses: 1, usedBy: ['n4'], status: 'usable', note: '' }
     const { send } = await start({ list: () => [{ ...view, status: 'usable' }] })
     expect((await send({ path: '/v1/tokens' })).json).toEqual({ tokens: [view] })
     expect((await send({ path: '/v1/tokens?all=1' })).status).toBe(400)
   })
 
-  it('revokes one by its id, and refuses what is none', async () => {
+  it('revokes a token by id, and refuses an invalid id', async () => {
     const asked: unknown[] = []
     const { send } = await start({ revoke: async (revoked) => void asked.push(revoked) })
     expect(await send({ method: 'DELETE', path: `/v1/tokens/${id}` })).toMatchObject({ status: 200, json: { id } })
@@ -95,7 +95,7 @@ describe('/v1/tokens', () => {
     for (const answer of answers) expect(answer).toMatchObject({ status, json: { error: { code } } })
   })
 
-  it('says that the outcome is unknown when the time of the request is over', async () => {
+  it('reports an unknown outcome when the request times out', async () => {
     const never = (): Promise<never> => new Promise(() => undefined)
     const { send } = await start({ create: never, revoke: never })
     const headers = { 'X-Request-Timeout-Ms': '50' }

@@ -35,7 +35,7 @@ afterAll(async () => {
   await cluster.stop()
 })
 
-describe('sessions that are dropped without goodbye', () => {
+describe('sessions that clients abandon', () => {
   it('leave no process, no session and no memory behind', { timeout: 300_000 }, async () => {
     const node = cluster.node('n1')
     await waitFor('the tool', async () => (await (await fetch(`${node.url}/v1/tools`)).text()).includes('echo__echo'))

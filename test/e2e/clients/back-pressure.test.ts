@@ -25,7 +25,7 @@ afterAll(async () => {
 })
 
 describe('a client that does not read the stream of its call', () => {
-  it.each(['n1', 'n2'])('on %s makes the server wait, and no other call; then it gets all of it', async (node) => {
+  it.each(['n1', 'n2'])('on %s applies backpressure to that call only, and then receives everything', async (node) => {
     const url = cluster.node(node).mcpUrl
     const session = await openSession(url)
     await waitFor('the tools', async () => (await answerOf(session, 'flood__other')).includes('"result"'))

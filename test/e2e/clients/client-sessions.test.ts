@@ -25,7 +25,7 @@ afterAll(async () => {
 })
 
 describe('a session that one node opened', () => {
-  it('is served by every node as soon as its client knows it, and ended on all of them by an operator', async () => {
+  it('is served by every node at once, and an operator can end it on all of them', async () => {
     const [first, second, third] = nodes as [LocalNode, LocalNode, LocalNode]
     for (let round = 0; round < 20; round += 1) {
       const session = await open(first)
@@ -41,7 +41,7 @@ describe('a session that one node opened', () => {
     }
   })
 
-  it('hears on another node of the lists that have changed since it began, each once, and of no other', async () => {
+  it('is notified once on another node of each list that changed since it opened, and of no other', async () => {
     const [first, second, third] = nodes as [LocalNode, LocalNode, LocalNode]
     const [listens, comesLate] = [await open(first), await open(first)]
     const early = await listen(second, listens)
@@ -59,7 +59,7 @@ describe('a session that one node opened', () => {
   })
 
   it(
-    'ends without use, though nothing else happens in the cluster; one that is used anywhere does not',
+    'expires when unused, even in an idle cluster, but not while it is used on any node',
     { tags: ['soak'] },
     async () => {
       const [first, second, third] = nodes as [LocalNode, LocalNode, LocalNode]
@@ -83,7 +83,7 @@ describe('a session that one node opened', () => {
 })
 
 describe('sessions in a cluster that loses nodes', () => {
-  it('outlive the node that made them, leader or not; new ones wait until another leads', async () => {
+  it('outlive the node that opened them, leader or not; new ones wait for a leader', async () => {
     const leader = cluster.node(await cluster.leader())
     const others = nodes.filter((node) => node !== leader)
     const session = await open(leader)

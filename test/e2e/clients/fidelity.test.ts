@@ -181,13 +181,13 @@ describe.each(named(ways))('%s', (_way, { direct, through, plays }) => {
 })
 
 describe.each(named(ways.filter(({ through }) => through.prefix === undefined)))('%s', (_way, { direct, through }) => {
-  it('the server says of itself what it says to a client of its own', async () => {
+  it('the server info equals what a direct client sees', async () => {
     const [expected, actual] = [await openAt(direct), await openAt(through)]
     expect(JSON.parse(actual.self)).toEqual(JSON.parse(expected.self))
     await Promise.all([expected.close(), actual.close()])
   })
 
-  it('its lists have the same items, byte for byte, and refuse a cursor that nobody gave', async () => {
+  it('its lists have the same items byte for byte, and refuse an unknown cursor', async () => {
     const [expected, actual] = [await openAt(direct), await openAt(through)]
     for (const [list, member] of Object.entries(lists)) {
       const known = (items: readonly string[]): string[] => items.filter((item) => !item.includes('"grown')).sort()
@@ -198,7 +198,7 @@ describe.each(named(ways.filter(({ through }) => through.prefix === undefined)))
   })
 })
 
-describe('a list of which a client is shown more than others', () => {
+describe('a list that has extra entries for one client', () => {
   const sessions = ways.filter(({ name }) => /^Streamable HTTP to an? (HTTP|stdio|HTTP\+SSE) server$/.test(name))
 
   it.each(named(sessions))('waits for no server, which has it told later: %s', async (_name, { through }) => {
@@ -216,7 +216,7 @@ describe('a list of which a client is shown more than others', () => {
   })
 })
 
-describe('a call whose stream its server breaks for good', () => {
+describe('a call whose stream the server breaks permanently', () => {
   const answerless = ways.filter(({ name }) => /^Streamable HTTP to an? (HTTP|stdio|HTTP\+SSE) server$/.test(name))
 
   it.each(named(answerless))('ends with an unknown outcome: %s', async (_name, { through }) => {

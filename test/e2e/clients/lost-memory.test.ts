@@ -74,21 +74,17 @@ const getTask = (server: string): Promise<unknown> =>
   client.request({ method: 'tasks/get', params: { taskId: `${server}:task-1` } }, ResultSchema)
 const isUnknown = { code: -31_003, data: { code: 'outcome-unknown', retry: 'outcome-unknown' } }
 
-describe('what a server keeps for a session', () => {
-  it(
-    'is found again when the links between the living nodes were reset',
-    { tags: ['soak'], timeout: 60_000 },
-    async () => {
-      const all = ['n1', 'n2', 'n3']
-      setWays(links, { from: all, to: all, isBothWays: false }, { delayMs: 150 })
-      const pid = await who('twice')
-      links.reset()
-      expect(await who('twice')).toBe(pid)
-      links.heal()
-    },
-  )
+describe("a server's per-session state", () => {
+  it('survives a reset of the links between live nodes', { tags: ['soak'], timeout: 60_000 }, async () => {
+    const all = ['n1', 'n2', 'n3']
+    setWays(links, { from: all, to: all, isBothWays: false }, { delayMs: 150 })
+    const pid = await who('twice')
+    links.reset()
+    expect(await who('twice')).toBe(pid)
+    links.heal()
+  })
 
-  it('is told to be lost when its node has died, once, and tasks time and again', { timeout: 60_000 }, async () => {
+  it('is reported lost once when its node dies, and for tasks on every request', { timeout: 60_000 }, async () => {
     const pid = await who('twice')
     await beginTask('twice')
     const holder = nodeOf(pid)
@@ -102,7 +98,7 @@ describe('what a server keeps for a session', () => {
   })
 
   it(
-    'is told to be lost too where no other node has the server, and when it is back',
+    'is also reported lost when no other node runs the server, and after its node returns',
     { timeout: 60_000 },
     async () => {
       await waitFor('n3 to take a task', () =>

@@ -29,7 +29,7 @@ afterAll(async () => {
 })
 
 describe("a client whose node is killed in the middle of a call's stream", () => {
-  it('misses nothing and sees nothing twice, time and again, in one session', { timeout: 600_000 }, async () => {
+  it('misses and repeats nothing, over several failures in one session', { timeout: 600_000 }, async () => {
     const client = new Client({ name: 'steadfast', version: '1.0.0' })
     const transport = new StreamableHTTPClientTransport(new URL(`http://127.0.0.1:${balancer.port}/mcp`), {
       reconnectionOptions: {

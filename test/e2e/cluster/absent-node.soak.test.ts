@@ -32,7 +32,7 @@ afterAll(async () => {
   await cluster.stop()
 })
 
-describe('what a server offers whose only node is gone', () => {
+describe('the listings of a server whose only node is gone', () => {
   it.each(['SIGTERM', 'SIGKILL'] as const)('stays or goes as configured after %s, and comes back', async (signal) => {
     const [third, before] = [cluster.node('n3'), changes.hidden]
     await third.kill(signal)

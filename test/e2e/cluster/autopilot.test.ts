@@ -25,8 +25,8 @@ afterAll(async () => {
   await cluster.stop()
 })
 
-describe('of three nodes', () => {
-  it('a dead one is not removed, and is there again when it comes back', async () => {
+describe('with three nodes', () => {
+  it('a dead node is not removed, and rejoins when it returns', async () => {
     const dead = await anyFollower()
     await dead.kill('SIGKILL')
     const left = `${dead.id} is dead, and without it too few voters would be left (2)`
@@ -39,7 +39,7 @@ describe('of three nodes', () => {
 })
 
 describe('a fourth node', () => {
-  it('stays a learner while there are three voters that live, and one can read why', async () => {
+  it('stays a learner while three voters are alive, and the status says why', async () => {
     await joiner(0).join(await newToken())
     const enough = 'no promotion needed: there are enough voters'
     await waitFor('the reason', async () => (await autopilot()).holds.includes(enough), secondsLong)
@@ -51,7 +51,7 @@ describe('a fourth node', () => {
     expect(await status(joiner(0))).toContain(`autopilot\truns on the leader, ${leader.id}; query it with --url\n`)
   })
 
-  it('takes the place of a voter that was killed, once that is dead for long enough, while writes go on', async () => {
+  it('replaces a killed voter after the dead timeout, while writes continue', async () => {
     const dead = await anyFollower()
     const leader = await leaderNode()
     const living = cluster.nodes.filter((node) => node !== dead)
@@ -85,7 +85,7 @@ describe('a fourth node', () => {
 })
 
 describe('two more nodes', { tags: ['soak'] }, () => {
-  it('become voters together: four vote for a moment only', async () => {
+  it('become voters together, so that there are four voters only briefly', async () => {
     const three = (await members()).voters
     await joiner(1).join(await newToken())
     const enough = 'no promotion needed: there are enough voters'

@@ -25,7 +25,7 @@ async function raftOf(id: string): Promise<Record<string, unknown>> {
 }
 
 describe('a main thread that is blocked for twice the election timeout', () => {
-  it('deposes nobody: not on the leader, and not on a follower', async () => {
+  it('causes no election, on the leader or on a follower', async () => {
     const leader = await cluster.leader()
     const { term } = await raftOf(leader)
     for (const id of [leader, ...cluster.nodes.map((node) => node.id).filter((id) => id !== leader)]) {
@@ -45,7 +45,7 @@ describe('a main thread that is blocked for twice the election timeout', () => {
     expect((await putUntilDone(`${cluster.node(leader).url}/v1/kv/after`, 1)).status).toBe(200)
   })
 
-  it('breaks no call, on the node of its server or that of its client, and no link', async () => {
+  it("breaks no call or link, on the server's node or on the client's", async () => {
     await waitFor('the tool', async () => {
       const answer = await fetch(`${cluster.node('n1').url}/v1/tools`)
       return (await answer.text()).includes('slow__count')

@@ -32,32 +32,32 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-describe('a node that comes back under other addresses', () => {
-  it('is reached by all again, when it followed', async () => {
+describe('a node that returns with new addresses', () => {
+  it('is reachable by all nodes again if it was a follower', async () => {
     const leader = await leaderNow()
     expect(await move([ids.find((id) => id !== leader) ?? 'n1'])).toEqual(ids)
   })
 
-  it('is reached by all again, when it led and was killed', async () => {
+  it('is reachable by all nodes again if it was the leader and was killed', async () => {
     expect(await move([await leaderNow()], 'SIGKILL')).toEqual(ids)
   })
 
-  it('is reached by all again, whoever else has moved before', async () => {
+  it('is reachable by all nodes again after others have moved too', async () => {
     for (const id of ids) expect(await move([id])).toEqual(ids)
     for (const id of ids) expect(join).not.toContain(addressesOf(id).peer)
   })
 
-  it('finds the others by what it knows of them, when all that is configured is out of date', async () => {
+  it('finds the others by their stored addresses when all configured ones are outdated', async () => {
     await Promise.all(ids.map((id) => processOf(id).end('SIGKILL')))
     await Promise.all(ids.map(start))
     expect(await reachedByAll()).toEqual(ids)
   })
 
-  it('is found again together with a second one that came back at the same time', async () => {
+  it('is found again together with a second node that moved at the same time', async () => {
     expect(await move(['n1', 'n2'], 'SIGKILL')).toEqual(ids)
   })
 
-  it('is told where the others are that moved while it was down', async () => {
+  it('learns the addresses of nodes that moved while it was down', async () => {
     await processOf('n3').end()
     for (const id of ['n1', 'n2'] as const) {
       await processOf(id).end()
@@ -68,7 +68,7 @@ describe('a node that comes back under other addresses', () => {
     expect(await reachedByAll()).toEqual(ids)
   })
 
-  it('is not taken for another one whose addresses it has taken', async () => {
+  it('is not mistaken for the node whose addresses it took', async () => {
     await Promise.all((['n1', 'n2'] as const).map((id) => processOf(id).end()))
     const [first, second] = [addressesOf('n1'), addressesOf('n2')]
     addresses.set('n1', second).set('n2', first)

@@ -129,7 +129,7 @@ function unsyncedFrom(file: string): number {
 }
 
 describe('all nodes, killed at once', () => {
-  it('have lost nothing when what was not synced yet is gone, or is rubbish', async () => {
+  it('lose nothing when unsynced data is missing or corrupt', async () => {
     await writeMany(20)
     // The last batches say only what is committed: that is never synced for its own sake.
     await waitFor('rest', async () => {

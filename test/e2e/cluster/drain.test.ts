@@ -46,7 +46,7 @@ afterAll(async () => {
 })
 
 describe('a drain under load', () => {
-  it('by an operator fails no call, moves leadership, and is taken back', async () => {
+  it('by an operator fails no call, moves leadership, and can be cancelled', async () => {
     const events = await listen(node('n3'))
     await cli(['raft', 'transfer', 'n1', '--url', node('n1').url])
     await waitFor('n1 to lead', async () => (await cluster.leader()) === 'n1')
@@ -93,7 +93,7 @@ describe('a drain under load', () => {
 })
 
 describe('a call that never ends', () => {
-  it('is answered as of unknown outcome at the limit of the drain, where it came in and where it was forwarded', async () => {
+  it('gets an unknown outcome at the drain timeout, on the receiving and on the executing node', async () => {
     const [near, far] = await Promise.all([openSession(node('n1').mcpUrl), openSession(node('n3').mcpUrl)])
     // The load is on n1 alone: n2's replica drains too, and who came first is chosen in turn.
     const began = performance.now()
@@ -138,8 +138,8 @@ describe('a call that never ends', () => {
   })
 })
 
-describe('a leave that is over', { tags: ['soak'] }, () => {
-  it('is not carried out by a node that knows only its own disk: taken back while it was down, or done', async () => {
+describe('an outdated leave request', { tags: ['soak'] }, () => {
+  it("is not carried out from the node's own disk if it was cancelled or completed while the node was down", async () => {
     const [n4] = cluster.joiners
     if (n4 === undefined) throw new Error('there is no joiner')
     const asked = ['--url', node('n1').url]
@@ -167,8 +167,8 @@ describe('a leave that is over', { tags: ['soak'] }, () => {
   })
 })
 
-describe('a member that goes', () => {
-  it('dead, is taken out by an operator, and stops when it comes back', async () => {
+describe('a departing member', () => {
+  it('is removed by an operator when dead, and stops when it returns', async () => {
     const alive = await cli(['node', 'remove', 'n3', '--url', node('n1').url])
     expect(alive).toMatchObject({ code: 1, stderr: expect.stringContaining('quorate node leave n3') })
     await node('n3').kill('SIGKILL')
@@ -191,7 +191,7 @@ describe('a member that goes', () => {
     expect(said).toContain('quorate raft add-learner n3')
   })
 
-  it('by its own wish, drains, leaves the configuration and ends with 0', async () => {
+  it('drains on request, leaves the configuration and exits with 0', async () => {
     const leader = await cluster.leader()
     const other = leader === 'n1' ? 'n2' : 'n1'
     const left = await cli(['node', 'leave', '--url', node(leader).url])

@@ -82,7 +82,7 @@ describe('three nodes that gossip', () => {
   const [n1, n2, n3] = ['n1', 'n2', 'n3'].map((id) => () => cluster.node(id)) as [Of, Of, Of]
   type Of = () => LocalNode
 
-  it('know of each other who each is and how it fares, and agree with Raft', async () => {
+  it("know each other's identity and load, and agree with Raft", async () => {
     for (const id of ['n1', 'n2', 'n3']) {
       await seen(cluster.nodes, id, ({ status, disagrees, metrics }) => {
         return status === 'alive' && disagrees === null && (metrics['rssBytes'] ?? 0) > 0
@@ -94,7 +94,7 @@ describe('three nodes that gossip', () => {
     expect(metrics).toContain('\nquorate_members{status="alive"} 2\n')
   })
 
-  it('call one dead that was killed, alive again under a higher generation, and tell both', async () => {
+  it('report a killed node as dead, and then as alive with a higher generation', async () => {
     told = await Told.by(n1())
     const others = [n1(), n2()]
     const before = await member(n1(), 'n3')
@@ -108,7 +108,7 @@ describe('three nodes that gossip', () => {
     expect(told.kinds('n3').join(' ')).toMatch(/suspect( alive suspect)* dead joined/)
   })
 
-  it('see at once that one has left that was stopped, and who leads instead', async () => {
+  it('see at once that a stopped node has left, and who the new leader is', async () => {
     const { leader } = await getJson(`${n1().url}/v1/status`)
     const stopped = cluster.node(String(leader) === 'n1' ? 'n2' : String(leader))
     const others = [n1(), n2(), n3()].filter(({ id }) => id !== stopped.id)

@@ -50,7 +50,7 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-it('a token goes from one command into a file for another, and is listed and revoked by its id', async () => {
+it('a token passes from one command to another through a file, and is listed and revoked by id', async () => {
   const { file, join } = await createToken('--uses', '2', '--note', 'rack 7')
   expect((await stat(file)).mode & 0o777).toBe(0o600)
   one = await startProcess(dir, {
@@ -67,7 +67,7 @@ it('a token goes from one command into a file for another, and is listed and rev
   expect((await quorate('token', 'revoke', '0'.repeat(16))).code).toBe(3)
 })
 
-it('a node that has lost its disk is refused under its old id until that is taken out, and then comes in', async () => {
+it('a node that lost its disk is refused under its old id until that is removed, and then joins', async () => {
   const { file, join } = await createToken('--uses', '2')
   const start = async (): Promise<OneProcess> => {
     one = await startProcess(dir, {
@@ -101,7 +101,7 @@ it.each([
   ],
   ['whose clock is two minutes ahead', { AHEAD_MS: '120000' }, "the clock of node n9 is 120 s ahead of the cluster's"],
   ['whose clock is an hour behind', { AHEAD_MS: '-3600000' }, "the clock of node n9 is 3600 s behind the cluster's"],
-])('a node %s is refused, on both sides with what to do, and uses nothing of the token', async (_, env, why) => {
+])('a node %s is refused with advice on both sides, and does not use up the token', async (_, env, why) => {
   const { file, join } = await createToken()
   const [http, peer, raft] = await freePorts(3)
   const listen = ['--listen-http', `127.0.0.1:${http}`, '--listen-peer', `127.0.0.1:${peer}`]

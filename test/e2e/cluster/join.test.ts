@@ -36,7 +36,7 @@ afterAll(async () => {
 const echo = { command: process.execPath, args: [fixture('echo')] }
 
 describe('a fourth node', () => {
-  it('joins by a token alone while writes and calls run, of which none fails, and serves from its first ready moment', async () => {
+  it('joins with only a token while no write or call fails, and serves as soon as it is ready', async () => {
     const writes = new WriteLoad(cluster.nodes, 'join')
     const calls = new CallLoad()
     await calls.start(cluster.nodes.map((node) => node.mcpUrl))
@@ -108,7 +108,7 @@ describe('a join', () => {
     await leader.restart()
   })
 
-  it('is refused with an expired, a used-up or a revoked token, on both sides with what to do', async () => {
+  it('is refused with an expired, used-up or revoked token, with advice on both sides', async () => {
     const [node] = cluster.nodes
     if (node === undefined) throw new Error('no node')
     const used = await makeToken(node)
@@ -151,7 +151,7 @@ describe('a join', () => {
     expect(named.said()).toContain('the cluster is called "local"')
   })
 
-  it('ends at once when it is stopped while it waits for somebody to answer', async () => {
+  it('ends at once when it is stopped while waiting for a response', async () => {
     const joiner = await startJoiner('n13', {}, { join: ['127.0.0.1:1'] })
     await waitFor('it to say what it waits for', () => joiner.said().includes('join-waits'))
     const unready = await request(`${joiner.url}/readyz`)

@@ -26,7 +26,7 @@ afterAll(async () => {
 })
 
 describe('a fourth node', () => {
-  it('waits for an operator, follows as a learner, becomes a voter by itself and serves', async () => {
+  it('waits for an operator, replicates as a learner, is promoted automatically and serves', async () => {
     await write('before/4', 4)
     fourth = await startFourth()
     const waiting = await waitFor('the fourth to say what it waits for', async () => {
@@ -54,7 +54,7 @@ describe('a fourth node', () => {
     expect([again.status, errorCode(again)]).toEqual([409, 'change-refused'])
   })
 
-  it('can lead, and hands over again by the command line, whichever node is asked', async () => {
+  it('can lead, and transfers leadership by a CLI command to any node', async () => {
     const handed = await cli(['raft', 'transfer', 'n4', '--url', node('n1').url])
     expect(handed).toMatchObject({ code: 0 })
     await waitFor('n4 to lead', async () => (await getJson(`${node('n2').url}/v1/raft`))['leader'] === 'n4')
@@ -72,7 +72,7 @@ describe('a fourth node', () => {
     expect((await putUntilDone(`${node('n1').url}/v1/kv/after-transfer`, 1)).status).toBe(200)
   })
 
-  it('is taken out with all that it published, and disturbs nobody', async () => {
+  it('is removed with all that it published, without disturbing the others', async () => {
     const removed = await waitFor('the removal', async () => {
       const answer = await request(`${node('n1').url}/v1/raft/members/n4`, { method: 'DELETE' })
       return answer.status === 409 && errorCode(answer) === 'change-under-way' ? null : answer
@@ -98,7 +98,7 @@ describe('a fourth node', () => {
 })
 
 describe('a cluster with snapshots', () => {
-  it('lets the log before them go, and is there again with everything after all nodes were killed', async () => {
+  it('compacts its log, and recovers everything after all nodes are killed', async () => {
     for (let n = 0; n < 3 * snapshotEntries; n += 1) await write(`snap/${n}`, n)
     for (const each of cluster.nodes) {
       const raft = await waitFor(`a snapshot at ${each.id}`, async () => {
@@ -120,7 +120,7 @@ describe('a cluster with snapshots', () => {
     }
   })
 
-  it('brings a node back that was away for longer than the log reaches', async () => {
+  it('catches up a node that is behind the compacted log', async () => {
     const leader = await cluster.leader()
     const away = cluster.nodes.find((each) => each.id !== leader)
     if (away === undefined) throw new Error('there is no follower')

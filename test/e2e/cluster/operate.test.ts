@@ -60,7 +60,7 @@ describe('a snapshot that was saved', () => {
   let oldCluster = ''
   let lostRevision = 0
 
-  it('holds every write that was acknowledged before, and is verified where no node is', async () => {
+  it('holds every previously acknowledged write, and is verified offline', async () => {
     const load = new WriteLoad(cluster.nodes, 'saving')
     load.start()
     await waitFor('writes', () => load.acknowledged.size > 100)
@@ -81,7 +81,7 @@ describe('a snapshot that was saved', () => {
     lostRevision = Number(after.body['revision'])
   })
 
-  it('founds another cluster of three, with the keys, above all revisions of the old one', async () => {
+  it('bootstraps a new three-node cluster with the same keys and higher revisions', async () => {
     for (const each of cluster.nodes) {
       await each.kill('SIGKILL')
       await rm(each.dataDir, { recursive: true })
@@ -126,7 +126,7 @@ describe('a snapshot that was saved', () => {
     }
   })
 
-  it('lets nobody go on with a revision of the old cluster, and repeats no write that it answered', async () => {
+  it('refuses to resume from a revision of the old cluster, and repeats no acknowledged write', async () => {
     for (const each of cluster.nodes) {
       const watch = await request(`${each.url}/v1/kv?watch=*&from=${lostRevision + 1}`)
       expect([watch.status, errorCode(watch)]).toEqual([410, 'compacted'])
@@ -142,8 +142,8 @@ describe('a snapshot that was saved', () => {
   })
 })
 
-describe('a data directory that was being made', () => {
-  it('is started from by nobody', async () => {
+describe('a half-built data directory', () => {
+  it('is refused at startup', async () => {
     const dataDir = path.join(dir, 'half')
     await mkdir(path.join(dataDir, 'founding', 'new'), { recursive: true })
     const secretFile = path.join(cluster.dir, 'secret')
@@ -161,7 +161,7 @@ describe('a lost quorum', () => {
   const force = ['--force-new-cluster', '--yes']
   let oldCluster = ''
 
-  it('is not taken for lost while the node runs, or while somebody leads', async () => {
+  it('is not assumed while the node runs or a leader exists', async () => {
     const config = configOf(node('n1'))
     const running = await cli('raft', 'recover', '--config', config, ...force)
     expect([running.code, running.stderr]).toEqual([1, expect.stringContaining('a running node is using')])
@@ -176,7 +176,7 @@ describe('a lost quorum', () => {
     await expectKept()
   })
 
-  it('is recovered from one survivor, which keeps all that was acknowledged with it', async () => {
+  it('is recovered from one survivor, which keeps every write that it acknowledged', async () => {
     const put = await putUntilDone(`${node('n2').url}/v1/kv/last-words`, 1)
     acknowledged.set('last-words', Number(put.body['revision']))
     await waitFor('n1 to have it', async () => {
@@ -200,7 +200,7 @@ describe('a lost quorum', () => {
     await expectKept([node('n1')])
   })
 
-  it('is over for an old member only with an empty data directory: it is told so, and disturbs nobody', async () => {
+  it('readmits an old member only with an empty data directory, and tells it so without disruption', async () => {
     const config = JSON.parse(await readFile(configOf(node('n2')), 'utf8')) as Record<string, Record<string, unknown>>
     const old = await startProcess(dir, config)
     try {
@@ -216,7 +216,7 @@ describe('a lost quorum', () => {
     acknowledged.delete('last-words')
   })
 
-  it('ends with three nodes again, two of which came with nothing', async () => {
+  it('ends with three nodes again, two of which started empty', async () => {
     for (const id of ['n2', 'n3']) await rm(node(id).dataDir, { recursive: true })
     const ready = Promise.all(['n2', 'n3'].map((id) => node(id).restart()))
     for (const id of ['n2', 'n3']) {

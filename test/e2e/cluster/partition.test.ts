@@ -38,16 +38,16 @@ describe('a cluster on a bad network', () => {
     },
   )
 
-  it('is found out when it answers from the past', { tags: ['soak'] }, async () => {
+  it('fails the checks when it serves stale reads', { tags: ['soak'] }, async () => {
     const cutOff = 'nodes 3\nat 500ms isolate leader\nat 4s heal\nend 5s'
     expect(failedChecks(await playText('cut-off', cutOff, 'stale-reads'))).toContain('linearizable')
   })
 
-  it('is found out when it loses a process', { tags: ['soak'] }, async () => {
+  it('fails the checks when it loses a process', { tags: ['soak'] }, async () => {
     expect(failedChecks(await playText('quiet', 'nodes 3\nend 2s', 'lost-process'))).toContain('no-lost-process')
   })
 
-  it('is found out when it leaves a process, which is ended', async () => {
+  it('fails the checks when it leaks a process, which is then ended', async () => {
     const dir = path.join(tmpdir(), `quorate-partition-${process.pid}`)
     const child = spawn(process.execPath, ['-e', 'setTimeout(() => {}, 60_000)', path.join(dir, 'n1')])
     const ended = once(child, 'exit')

@@ -47,8 +47,8 @@ async function three(secrets: readonly string[] = [secret, secret, secret]): Pro
   }))
 }
 
-describe('a node is refused', () => {
-  it('its data directory while another process holds it, which goes on', async () => {
+describe('a node refuses to run', () => {
+  it('on a data directory that another process holds, which keeps running', async () => {
     const first = await start(single('n1'))
     await first.waitReady()
     const second = await start(single('n1'))
@@ -58,7 +58,7 @@ describe('a node is refused', () => {
   })
 
   // It ends without process.exit: what had been started by then was stopped again, or would keep it alive.
-  it.each(['http', 'raft', 'peer'])('listen.%s while something else has that address', async (listener) => {
+  it.each(['http', 'raft', 'peer'])('when the listen.%s address is in use', async (listener) => {
     const [port] = await freePorts(1)
     const other = createServer()
     await new Promise<void>((resolve) => other.listen(port, '127.0.0.1', resolve))
@@ -71,7 +71,7 @@ describe('a node is refused', () => {
     }
   })
 
-  it('another id than the one its data directory belongs to', async () => {
+  it("with an id that differs from its data directory's", async () => {
     const first = await start(single('n1'))
     await first.waitReady()
     await first.end()
@@ -80,7 +80,7 @@ describe('a node is refused', () => {
     expect(renamed.said()).toMatch(/n1.*n2|n2.*n1/)
   })
 
-  it('its place when it comes back without its data, because it would vote twice', async () => {
+  it('when it returns without its data, because it could vote twice', async () => {
     const configs = await three()
     const nodes = await Promise.all(configs.map((config) => start(config)))
     await Promise.all(nodes.map((node) => node.waitReady()))
@@ -92,7 +92,7 @@ describe('a node is refused', () => {
     expect((await putUntilDone(`${nodes[0]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
   })
 
-  it('while a process with its id lives, even with a copy of its data', async () => {
+  it('while a process with its id is alive, even with a copy of its data', async () => {
     const configs = await three()
     const nodes = await Promise.all(configs.map((config) => start(config)))
     await Promise.all(nodes.map((node) => node.waitReady()))
@@ -109,7 +109,7 @@ describe('a node is refused', () => {
     expect((await putUntilDone(`${nodes[2]?.url}/v1/kv/still`, 'writable')).status).toBe(200)
   })
 
-  it('by its peers when it has a wrong secret, and says so on both sides, without the secret', async () => {
+  it('with peers that have another secret, and both sides log it without the secret', async () => {
     const wrong = 'another secret, which nobody else knows here'
     const configs = await three([secret, secret, wrong])
     const nodes = await Promise.all(configs.map((config) => start(config)))
@@ -120,7 +120,7 @@ describe('a node is refused', () => {
     expect(said).not.toContain(secret)
   })
 
-  it('by a cluster of another name', async () => {
+  it('with a cluster of another name', async () => {
     const configs = await three()
     const other: Sections = { ...configs[2], cluster: { ...configs[2]?.['cluster'], name: 'elsewhere' } }
     const nodes = await Promise.all([start(configs[0] ?? {}), start(configs[1] ?? {}), start(other)])
@@ -128,8 +128,8 @@ describe('a node is refused', () => {
   })
 })
 
-describe('a node that can not write', () => {
-  it('does not start where it can not make its data directory, and names it', async () => {
+describe('a node that cannot write', () => {
+  it('does not start if it cannot create its data directory, and names it', async () => {
     const file = path.join(dir, 'a-file')
     await writeFile(file, '')
     const node = await start(single('n1', path.join(file, 'data')))
@@ -148,7 +148,7 @@ describe('a node that can not write', () => {
     expect(node.said()).toContain('must be a writable directory')
   })
 
-  it('is ready all the same when its disk is full from the start, and refuses writes', async () => {
+  it('becomes ready with a disk that is full from the start, and refuses writes', async () => {
     const disk = path.join(dir, 'disk')
     await mkdir(disk)
     // Smaller than what a node keeps for itself.
@@ -160,7 +160,7 @@ describe('a node that can not write', () => {
     expect((await request(`${node.url}/v1/kv/a`)).status).toBe(404)
   })
 
-  it('stops at the first write that the disk refuses, and loses nothing that it had acknowledged', async () => {
+  it('stops at the first failed write, and loses nothing that it had acknowledged', async () => {
     // A limit on the size of each file stands for a full disk: real writes fail in mid-log.
     const node = await start(single('n1'), 'ulimit -f 512;')
     await node.waitReady()
@@ -183,8 +183,8 @@ describe('a node that can not write', () => {
   })
 })
 
-describe('a node whose log nobody reads any more', () => {
-  it('serves on, and ends in order when it is told to', async () => {
+describe('a node whose log reader has exited', () => {
+  it('keeps serving, and shuts down cleanly on request', async () => {
     const node = await start(single('n1'), 'exec 2> >(head -n 1);')
     await node.waitReady()
     await node.end()
@@ -192,7 +192,7 @@ describe('a node whose log nobody reads any more', () => {
   })
 })
 
-describe.each(['pipe', 'terminal'])('a node whose log nobody reads for a while from a %s', (kind) => {
+describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on a %s', (kind) => {
   /** Its log has more than a pipe and its memory hold; `goOn` is the file whose coming lets the reader begin. */
   async function startUnread(): Promise<{ node: OneProcess; goOn: string; log: string }> {
     const [goOn, log] = [path.join(dir, 'go-on'), path.join(dir, 'log')]
@@ -221,7 +221,7 @@ describe.each(['pipe', 'terminal'])('a node whose log nobody reads for a while f
     return (await request(`${node.url}/v1/tools/${server}__shout/call`, { method: 'POST', body })).status === 200
   }
 
-  it('serves on; what does not fit into memory is lost, and counted', async () => {
+  it('keeps serving, and drops and counts the lines that do not fit in memory', async () => {
     const { node, goOn, log } = await startUnread()
     expect(await shout(node, 'a', 0)).toBe(true)
     await writeFile(goOn, '')
@@ -231,7 +231,7 @@ describe.each(['pipe', 'terminal'])('a node whose log nobody reads for a while f
     })
   })
 
-  it('ends when it is told to', async () => {
+  it('stops on request', async () => {
     const { node } = await startUnread()
     await node.end()
     expect(node.exitCode()).toBe(0)
@@ -239,7 +239,7 @@ describe.each(['pipe', 'terminal'])('a node whose log nobody reads for a while f
 })
 
 describe('a write', () => {
-  it('is refused clearly when it is too large, no JSON, or compares with another revision', async () => {
+  it('is refused clearly when it is too large, is not JSON, or has a revision mismatch', async () => {
     const node = await start(single('n1'))
     await node.waitReady()
     const put = (body: string, headers: Record<string, string> = {}): ReturnType<typeof request> =>

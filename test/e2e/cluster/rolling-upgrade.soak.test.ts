@@ -63,7 +63,7 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-it('three nodes are upgraded one by one to a build of another wire version, and one goes back, while all goes on', async () => {
+it('three nodes are upgraded one by one to another wire version, and one is rolled back, without interruption', async () => {
   for (const node of cluster.nodes) await load.without(node, () => node.restart(newCli))
   for (const node of cluster.nodes) expect(await said(node, 'greeted', 'wire'), node.id).toContain(3)
   const [first] = cluster.nodes
@@ -77,7 +77,7 @@ it('three nodes are upgraded one by one to a build of another wire version, and 
   expect(await load.flaws()).toEqual([])
 })
 
-it('a build that shares no wire version with the others ends with the way out, which they log too, and they go on', async () => {
+it('a build with no common wire version exits with advice, which the others log too as they keep running', async () => {
   const farCli = await buildPatched(path.join(dir, 'far'), [speaks('{ min: 4, max: 4 }')])
   const last = cluster.node('n3')
   await load.without(last, async () => {

@@ -60,7 +60,7 @@ const falls = {
 }
 
 describe.each(Object.entries(falls))('a node that %s in the middle of a call', (how, fall) => {
-  it('leaves it of unknown outcome within 3 s, once and for all', { timeout: 60_000 }, async () => {
+  it('ends it with a final unknown outcome within 3 s', { timeout: 60_000 }, async () => {
     const label = `called while it ${how}`
     const steps: number[] = []
     const call = client
@@ -83,7 +83,7 @@ describe.each(Object.entries(falls))('a node that %s in the middle of a call', (
     expect([recorded('started', label), steps.length]).toEqual([1, heard])
   })
 
-  it('is not waited for by who comes back for the call on another node', { timeout: 60_000 }, async () => {
+  it('does not delay a client that resumes the call on another node', { timeout: 60_000 }, async () => {
     const lastEventId = await leaveInMidstream(client, `left while it ${how}`)
     const meter = new Meter()
     await fall()
@@ -96,10 +96,10 @@ describe.each(Object.entries(falls))('a node that %s in the middle of a call', (
   })
 })
 
-describe('a node that lives, all of whose links are reset in the middle of a call', () => {
+describe('a live node whose links are all reset during a call', () => {
   // A handshake then takes longer than who fell silent is waited for.
   it(
-    'goes on with it when they are back, nothing missed and nothing twice',
+    'continues the call when they are back, without missing or repeating events',
     { tags: ['soak'], timeout: 60_000 },
     async () => {
       const all = ['n1', 'n2', 'n3']
@@ -118,8 +118,8 @@ describe('a node that lives, all of whose links are reset in the middle of a cal
   )
 })
 
-describe('a node that was stopped itself while it waited for a call', () => {
-  it('gets the rest when it wakes, nothing missed and nothing twice', { timeout: 60_000 }, async () => {
+describe('a node that was frozen while it waited for a call', () => {
+  it('receives the rest when it resumes, without missing or repeating events', { timeout: 60_000 }, async () => {
     const steps: number[] = []
     const args = { steps: 200, delayMs: 20, label: 'called by one that sleeps' }
     const call = client.callTool({ name: 'slow__count', arguments: args }, undefined, {

@@ -57,7 +57,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   const times = (count: number, make: (at: number) => Uint8Array): Uint8Array[] =>
     Array.from({ length: count }, (_, at) => make(at))
 
-  it('ends whoever sends what is no WebSocket, and goes on', async () => {
+  it('disconnects a peer that does not speak WebSocket, and keeps running', async () => {
     const before = await residentBytes()
     await offend(kind, [
       ...times(60, () => bytes(1 + random.below(5000))),
@@ -67,7 +67,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     await expectWell(kind, lane, before)
   })
 
-  it('ends whoever breaks the WebSocket, and counts it', async () => {
+  it('disconnects and counts a peer that violates the WebSocket protocol', async () => {
     const before = await residentBytes()
     const countedBefore = await rejected(kind)
     await offend(kind, [
@@ -91,7 +91,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     await expectWell(kind, lane, before)
   })
 
-  it('ends whoever floods it before the proof, with fragments, pings, or one frame that never ends', async () => {
+  it('disconnects a peer that floods it before authenticating, with fragments, pings or an endless frame', async () => {
     const before = await residentBytes()
     const head = webSocketFrame({ isFinal: false, payload: bytes(1) })
     await offend(kind, [
@@ -105,7 +105,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     await expectWell(kind, lane, before)
   })
 
-  it('ends whoever sends half a handshake, or one that was changed', async () => {
+  it('disconnects a peer that sends a partial or altered handshake', async () => {
     const before = await residentBytes()
     const countedBefore = await rejected(kind)
     const hello = dialerHello(kind, lane)
@@ -121,7 +121,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     await expectWell(kind, lane, before)
   })
 
-  it('ends whoever posts what is no request to join, too much of it, or never all of it', async () => {
+  it('disconnects a peer that posts an invalid, oversized or incomplete join request', async () => {
     const before = await residentBytes()
     const post = (header: string, body: Uint8Array): Uint8Array =>
       Buffer.concat([Buffer.from(`POST /join HTTP/1.1\r\nHost: x\r\n${header}\r\n\r\n`), body])
@@ -138,7 +138,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
     await expectWell(kind, lane, before)
   })
 
-  it('ends thousands that say nothing, and those that close their half', async () => {
+  it('disconnects thousands of silent or half-closed connections', async () => {
     const before = await residentBytes()
     const idle = times(3000, (at) => (at % 2 === 0 ? new Uint8Array(0) : upgrade))
     await Promise.all([offend(kind, idle, connectingMax), offense(kind, upgrade, true)])

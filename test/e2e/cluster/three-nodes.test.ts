@@ -34,7 +34,7 @@ afterAll(async () => {
 })
 
 describe('three nodes', () => {
-  it('offer every client the same tools in the same order, on whichever node it asks', async () => {
+  it('offer every client the same tools in the same order on every node', async () => {
     const [first, second, third] = await Promise.all(cluster.nodes.map(toolNames))
     expect(second).toEqual(first)
     expect(third).toEqual(first)
@@ -51,7 +51,7 @@ describe('three nodes', () => {
     }
   })
 
-  it('show one server unrenamed under its own address', async () => {
+  it('show one server without renaming at its own URL', async () => {
     const client = await connectClient(`${cluster.node('n1').mcpUrl}/slow`)
     expect((await client.listTools()).tools.map((tool) => tool.name)).toEqual(['count'])
     expect(textOf(await client.callTool({ name: 'count', arguments: { steps: 1, delayMs: 1 } }))).toBe('counted to 1')
@@ -80,7 +80,7 @@ describe('three nodes', () => {
     await client.close()
   })
 
-  it('cancel a forwarded call there and nowhere else', async () => {
+  it('cancel a forwarded call on its node and nowhere else', async () => {
     const client = await connectClient(cluster.node('n1').mcpUrl)
     const abort = new AbortController()
     const count = (label: string, signal?: AbortSignal): Promise<unknown> =>
@@ -103,7 +103,7 @@ describe('three nodes', () => {
     await client.close()
   })
 
-  it('go on with the call of a client that loses its connection in mid-call', async () => {
+  it('continue the call of a client that loses its connection midway', async () => {
     const session = await openSession(cluster.node('n2').mcpUrl)
     const gone = new AbortController()
     const params = { name: 'slow__count', arguments: { steps: 50, delayMs: 20, label: 'gone' } }
@@ -129,7 +129,7 @@ describe('three nodes', () => {
     expect(raft['voters']).toEqual(['n1', 'n2', 'n3'])
   })
 
-  it('take a write on any node and read it on any other', async () => {
+  it('accept a write on any node and read it on any other', async () => {
     for (const [at, writer] of cluster.nodes.entries()) {
       const put = await request(`${writer.url}/v1/kv/shared%2Fkey`, { method: 'PUT', body: JSON.stringify({ at }) })
       expect(put.status, JSON.stringify(put.body)).toBe(200)
@@ -167,7 +167,7 @@ describe('three nodes', () => {
     await waitFor('the end everywhere', async () => (await statuses()).every((status) => status === 404))
   })
 
-  it('withdraw what a server offers when it goes, and offer it again when it is back', async () => {
+  it("withdraw a server's listings when it stops, and restore them when it returns", async () => {
     const { structuredContent } = await callOn(cluster.node('n2').mcpUrl + '/echo', 'pid')
     const listed = await getJson(`${cluster.node('n3').url}/v1/servers/echo`)
     expect(listed['status']).toBe('ready')
@@ -227,7 +227,7 @@ describe('a cluster without its leader', () => {
     for (const node of cluster.nodes) await expectAll(node, acknowledged)
   })
 
-  it('is there again with every acknowledged write after all three were killed', async () => {
+  it('recovers every acknowledged write after all three nodes are killed', async () => {
     const acknowledged = new Map<string, number>()
     for (let n = 0; n < 20; n += 1) {
       const node = cluster.nodes[n % 3]
@@ -240,7 +240,7 @@ describe('a cluster without its leader', () => {
     for (const node of cluster.nodes) await expectAll(node, acknowledged)
   })
 
-  it('says 503 or 504 exactly, and serves stale reads, when there is no majority', async () => {
+  it('distinguishes 503 from 504, and serves stale reads, without a majority', async () => {
     const [alone, ...others] = cluster.nodes
     if (alone === undefined) throw new Error('no node')
     const put = await putUntilDone(`${alone.url}/v1/kv/minority`, 'before')

@@ -168,7 +168,7 @@ describe('quorate dev', () => {
     expect(await dev.ended).toBe(0)
   })
 
-  it('says how to use what it started, stops it once at a signal that arrives twice, and finds the data again', async () => {
+  it('prints usage hints, stops once on a duplicated signal, and finds its data again', async () => {
     const first = launch()
     await ready(first)
     expect(first.stdout()).toMatch(
@@ -197,7 +197,7 @@ describe('quorate dev', () => {
     await waitFor('the end of the nodes', () => !dev.pids().some(isAlive), 30_000)
   })
 
-  it('goes on when a node is killed, and says how to start it again', { tags: ['soak'] }, async () => {
+  it('keeps running when a node is killed, and says how to restart it', { tags: ['soak'] }, async () => {
     const dev = launch()
     await ready(dev)
     process.kill(dev.pids()[1] ?? 0, 'SIGKILL')
@@ -219,12 +219,12 @@ describe('quorate dev', () => {
     expect(dev.stdout()).toContain('tool call files__list')
   })
 
-  it('calls itself as it was called, when it says what to run', () => {
+  it('suggests commands under the name by which it was invoked', () => {
     const words = ['quorate', 'kv', 'put', 'greeting', 'hello']
     expect(spawnSync('npx', words, { encoding: 'utf8' }).stderr).toContain(`npx quorate kv put greeting '"hello"'`)
   })
 
-  it('refuses an address that another cluster has', { tags: ['soak'] }, async () => {
+  it('refuses an address that another cluster uses', { tags: ['soak'] }, async () => {
     const dev = launch()
     await ready(dev)
     const again = launch()
@@ -232,7 +232,7 @@ describe('quorate dev', () => {
     expect(again.stderr()).toContain('address already in use: http://127.0.0.1:')
   })
 
-  it('shows the last log lines of a node that can not start, stops the others and ends with 1', async () => {
+  it('shows the last log lines of a node that cannot start, stops the others and exits with 1', async () => {
     mkdirSync(path.join(folder, 'data'))
     writeFileSync(path.join(folder, 'data/dev-secret'), 'too-short', { mode: 0o600 })
     const broken = launch()

@@ -96,7 +96,7 @@ async function namesOn(at: string): Promise<string[]> {
 }
 
 describe('the URLs of a node', () => {
-  it('show what is allowed, and names with their server where that is needed', async () => {
+  it('show the allowed entries, prefixed with their server where needed', async () => {
     expect(await namesOn('/mcp')).toEqual(['hidden__say', 'kept__echo', 'kept__say', 'program__echo'])
     expect(await namesOn('/mcp/group/g')).toEqual(['kept__echo', 'program__echo', 'say'])
     expect(await namesOn('/mcp/group/h')).toEqual(['say'])
@@ -111,7 +111,7 @@ describe('the URLs of a node', () => {
     await expect((await client('/mcp/hidden')).callTool({ name: 'echo' })).rejects.toThrow('Unknown tool: echo')
   })
 
-  it('still show a server that is gone, or not, as it is configured', async () => {
+  it('keep or drop the listings of a stopped server, as configured', async () => {
     await closeOld()
     await waitFor('the tool to go', async () => !(await namesOn('/mcp')).includes('hidden__say'))
     expect(await namesOn('/mcp')).toEqual(['kept__echo', 'kept__say', 'program__echo'])

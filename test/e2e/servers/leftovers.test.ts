@@ -41,7 +41,7 @@ async function startWithServers(): Promise<OneProcess> {
 
 describe('a node that stops', () => {
   // The program never calls process.exit when it is stopped: it ends because no socket, timer or thread keeps it.
-  it('ends by itself and leaves no process behind, not even a child that ignores SIGTERM', async () => {
+  it('exits by itself and leaves no process behind, not even a child that ignores SIGTERM', async () => {
     const one = await startWithServers()
     const client = await connectClient(`${one.url}/mcp`)
     const children = descendantsOf(one.pid)
@@ -53,7 +53,7 @@ describe('a node that stops', () => {
     await client.close().catch(() => undefined)
   })
 
-  it('leaves what a SIGKILL left to its next start, which ends it', async () => {
+  it('ends the processes orphaned by a SIGKILL at its next start', async () => {
     const one = await startWithServers()
     const children = descendantsOf(one.pid)
     await one.end('SIGKILL')

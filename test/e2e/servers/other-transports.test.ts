@@ -78,7 +78,7 @@ describe.each([
   ['quorate stdio', () => stdio(cluster.node('n1').url, cluster.node('n2').url)],
   ['HTTP+SSE', () => sse(cluster.node('n1').url, cluster.node('n2').url)],
 ])('a client of %s', (_, transport) => {
-  it('calls tools of the cluster, hears their progress and cancels them', async () => {
+  it('calls tools of the cluster, receives their progress and cancels them', async () => {
     const client = await connect(transport())
     const seen: number[] = []
     const abort = new AbortController()
@@ -95,7 +95,7 @@ describe.each([
     await expect(long).rejects.toThrow('enough')
   })
 
-  it('is asked by servers', async () => {
+  it('receives server-initiated requests', async () => {
     const client = await connect(transport())
     const { structuredContent } = await client.callTool({ name: 'asking__ask', arguments: {} })
     expect(structuredContent).toMatchObject({
@@ -103,7 +103,7 @@ describe.each([
     })
   })
 
-  it('reads what no list names from the server that has it', async () => {
+  it('reads an unlisted resource from the server that has it', async () => {
     const client = await connect(transport())
     // `conformance` is asked first and has no such thing.
     expect(await client.readResource({ uri: 'echo://unlisted' })).toMatchObject({ contents: [{ text: 'hello' }] })
@@ -118,7 +118,7 @@ describe.each([
 })
 
 describe('quorate stdio', () => {
-  it('brings a call to its end though the node that it speaks to is killed, each event once and in order', async () => {
+  it('completes a call although its node is killed, with each event once and in order', async () => {
     const [first, second] = [cluster.node('n1'), cluster.node('n2')]
     const client = await connect(stdio(first.url, second.url))
     const seen: number[] = []
@@ -143,7 +143,7 @@ describe('HTTP+SSE', () => {
       onprogress: ({ progress }) => onprogress(progress),
     })
 
-  it('brings a call to its end though the node that took its messages is killed, each event once and in order', async () => {
+  it('completes a call although the node that took its messages is killed, with each event once and in order', async () => {
     const [first, second] = [cluster.node('n1'), cluster.node('n2')]
     const client = await connect(sse(first.url, second.url))
     const seen: number[] = []
@@ -165,7 +165,7 @@ describe('HTTP+SSE', () => {
     await waitFor('the end of its session', async () => (await sessions()).length === 0)
   })
 
-  it('says within 3 s that the outcome of a call is unknown whose node is killed', async () => {
+  it("reports an unknown outcome within 3 s when the call's node is killed", async () => {
     const client = await connect(sse(cluster.node('n1').url, cluster.node('n2').url))
     let killedAt = 0
     const outcome = count(client, (progress) => {

@@ -9,13 +9,13 @@ import { KvStore } from '../../../src/features/kv/store.ts'
 
 const storeOf = (state, answer) => new KvStore({ state, proposeOnce: async () => answer })
 
-describe('a write that was applied to no effect', () => {
+describe('a write that had no effect', () => {
   it.each<[CommandResult, string, string]>([
     [{ kind: 'revision-mismatch', revision: 7 }, 'revision-mismatch', 'the key "k" has revision 7 now'],
     [{ kind: 'revision-mismatch', revision: 0 }, 'revision-mismatch', 'the key "k" does not exist'],
     [{ kind: 'not-found' }, 'not-found', 'key "k" not found'],
     [{ kind: 'refused', reason: 'it is so' }, 'bad-request', 'the key "k": it is so'],
-  ])('%j is told as %s: %s', async (answer, code, message) => {
+  ])('%j is reported as %s: %s', async (answer, code, message) => {
     const kv = storeOf(new ClusterState(), answer)
     const limits = { expect: null, idempotencyKey: null, timeoutMs: 1000, signal: new AbortController().signal }
     const thrown = await kv.put('k', asJsonText('1'), limits).catch((error: unknown) => error)
@@ -35,7 +35,7 @@ describe('a put', () => {
     expect(await kv.delete('k', limits)).toEqual({ revision: 2 })
   })
 
-  it('finds room in a snapshot for all that it may add, and for the rest of the state', () => {
+  it('leaves room in a snapshot for everything that it accepts, and for the rest of the state', () => {
     expect(kvBytesMax).toBeLessThanOrEqual(0.75 * snapshotBytesMax)
   })
 })

@@ -42,7 +42,7 @@ describe('the pattern of a watch', () => {
     expect(others.filter(matches)).toEqual([])
   })
 
-  it('says what a regular expression says, on any text', () => {
+  it('matches like the equivalent regular expression on any text', () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 12 })
     const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '*'), maxLength: 8 })
     fc.assert(
@@ -56,7 +56,7 @@ describe('the pattern of a watch', () => {
 })
 
 describe('a watch of keys', () => {
-  it('tells what comes from now on, and only what matches', async () => {
+  it('delivers future changes, and only those that match', async () => {
     const watches = new KvWatches()
     watches.applied([put('a', 1)], 1)
     const watch = watches.open({ pattern: 'a*', from: null })
@@ -68,7 +68,7 @@ describe('a watch of keys', () => {
     expect(watch.next).toBe(7)
   })
 
-  it('begins at any revision that the history holds, and at one that is yet to come', async () => {
+  it('starts at any revision in the history, or at a future one', async () => {
     const watches = new KvWatches()
     watches.applied([put('a', 1), put('a', 3), put('a', 4)], 5)
     expect(await revisions(watches.open({ pattern: '*', from: 1 }))).toEqual([1, 3, 4])
@@ -80,7 +80,7 @@ describe('a watch of keys', () => {
     expect(await ahead).toEqual([8])
   })
 
-  it('is refused, and one that is behind is cut, when the history has moved on, with where one may begin', async () => {
+  it('is refused or ended with the earliest available revision once the history has moved past it', async () => {
     const watches = new KvWatches({ eventsMax: 3, lengthMax: 1000 })
     const slow = watches.open({ pattern: '*', from: 1 })
     const idle = watches.open({ pattern: 'other', from: 1 })
@@ -101,7 +101,7 @@ describe('a watch of keys', () => {
     expect(errorOf(() => watches.open({ pattern: '*', from: 3 }))).toMatchObject({ details: { revision: 4 } })
   })
 
-  it('holds nothing that its history has let go of', async () => {
+  it('retains nothing that the history has dropped', async () => {
     const watches = new KvWatches({ eventsMax: 100, lengthMax: 1000 })
     const value = `"${'x'.repeat(400)}"`
     const applied = Array.from({ length: 10 }, (_, at) => {
@@ -118,7 +118,7 @@ describe('a watch of keys', () => {
     expect(watches.count).toBe(0)
   })
 
-  it('is cut by a new beginning of the state, unless its place is behind that', async () => {
+  it('ends when the state is restored, unless its position is later', async () => {
     const watches = new KvWatches()
     watches.applied([put('a', 1)], 1)
     const [cut, ahead] = [watches.open({ pattern: '*', from: null }), watches.open({ pattern: '*', from: 21 })]
@@ -129,7 +129,7 @@ describe('a watch of keys', () => {
     expect(await aheadTake).toEqual([21])
   })
 
-  it('hands out a long run in parts', async () => {
+  it('delivers a long run of changes in batches', async () => {
     const watches = new KvWatches()
     const value = `"${'x'.repeat(100_000)}"`
     watches.applied(
@@ -141,7 +141,7 @@ describe('a watch of keys', () => {
     expect(parts).toEqual([[1, 2, 3], [4, 5, 6], [7]])
   })
 
-  it('ends without a word when it is closed, and with one when the node stops', async () => {
+  it('ends silently when it is closed, and with an error when the node stops', async () => {
     const watches = new KvWatches()
     const [closed, stopped] = [watches.open({ pattern: '*', from: null }), watches.open({ pattern: '*', from: null })]
     const takes = [closed.take(), stopped.take()]
@@ -160,7 +160,7 @@ describe('a watch of keys', () => {
     expect(errorOf(() => watches.open({ pattern: '*', from: null }))).toMatchObject({ code: 'overloaded' })
   })
 
-  it('misses nothing and repeats nothing, whatever it was resumed at, however the changes came', async () => {
+  it('misses and repeats nothing, for any resume point and any batching of changes', async () => {
     const step = fc.record({ keys: fc.array(fc.constantFrom('a', 'b', null), { maxLength: 4 }), resume: fc.boolean() })
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {

@@ -11,18 +11,18 @@ const root = path.resolve(import.meta.dirname, '../../..')
 const easy = mutants.filter(({ within }) => typeof within === 'number' && within <= 50)
 
 describe('mutants', () => {
-  it('each replace a text that is there exactly once', () => {
+  it('each replace text that occurs exactly once', () => {
     const stale = mutants.filter(
       ({ file, search }) => readFileSync(path.join(root, file), 'utf8').split(search).length !== 2,
     )
     expect(stale.map(({ name }) => name)).toEqual([])
   })
 
-  it('have names of their own', () => {
+  it('have unique names', () => {
     expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length)
   })
 
-  it('that a few seeds are enough for do not survive', { tags: ['soak'], timeout: 300_000 }, async () => {
+  it('with a budget of a few seeds are caught', { tags: ['soak'], timeout: 300_000 }, async () => {
     expect(easy.length).toBeGreaterThan(10)
     const hunts = await huntAll(easy, { atOnce: Math.min(2, availableParallelism()) })
     expect(hunts.filter(({ caught }) => caught === null).map(({ mutant }) => mutant.name)).toEqual([])

@@ -108,8 +108,8 @@ const [s1, s2, s3] = [sessionIdOf(1), sessionIdOf(2), sessionIdOf(3)]
 const files = 'files' as ServerName
 const [n1, n2] = ['n1', 'n2'] as [NodeId, NodeId]
 
-describe('a session that is opened', () => {
-  it('is found when its record is committed, and not before', async () => {
+describe('opening a session', () => {
+  it('makes it visible only once its record is committed', async () => {
     const world = new World()
     const { sessions } = world
     const opened = sessions.open(opening(s1))
@@ -121,7 +121,7 @@ describe('a session that is opened', () => {
     expect([sessions.all().length, sessions.count, sessions.figures.opened]).toEqual([1, 1, 1])
   })
 
-  it('waits for a leader while one may be elected', async () => {
+  it('waits for a leader during an election', async () => {
     const world = new World()
     const opened = codeOf(world.sessions.open(opening(s1)))
     for (let tries = 0; tries < 30; tries += 1) {
@@ -142,14 +142,14 @@ describe('a session that is opened', () => {
     expect([await opened, world.submitted]).toEqual(['no-leader', []])
   })
 
-  it('is refused for want of a majority when nobody commits it in time', async () => {
+  it('is refused for lack of a majority when it does not commit in time', async () => {
     const world = new World()
     const opened = codeOf(world.sessions.open(opening(s1)))
     await world.pass(5000)
     expect(await opened).toBe('no-quorum')
   })
 
-  it('is there once, though the try of which nobody knew the outcome was committed after all', async () => {
+  it('creates it once, even if an attempt with an unknown outcome had committed', async () => {
     const world = new World()
     const opened = codeOf(world.sessions.open(opening(s1)))
     const [first] = world.submitted
@@ -160,14 +160,14 @@ describe('a session that is opened', () => {
     expect([await opened, world.sessions.count]).toEqual(['done', 1])
   })
 
-  it('is refused beyond what the cluster may have, and without asking it', async () => {
+  it("is refused above the cluster's limit, without a proposal", async () => {
     const world = await new World({ sessionsMax: 1 }).with(s1)
     const error = await world.sessions.open(opening(s2)).catch((thrown: unknown) => thrown)
     expect(error).toMatchObject({ code: 'overloaded', retry: 'after', retryAfterMs: 10_000 })
     expect(world.submitted).toEqual([])
   })
 
-  it('is refused beyond what the cluster may have, also where many begin at once', async () => {
+  it("is refused above the cluster's limit, also when many open at once", async () => {
     const world = await new World({ sessionsMax: 2 }).with(s1)
     const opened = [s2, s3].map((id) => codeOf(world.sessions.open(opening(id))))
     await world.commit()
@@ -191,7 +191,7 @@ describe('a session that is opened', () => {
 })
 
 describe('a session that this node does not know', () => {
-  it('is sought once this node has caught up with the leader, by one read for all that look', async () => {
+  it('is looked up after catching up with the leader, with one read for all concurrent lookups', async () => {
     const world = new World()
     const sought = [s1, s2, s3].map((id) => world.sessions.seek(id))
     const opened = world.sessions.open(opening(s1))
@@ -207,14 +207,14 @@ describe('a session that this node does not know', () => {
     expect(world.sessions.figures.seeks).toBe(3)
   })
 
-  it('is not sought when it is known, or when nothing has such an id', async () => {
+  it('is not looked up if it is known or its id is invalid', async () => {
     const world = await new World().with(s1)
     expect((await world.sessions.seek(s1))?.id).toBe(s1)
     expect(await world.sessions.seek('../../etc/passwd' as SessionId)).toBeUndefined()
     expect(world.asked).toEqual([])
   })
 
-  it('is sought again when a leader is elected meanwhile, for less than three seconds', async () => {
+  it('is looked up again if a leader is elected meanwhile, for less than three seconds', async () => {
     const world = new World()
     const sought = codeOf(world.sessions.seek(s1))
     for (let ms = 0; ms < 2900; ms += 100) {
@@ -226,7 +226,7 @@ describe('a session that this node does not know', () => {
     expect(await sought).toBe('no-leader')
   })
 
-  it('can be opened soon after many have tried in vain to catch up for a shorter time', async () => {
+  it('can be opened soon after many shorter attempts to catch up have failed', async () => {
     const world = new World()
     const tries = Array.from({ length: 4096 }, () => codeOf(world.sessions.catchUp(500)))
     expect(await codeOf(world.sessions.open(opening(s1)))).toBe('overloaded')
@@ -237,7 +237,7 @@ describe('a session that this node does not know', () => {
 })
 
 describe('a session that ends', () => {
-  it('is told, whoever closed it, and when it expires', async () => {
+  it('is announced, whichever node closed it, and when it expires', async () => {
     const world = await new World().with(s1, s2)
     const closed = world.sessions.close(s1)
     await world.commit()
@@ -250,7 +250,7 @@ describe('a session that ends', () => {
     expect(world.ended).toEqual([s1, s2])
   })
 
-  it('has been closed, though the try before did it', async () => {
+  it('counts as closed even if an earlier attempt closed it', async () => {
     const world = await new World().with(s1)
     const closed = world.sessions.close(s1)
     const [first] = world.submitted
@@ -262,8 +262,8 @@ describe('a session that ends', () => {
   })
 })
 
-describe('what a session asks for', () => {
-  it('is in its record when it is answered', async () => {
+describe("a session's subscriptions and settings", () => {
+  it('are in its record when the request returns', async () => {
     const world = await new World().with(s1)
     const { sessions } = world
     const asked = [
@@ -277,7 +277,7 @@ describe('what a session asks for', () => {
     expect(sessions.find(s1)).toMatchObject({ level: 'error', subscriptions: [{ server: files, uri: 'b:' }] })
   })
 
-  it('is refused when the session has ended, when there is too much of it, and when it is none', async () => {
+  it('are refused if the session has ended, they exceed the limit, or they are invalid', async () => {
     const world = await new World().with(s1)
     const { sessions } = world
     const gone = codeOf(sessions.setLevel(s2, 'error'))
@@ -293,11 +293,11 @@ describe('what a session asks for', () => {
   })
 })
 
-describe('that a session is in use', () => {
+describe('the use of a session', () => {
   const touches = (world: World): (readonly SessionId[])[] =>
     world.proposed.map((command) => (command.kind === 'session-touch' ? command.ids : []))
 
-  it('is told when the cluster has known of no use for a quarter of its idle time, with what falls due just then', async () => {
+  it('is reported a quarter of its idle timeout after the last recorded use, batched with others that are due', async () => {
     const world = await new World().with(s1)
     await world.pass(100)
     await world.with(s2)
@@ -312,7 +312,7 @@ describe('that a session is in use', () => {
     expect([world.submitted, world.sessions.figures.touched]).toEqual([[], 2])
   })
 
-  it('is told at once when that is overdue, so that no session ends that was used', async () => {
+  it('is reported at once when overdue, so that no used session expires', async () => {
     const world = await new World().with(s1)
     await world.pass(59_000)
     world.sessions.touch(s1)
@@ -326,7 +326,7 @@ describe('that a session is in use', () => {
   it.each([
     ['ahead of', 600_000],
     ['behind', -600_000],
-  ])('is told in time, and no more often, where the clock of the leader is %s this one', async (_, aheadMs) => {
+  ])("is reported in time, and no more often, when the leader's clock is %s this one", async (_, aheadMs) => {
     const world = new World()
     await world.pass(1_000_000)
     const opened = world.sessions.open(opening(s1))
@@ -342,7 +342,7 @@ describe('that a session is in use', () => {
     expect(world.submitted).toEqual([])
   })
 
-  it('is told again until it is known', async () => {
+  it('is reported again until it commits', async () => {
     const world = await new World().with(s1)
     world.sessions.touch(s1)
     await world.pass(15_200)
@@ -355,7 +355,7 @@ describe('that a session is in use', () => {
     expect(world.submitted).toEqual([])
   })
 
-  it('is told of a thousand sessions at a time', async () => {
+  it('is reported for a thousand sessions at a time', async () => {
     const ids = Array.from({ length: 1001 }, (_, n) => sessionIdOf(n))
     const world = await new World({ sessionsMax: 2000 }).with(...ids)
     for (const id of ids) world.sessions.touch(id)
@@ -366,7 +366,7 @@ describe('that a session is in use', () => {
     expect(touches(world).map(({ length }) => length)).toEqual([1])
   })
 
-  it('is not told of a session that has ended', async () => {
+  it('is not reported for a session that has ended', async () => {
     const world = await new World().with(s1)
     world.sessions.touch(s1)
     const closed = world.sessions.close(s1)
@@ -378,7 +378,7 @@ describe('that a session is in use', () => {
 })
 
 describe('log time', () => {
-  it('is moved on by the leader, and by nobody else, when a session would have ended otherwise', async () => {
+  it('is advanced only by the leader, when a session is due to expire', async () => {
     const world = await new World().with(s1)
     await world.pass(62_000)
     expect(world.submitted).toEqual([])
@@ -391,7 +391,7 @@ describe('log time', () => {
     expect(world.submitted).toEqual([])
   })
 
-  it('is moved on also where it is hours ahead, as after a leader whose clock was', async () => {
+  it('is advanced even if it is hours ahead, as after a leader with a fast clock', async () => {
     const world = new World()
     const opened = world.sessions.open(opening(s1))
     await world.commit({ aheadMs: 8 * 3_600_000 })
@@ -403,7 +403,7 @@ describe('log time', () => {
     expect(world.proposed).toEqual([{ kind: 'session-touch', ids: [] }])
   })
 
-  it('is moved on again when that could not be told', async () => {
+  it('is advanced again after a failed proposal', async () => {
     const world = await new World().with(s1)
     world.isLeader = true
     await world.pass(60_000)
@@ -414,7 +414,7 @@ describe('log time', () => {
 })
 
 describe('a pin', () => {
-  it('holds here at once, everywhere when it is committed, and is told once', async () => {
+  it('applies locally at once and everywhere once committed, and is proposed once', async () => {
     const world = await new World().with(s1)
     const { sessions } = world
     expect(sessions.pinOf(s1, files)).toBeUndefined()
@@ -430,7 +430,7 @@ describe('a pin', () => {
     expect(sessions.pinOf(s1, files)).toBe(n2)
   })
 
-  it('that could not be told yet does not come after one that was made later', async () => {
+  it('is not committed after a later pin that superseded it', async () => {
     const world = await new World().with(s1)
     const { sessions } = world
     sessions.pin(s1, files, n1)
@@ -443,14 +443,14 @@ describe('a pin', () => {
     expect(sessions.pinOf(s1, files)).toBe(n2)
   })
 
-  it('is none when it can not be told', async () => {
+  it('is dropped if it cannot be committed', async () => {
     const world = await new World().with(s1)
     world.sessions.pin(s1, files, n1)
     await world.refuse('disk-full')
     expect(world.sessions.pinOf(s1, files)).toBeUndefined()
   })
 
-  it('is one of so many on their way to the cluster that a session can still begin', async () => {
+  it('counts toward a limit of pending pins that still lets sessions open', async () => {
     const world = await new World().with(s1)
     for (let n = 0; n < 5000; n += 1) world.sessions.pin(s1, `files-${n}` as ServerName, n1)
     expect(world.submitted.length).toBe(1024)
@@ -461,7 +461,7 @@ describe('a pin', () => {
 })
 
 describe('sessions of a node that stops', () => {
-  it('leave no timer, and nothing waits for them', async () => {
+  it('leave no timer and no pending wait', async () => {
     const world = await new World().with(s1)
     world.sessions.touch(s1)
     const waiting = codeOf(world.sessions.setLevel(s1, 'debug'))

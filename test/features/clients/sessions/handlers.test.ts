@@ -23,7 +23,7 @@ describe('the sessions of clients', () => {
     ...given,
   })
 
-  it('are shown with what their clients say of themselves, oldest first', () => {
+  it('are listed with their client info, oldest first', () => {
     const clientInfo = asJsonText('{"version":2,"name":"d"}')
     const records = [make(3, {}), make(1, { openedAt: 6, clientInfo }), make(2, { clientInfo: asJsonText('[]') })]
     const common = { protocolVersion: '2024-11-05', path: '/mcp', lastUsedAt: 7 }
@@ -34,7 +34,7 @@ describe('the sessions of clients', () => {
     ])
   })
 
-  it('are closed by their id; what is no id is no session', async () => {
+  it('are closed by id, and an invalid id is not found', async () => {
     const closed: string[] = []
     const close = (id: string): Promise<boolean> => Promise.resolve(closed.push(id) > 0)
     const { send, stop } = await startAdmin({ closeSession: close })

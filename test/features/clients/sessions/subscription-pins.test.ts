@@ -48,14 +48,14 @@ function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) 
   return { pins, unreachable, alive, check: () => check() }
 }
 
-describe('subscriptions that a node keeps', () => {
-  it('stay where they are as long as that node can take calls', () => {
+describe('subscriptions pinned to a node', () => {
+  it('stay while that node accepts calls', () => {
     const { pins, check } = leader()
     for (let times = 0; times < 3; times += 1) check()
     expect(pins).toEqual([n1])
   })
 
-  it('are pinned to another node when theirs can take no call, check after check, and then once', () => {
+  it('move once to another node when theirs accepts no calls in consecutive checks', () => {
     const { pins, unreachable, check } = leader()
     unreachable.add(n1)
     check()
@@ -65,7 +65,7 @@ describe('subscriptions that a node keeps', () => {
     expect([n2, n3]).toContain(pins[1])
   })
 
-  it('stay when their node can take calls again by the next check', () => {
+  it('stay when their node accepts calls again by the next check', () => {
     const { pins, unreachable, check } = leader()
     for (const isAway of [true, false, true, false]) {
       if (isAway) unreachable.add(n1)
@@ -75,7 +75,7 @@ describe('subscriptions that a node keeps', () => {
     expect(pins).toEqual([n1])
   })
 
-  it('stay when only the link of the leader to their node is away, until that is found dead', () => {
+  it("stay when only the leader's link to their node is down, until the node is declared dead", () => {
     const { pins, unreachable, alive, check } = leader()
     unreachable.add(n1)
     alive.add(n1)
@@ -96,7 +96,7 @@ describe('subscriptions that a node keeps', () => {
   it.each([
     ['a node that does not lead', { isLeader: false }],
     ['a session without subscriptions', { subscriptions: [] }],
-  ])('are not seen to by, or for, %s', (_what, options) => {
+  ])('are not moved by, or for, %s', (_what, options) => {
     const { pins, unreachable, check } = leader(options)
     unreachable.add(n1)
     for (let times = 0; times < 3; times += 1) check()

@@ -25,17 +25,17 @@ function makeToolCalls(call = endless, known = { catalog, catchUp: async (): Pro
   })
 }
 
-describe('a call of a tool without a session', () => {
+describe('a sessionless tool call', () => {
   const call = { name: 'files__read', arguments: asJsonText('{}'), timeoutMs: null }
 
-  it('that the node ends may have been done', async () => {
+  it('has an unknown outcome when the node abandons it', async () => {
     const toolCalls = makeToolCalls()
     const ended = toolCalls.call({ ...call, signal: new AbortController().signal })
     toolCalls.abandon()
     await expect(ended).rejects.toMatchObject({ code: 'outcome-unknown', retry: 'outcome-unknown' })
   })
 
-  it('that its server refuses with an error for its client has that error', async () => {
+  it("returns the server's error when the server refuses it", async () => {
     const said = asJsonText('{"code":-32000,"message":"Too many requests"}')
     const error = new OperatingError('server-failed', 'server files refused with HTTP status 429', { said })
     const toolCalls = makeToolCalls(() => Promise.resolve({ kind: 'rejected', error }))
@@ -43,7 +43,7 @@ describe('a call of a tool without a session', () => {
     expect(await toolCalls.call({ ...call, signal })).toEqual({ kind: 'error', error: said })
   })
 
-  it('of one that this node does not know yet waits until it has caught up', async () => {
+  it('waits for the node to catch up if the tool is unknown', async () => {
     const known = { catalog: buildCatalog([]), catchUp: async () => void (known.catalog = catalog) }
     const done: Outcome = { kind: 'result', result: asJsonText('{}') }
     const { signal } = new AbortController()
@@ -53,7 +53,7 @@ describe('a call of a tool without a session', () => {
     await expect(toolCalls.call({ ...call, name: 'files__other', signal })).rejects.toMatchObject({ code: 'not-found' })
   })
 
-  it('is cancelled when whoever asked goes away', async () => {
+  it('is cancelled when the caller disconnects', async () => {
     const client = new AbortController()
     const ended = makeToolCalls().call({ ...call, signal: client.signal })
     client.abort()

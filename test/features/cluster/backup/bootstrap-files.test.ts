@@ -81,8 +81,8 @@ async function start(at = dataDir()) {
   }
 }
 
-describe('a founded data directory', () => {
-  it('is that of a voter whose log stands on the state, far above its revisions, and who has voted for nobody', async () => {
+describe('a bootstrapped data directory', () => {
+  it('belongs to a voter that has not voted, whose log starts from the state far above its revisions', async () => {
     const founded = await bootstrapCluster(founding())
     expect(founded).toEqual({ nodeId: 'n1', clusterId, voters, index: 4 + revisionGap, aside: null })
     // As what a saved snapshot is: for its owner alone.
@@ -102,14 +102,14 @@ describe('a founded data directory', () => {
     expect(await readdir(dataDir())).not.toContain('founding')
   })
 
-  it('begins above every generation that the node had before, of which clients may still speak', async () => {
+  it('starts above every earlier generation of the node, to which clients may still refer', async () => {
     const beganAt = Math.floor(Date.now() / 1000)
     await bootstrapCluster(founding())
     const { stored } = await start()
     expect(stored.generation).toBeGreaterThan(beganAt)
   })
 
-  it('keeps keys with their revisions and what repeated writes were answered, and forgets the processes of then', async () => {
+  it('keeps keys, revisions and idempotency records, and drops the old processes', async () => {
     await bootstrapCluster(founding())
     const { image: kept } = await start()
     expect(image.members).toHaveLength(1)
@@ -118,7 +118,7 @@ describe('a founded data directory', () => {
     expect([kept?.members, kept?.replicas, kept?.appliedIndex]).toEqual([[], [], 4 + revisionGap])
   })
 
-  it('has nobody drain or leave who was to in the old cluster, and knows no join token of that', async () => {
+  it("drops the old cluster's drain requests, leave requests and join tokens", async () => {
     const token = {
       id: '0123456789abcdef',
       createdAt: 1000,
@@ -134,7 +134,7 @@ describe('a founded data directory', () => {
     expect([kept?.drains, kept?.tokens]).toEqual([[], []])
   })
 
-  it('holds where the indexes of the log have outgrown 32 bits', async () => {
+  it('supports log indexes above 32 bits', async () => {
     const { index } = await bootstrapCluster({ ...founding(), image: { ...image, appliedIndex: 2 ** 40 } })
     const { stored, image: kept } = await start()
     expect([stored.snapshot?.index, kept?.appliedIndex, index]).toEqual([index, index, 2 ** 40 + revisionGap])
@@ -149,7 +149,7 @@ describe('a founded data directory', () => {
     expect(one).toEqual(two)
   })
 
-  it('keeps what stood there before in a folder of its own, but for the records of child processes', async () => {
+  it('moves the previous contents to a subfolder, except the records of child processes', async () => {
     await mkdir(path.join(dataDir(), 'raft'), { recursive: true })
     for (const name of ['raft/old', 'vote', 'before-x', 'children']) await writeFile(path.join(dataDir(), name), name)
     await bootstrapCluster({ ...founding(), aside: 'before-recover' })
@@ -159,7 +159,7 @@ describe('a founded data directory', () => {
     expect((await start()).stored.damage).toBe(null)
   })
 
-  it('keeps what a join by a token gave the node, which is of the new cluster now', async () => {
+  it('keeps the credentials of a token join, bound to the new cluster', async () => {
     const joined = { clusterId: 'c1' as ClusterId, clusterName: 'prod', secret: 's'.repeat(40), peers: ['a:1'] }
     const addresses = { listen: { raft: '10.0.0.1:6272' }, advertise: { raft: null } }
     await writeMembership(dataDir(), { node: 'n1' as NodeId, joined, addresses })
@@ -169,7 +169,7 @@ describe('a founded data directory', () => {
   })
 })
 
-describe('a founding that was interrupted', () => {
+describe('an interrupted bootstrap', () => {
   /** The whole of a directory that is not that of a node, so that it is told from one. */
   async function begun(): Promise<void> {
     for (const name of old) await mkdir(path.join(dataDir(), name, 'old'), { recursive: true })
@@ -184,7 +184,7 @@ describe('a founding that was interrupted', () => {
     return found.sort()
   }
 
-  it('before whatever step changes nothing, or is refused by a start and then completed', async () => {
+  it('at any step either changes nothing, or blocks startup until it is completed', async () => {
     const seen = { untouched: 0, completed: 0 }
     for (let step = 0; ; step += 1) {
       await rm(dataDir(), { recursive: true, force: true })
@@ -215,7 +215,7 @@ describe('a founding that was interrupted', () => {
     expect(seen).toEqual({ untouched: 2, completed: 7 })
   })
 
-  it('by a full disk, when all was built but the word that it is, changes nothing', async () => {
+  it('changes nothing if the disk fills just before the completion marker', async () => {
     await begun()
     unwritable.ending = 'built'
     await expect(bootstrapCluster({ ...founding(), aside: 'before-recover' })).rejects.toMatchObject({
@@ -227,7 +227,7 @@ describe('a founding that was interrupted', () => {
     expect(await oldIn(dataDir())).toEqual(old)
   })
 
-  it('while it was being built is refused by a start, has changed nothing, and is begun anew', async () => {
+  it('during staging blocks startup, changes nothing, and can be started again', async () => {
     await mkdir(path.join(dataDir(), 'founding', 'new', 'raft'), { recursive: true })
     await expect(refuseUnfinished(dataDir())).rejects.toMatchObject({ code: 'storage-failed' })
     expect(await finishBootstrap(dataDir())).toBe(null)

@@ -14,8 +14,8 @@ const keyChange = (value: string | null, more: Partial<KeyChange> = {}): KeyChan
   ...more,
 })
 
-describe('who drains', () => {
-  it('is who is to, and who says so', () => {
+describe('draining members', () => {
+  it('include nodes with a requested drain and nodes that gossip one', () => {
     const wanted = new Map<NodeId, Drain>([['n3' as NodeId, 'leave']])
     const members = new DrainingMembers(() => wanted)
     expect([members.has(n2), members.has('n3' as NodeId)]).toEqual([false, true])
@@ -25,7 +25,7 @@ describe('who drains', () => {
     expect(members.has(n2)).toBe(false)
   })
 
-  it('is told once a change, and not at all of who is gone', () => {
+  it('report each change once, and none for a departed node', () => {
     const members = new DrainingMembers(() => new Map())
     const told = ['false', 'draining', 'draining', 'drained', 'false', 'draining', null, 'false'].map((value) =>
       members.record(keyChange(value)),
@@ -34,7 +34,7 @@ describe('who drains', () => {
     expect(members.has(n2)).toBe(false)
   })
 
-  it('is also who had said so before anybody listened', () => {
+  it('include nodes that gossiped a drain before the subscription', () => {
     const members = new DrainingMembers(() => new Map())
     const listeners: ((change: KeyChange) => void)[] = []
     const changes: string[] = []
@@ -50,7 +50,7 @@ describe('who drains', () => {
     expect(changes).toEqual(['n2 drained'])
   })
 
-  it('is not told by another word of a node', () => {
+  it('ignore other gossip keys', () => {
     const members = new DrainingMembers(() => new Map())
     expect(members.record(keyChange('draining', { key: 'role' }))).toBe(null)
     expect(members.record(keyChange('draining', { class: 'gauge' }))).toBe(null)

@@ -51,7 +51,7 @@ function makeDraining() {
 }
 
 describe('a drain', () => {
-  it('refuses new sessions at once, ends what is left when nothing was in flight for a second, and is taken back', () => {
+  it('refuses new sessions at once, finishes after one idle second, and can be cancelled', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()
     world.wanted = 'drain'
@@ -75,7 +75,7 @@ describe('a drain', () => {
     expect(did.at(-1)).toBe('say serving')
   })
 
-  it('takes nothing in the last quarter of its time, and ends with it', () => {
+  it('accepts no calls in the last quarter of its timeout, and ends at the timeout', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()
     world.wanted = 'drain'
@@ -86,7 +86,7 @@ describe('a drain', () => {
     expect([draining.phase, did.at(-1)]).toEqual(['drained', 'abandon'])
   })
 
-  it('hands leadership over before it is drained, and again until it is', async () => {
+  it('transfers leadership before it finishes, and retries until that succeeds', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { successors: [n2], transferFails: true })
     draining.reconcile()
@@ -107,7 +107,7 @@ describe('a drain', () => {
     expect(did.filter((each) => each.startsWith('hand over'))).toHaveLength(3)
   })
 
-  it('of a node that leaves ends with its removal, however often that is refused', async () => {
+  it('of a leaving node ends with its removal, however often that is refused', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 2 })
     draining.reconcile()
@@ -120,7 +120,7 @@ describe('a drain', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('of a node that leaves is taken back where its removal was refused, and says why it is there', async () => {
+  it('of a leaving node can be cancelled if its removal was refused, and reports the reason', async () => {
     const { clock, world, did, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 9 })
     draining.reconcile()
@@ -136,7 +136,7 @@ describe('a drain', () => {
     expect(did.filter((each) => each === 'leave')).toHaveLength(1)
   })
 
-  it('of a node that leaves is not taken back once nobody knows whether it is out', async () => {
+  it('of a leaving node cannot be cancelled once the outcome of its removal is unknown', async () => {
     const { clock, world, draining } = makeDraining()
     Object.assign(world, { wanted: 'leave', leaveFails: 9 })
     world.leaveError = new OperatingError('outcome-unknown', 'no outcome')
@@ -150,7 +150,7 @@ describe('a drain', () => {
     expect(draining.phase).toBe('leaving')
   })
 
-  it('of a node that leaves ends well when it hears from the others first that it is out', async () => {
+  it('of a leaving node succeeds if it first learns of its removal from the others', async () => {
     const { clock, world, did, draining } = makeDraining()
     expect(draining.removed()).toBe(false)
     Object.assign(world, { wanted: 'leave', leaveFails: 1 })
@@ -159,7 +159,7 @@ describe('a drain', () => {
     expect([draining.removed(), did.at(-1), clock.timers]).toEqual([true, 'left', 0])
   })
 
-  it('of a node that leaves is not taken back while it is taken out, which is done once', async () => {
+  it('of a leaving node cannot be cancelled during its removal, which runs once', async () => {
     const { world, did, draining } = makeDraining()
     world.wanted = 'leave'
     draining.reconcile()
@@ -170,7 +170,7 @@ describe('a drain', () => {
     expect(did.slice(3)).toEqual(['leave', 'left'])
   })
 
-  it('of a process that stops is over at once when nothing is in flight, and hands nothing over', async () => {
+  it('of a stopping process ends at once when nothing is in flight, without a leadership transfer', async () => {
     const { clock, world, did, draining } = makeDraining()
     world.successors = [n2]
     expect(draining.isBusy).toBe(false)
@@ -182,7 +182,7 @@ describe('a drain', () => {
     ['a request is in flight', ({ traffic }) => traffic.begin()],
     ['a client has a session', ({ world }) => (world.sessions = 1)],
     ['a call of another node has ended just now', ({ traffic }) => void traffic.during(() => Promise.resolve())],
-  ])('of a process that stops waits while %s', async (_, prepare) => {
+  ])('of a stopping process waits while %s', async (_, prepare) => {
     const parts = makeDraining()
     prepare(parts)
     await nextTurn()
@@ -196,7 +196,7 @@ describe('a drain', () => {
     expect(isOver).toBe(true)
   })
 
-  it('knows of a call of another node for as long as it is there', async () => {
+  it('counts a forwarded call for as long as it runs', async () => {
     const { traffic } = makeDraining()
     expect([await traffic.during(async () => traffic.active), traffic.active]).toEqual([1, 0])
   })

@@ -132,7 +132,7 @@ class Leader {
 }
 
 describe("autopilot's driver", () => {
-  it('carries out one decision after the other, and tells why', async () => {
+  it('executes one decision at a time, and logs the reasons', async () => {
     const leader = new Leader('1 2 3 | 4 5')
     const feed = leader.events.open()
     await leader.clock.pass(2000)
@@ -159,7 +159,7 @@ describe("autopilot's driver", () => {
     expect(leader.driver).toMatchObject({ counters: { promotions: 2 }, verdict: { voterTarget: 5 } })
   })
 
-  it('replaces a dead voter, and says of both events why', async () => {
+  it('replaces a dead voter, and gives a reason for both events', async () => {
     const leader = new Leader('1 2 3:dead | 4')
     await leader.clock.pass(60_000)
     await leader.done('promote', '4')
@@ -175,7 +175,7 @@ describe("autopilot's driver", () => {
     })
   })
 
-  it('waits longer and longer when it is refused', async () => {
+  it('backs off after refusals', async () => {
     const leader = new Leader('1 2 | 3')
     await leader.clock.pass(2000)
     const at: number[] = []
@@ -195,7 +195,7 @@ describe("autopilot's driver", () => {
     expect(await feed.take()).toContainEqual({ kind: 'promoted', time: 7, node: '3', reason: null })
   })
 
-  it('proposes nothing by a status that is older than what is applied', async () => {
+  it('proposes nothing from a status that is older than the applied state', async () => {
     const leader = new Leader('1 2 | 3')
     leader.appliedIndex = leader.status().commitIndex + 1
     await leader.clock.pass(9000)
@@ -205,7 +205,7 @@ describe("autopilot's driver", () => {
     expect(leader.proposed).toEqual(['promote 3'])
   })
 
-  it('does nothing and thinks nothing while another leads, and begins anew when it leads again', async () => {
+  it('is idle while another node leads, and starts afresh when it leads again', async () => {
     const leader = new Leader('1 2 | 3')
     leader.role = 'follower'
     await leader.clock.pass(9000)
@@ -220,7 +220,7 @@ describe("autopilot's driver", () => {
   it.each([
     ['by its own word', (leader: Leader) => leader.said.set('1', 'draining')],
     ['by what the nodes agree on', (leader: Leader) => leader.drains.set('1' as NodeId, 'leave')],
-  ])('leaves it to others when its node is draining, %s', async (_, drain) => {
+  ])('leaves decisions to others while its node is draining, %s', async (_, drain) => {
     const leader = new Leader('1 2 | 3')
     drain(leader)
     await leader.clock.pass(9000)
@@ -229,7 +229,7 @@ describe("autopilot's driver", () => {
     expect(autopilotView(leader.driver.verdict)).toMatchObject({ next: null, holds: [whoElse] })
   })
 
-  it('replaces who died while it was stopping, and not whom an operator has drained', async () => {
+  it('replaces a node that died while stopping, but not one that an operator drained', async () => {
     const stopped = new Leader('1 2 3:left | 4')
     stopped.said.set('3', 'drained')
     await stopped.clock.pass(61_000)
@@ -251,7 +251,7 @@ describe("autopilot's driver", () => {
     expect(leader.proposed).toHaveLength(1)
   })
 
-  it('warns of an even number of voters, but not while one is on its way', () => {
+  it('warns of an even number of voters, except during a change', () => {
     const raft = (voters: string, more = {}): RaftStatus => {
       const { raft: status } = observationOf(clusterOf(voters), 0)
       return { ...status, configuration: { ...status.configuration, ...more } }

@@ -100,7 +100,7 @@ class Rig {
 }
 
 describe('the directory', () => {
-  it('loses who has left the configuration, by the word of the leader', async () => {
+  it("drops a node that has left the configuration, on the leader's proposal", async () => {
     const rig = new Rig()
     rig.know(member('n1'), member('n2'), member('n3'), member('n4', 7))
     rig.lead(['n1', 'n2'], { learners: ['n3'] })
@@ -114,7 +114,7 @@ describe('the directory', () => {
     ['the configuration is not committed', { isConfigurationCommitted: false }],
     ['the configuration may be older than the state', { commitIndex: 1 }],
     ['the node still counts in the joint configuration', { votersOutgoing: ['n1', 'n2'] }],
-  ])('loses nobody while %s', async (_, more) => {
+  ])('drops no node while %s', async (_, more) => {
     const rig = new Rig()
     rig.know(member('n1'), member('n2'))
     rig.lead(['n1'], more)
@@ -130,7 +130,7 @@ describe('the directory', () => {
     ['suspect', false, {}, false],
     ['alive', false, {}, false],
     ['dead', false, { role: 'follower' }, false],
-  ])('says that a node is down that is %s by gossip, heard: %s, %o: %s', async (status, isActive, more, isSaid) => {
+  ])('marks a node as down: gossip %s, active %s, %o: %s', async (status, isActive, more, isSaid) => {
     const rig = new Rig()
     rig.know(member('n1'), member('n2', 7))
     const progress = [{ node: 'n2', isActive }] as unknown as RaftStatus['progress']
@@ -144,7 +144,7 @@ describe('the directory', () => {
     expect(await rig.run()).toEqual([])
   })
 
-  it('says once that a node is down that publishes again before Raft’s next status', async () => {
+  it('marks a node as down only once if it publishes again before Raft’s next status', async () => {
     const rig = new Rig()
     rig.know(member('n1'), member('n2', 7))
     const publish = (): CommandResult => rig.apply({ kind: 'replica-set', replica: replica('n2' as NodeId) })
@@ -159,7 +159,7 @@ describe('the directory', () => {
     expect(await rig.run()).toEqual([])
   })
 
-  it('gets a learner that a linked node introduces, and keeps what the learner says of itself', async () => {
+  it("adds a learner that a linked node introduces, and keeps the learner's own entry", async () => {
     const rig = new Rig()
     rig.know(member('n1'))
     rig.link('n4')
@@ -170,7 +170,7 @@ describe('the directory', () => {
     expect(await rig.run()).toEqual([])
   })
 
-  it('gets a learner that only an operator knows, until somebody knows more', async () => {
+  it("adds a learner from an operator's address until more is known", async () => {
     const rig = new Rig()
     rig.know(member('n1'))
     rig.directory.introduce('n4' as NodeId, '10.0.0.4:6272')
@@ -185,7 +185,7 @@ describe('the directory', () => {
     expect(await rig.run()).toEqual([])
   })
 
-  it('stays as it is before the cluster has formed, and once stopped', async () => {
+  it('does not change before bootstrap or after it is stopped', async () => {
     const rig = new Rig()
     rig.link('n4')
     expect(await rig.run()).toEqual([])

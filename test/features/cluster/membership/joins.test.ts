@@ -166,8 +166,8 @@ const welcome = {
 const learner = { kind: 'add-learner', node: n4, promote: false }
 const steps = (asked: Asked): unknown[] => asked.done.map((step) => (step as { kind: string }).kind)
 
-describe('a node of the cluster that is asked to let another in', () => {
-  it('uses the token, makes it a learner, and gives it what it needs', async () => {
+describe('a member that receives a join request', () => {
+  it('uses the token, adds a learner, and returns its credentials', async () => {
     const asked = new Asked()
     const token = asked.token()
     expect(await ask(asked, token)).toEqual(welcome)
@@ -202,7 +202,7 @@ describe('a node of the cluster that is asked to let another in', () => {
     expect(asked.waitedMs).toBeGreaterThan(0)
   })
 
-  it('gives up after a while, and says what may be otherwise at the next try', async () => {
+  it('gives up after a timeout with a retryable error', async () => {
     const asked = new Asked()
     asked.next.barrier = Array.from({ length: 1000 }, () => 'no-leader')
     expect(await ask(asked, asked.token())).toMatchObject({ status: 503, code: 'no-leader', isProven: true })
@@ -211,7 +211,7 @@ describe('a node of the cluster that is asked to let another in', () => {
     expect(asked.done).toEqual([])
   })
 
-  it('masks what is an accident of its own', async () => {
+  it('masks an internal error', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.state.token = () => {
@@ -226,7 +226,7 @@ describe('a node of the cluster that is asked to let another in', () => {
   })
 })
 
-describe('a join is refused, on both sides with what to do,', () => {
+describe('a join is refused, with advice on both sides,', () => {
   it.each([
     ['is not known', null, 'is unknown: it expired long ago or predates a cluster recovery'],
     ['has expired', 'expired', 'has expired'],
@@ -311,7 +311,7 @@ describe('a join is refused, on both sides with what to do,', () => {
     })
   })
 
-  it('with the id of a node that does not answer, which may have lost its disk: it is to be taken out first', async () => {
+  it('with the id of an unresponsive node, which may have lost its disk and must be removed first', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.alive.delete(n2)
@@ -321,7 +321,7 @@ describe('a join is refused, on both sides with what to do,', () => {
     expect(asked.done).toEqual([])
   })
 
-  it('until its clock is past the beginning of an earlier node of its id, for which it would be taken', async () => {
+  it('until its clock is past the generation of an earlier node with the same id', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.gone.set(n4, now / 1000)
@@ -334,7 +334,7 @@ describe('a join is refused, on both sides with what to do,', () => {
     expect(await ask(asked, token, { clock: now + 1000 })).toEqual(welcome)
   })
 
-  it('with the id of a learner that came by another token, or has come up already', async () => {
+  it('with the id of a learner that used another token or has already started', async () => {
     const asked = new Asked()
     const first = asked.token()
     await ask(asked, first)
@@ -349,7 +349,7 @@ describe('a join is refused, on both sides with what to do,', () => {
     expect(asked.state.token(parseJoinToken(second).id)?.usedBy).toEqual([])
   })
 
-  it('with the id of a voter, though it came by this very token', async () => {
+  it('with the id of a voter, even one that joined with this token', async () => {
     const asked = new Asked()
     const token = asked.token()
     await ask(asked, token)
@@ -358,7 +358,7 @@ describe('a join is refused, on both sides with what to do,', () => {
     expect(await ask(asked, token)).toMatchObject({ code: 'duplicate-node' })
   })
 
-  it('while the node with that id is being taken out, and not any more when it is gone', async () => {
+  it('while the node with that id is being removed, but not afterwards', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.list(n4)
@@ -368,14 +368,14 @@ describe('a join is refused, on both sides with what to do,', () => {
     expect(await ask(asked, token)).toEqual({ ...welcome })
   })
 
-  it('before there is a cluster, and without a word that it is proven', async () => {
+  it('before the cluster exists, with an unauthenticated response', async () => {
     const asked = new Asked()
     const token = asked.token()
     asked.isFormed = false
     expect(await ask(asked, token)).toMatchObject({ status: 503, code: 'no-leader', isProven: false })
   })
 
-  it('when it can not be read, in words that do not repeat it', async () => {
+  it('when the request is malformed, without quoting it', async () => {
     const asked = new Asked()
     const { status, answer } = await post(asked, '{"said":"qj1.secret-of-somebody","proof":"x"}')
     expect([status, answer]).toMatchObject([400, { kind: 'refuse', code: 'bad-request' }])
@@ -383,8 +383,8 @@ describe('a join is refused, on both sides with what to do,', () => {
   })
 })
 
-describe('what a node logs of joins', () => {
-  it('is one line for the same refusal again of who has proven nothing, and each of who has a token', async () => {
+describe('the log of joins', () => {
+  it('has one line for a repeated unauthenticated refusal, and one for each refusal of a token holder', async () => {
     const asked = new Asked()
     const madeUp = makeJoinToken(ClusterSecret.from('a secret that somebody made up by himself'), clusterId).text
     for (let tries = 0; tries < 3; tries += 1) await ask(asked, madeUp)
@@ -394,7 +394,7 @@ describe('what a node logs of joins', () => {
     expect(asked.lines).toHaveLength(4)
   })
 
-  it('is one line of each kind of refusal, whatever a stranger varies in what it sends', async () => {
+  it('has one line per kind of refusal, however an unauthenticated caller varies its request', async () => {
     const asked = new Asked()
     const strange = ClusterSecret.from('a secret that somebody made up by himself')
     for (let tries = 0; tries < 5; tries += 1) {
@@ -406,7 +406,7 @@ describe('what a node logs of joins', () => {
     expect(asked.lines.map(({ fields }) => fields['code'])).toEqual(['wrong-cluster', 'token-refused', 'bad-request'])
   })
 
-  it('holds neither the secret of the cluster nor any of the token that proves anything', async () => {
+  it('holds neither the cluster secret nor the secret part of the token', async () => {
     const asked = new Asked()
     const token = asked.token()
     await ask(asked, token)

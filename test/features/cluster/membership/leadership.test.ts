@@ -55,13 +55,13 @@ describe('a transfer of leadership', () => {
     expect(leadership.transfers).toBe(1)
   })
 
-  it('to the leader itself is done already', async () => {
+  it('to the current leader succeeds at once', async () => {
     const { leadership, handed } = makeLeadership(statusOf(n1))
     expect(await leadership.transfer(n1, 5000)).toBe(n1)
     expect(handed).toEqual([])
   })
 
-  it('is refused by who does not lead, with the name and the address of who does', async () => {
+  it("is refused by a follower, with the leader's name and address", async () => {
     const { leadership } = makeLeadership(statusOf(n2))
     await expect(leadership.transfer(null, 5000)).rejects.toMatchObject({
       code: 'not-leader',
@@ -80,7 +80,7 @@ describe('a transfer of leadership', () => {
     expect(handed).toEqual([])
   })
 
-  it('that nobody takes over ends with timeout, its own or after two election timeouts', async () => {
+  it('that no node completes times out, at its own timeout or after two election timeouts', async () => {
     for (const timeoutMs of [10, 60_000]) {
       const { leadership } = makeLeadership(statusOf(n1))
       await expect(leadership.transfer(n2, timeoutMs)).rejects.toMatchObject({ code: 'timeout' })
@@ -88,7 +88,7 @@ describe('a transfer of leadership', () => {
   })
 })
 
-describe('who may lead next', () => {
+describe('the successors of a leader', () => {
   const progress = [
     { node: 'n2', match: 7 },
     { node: 'n3', match: 9 },
@@ -101,7 +101,7 @@ describe('who may lead next', () => {
   const voters = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n8'] as NodeId[]
   const leading = { ...statusOf(n1, voters), role: 'leader', progress } as unknown as RaftStatus
 
-  it('is every voter that is well and not spared, the furthest first, and nobody where this node does not lead', () => {
+  it('are the healthy voters that are not excluded, most up to date first, and none on a follower', () => {
     expect(makeLeadership(leading).leadership.successors((node) => node === 'n8')).toEqual(['n3', 'n2'])
     expect(makeLeadership({ ...leading, role: 'follower' }).leadership.successors(() => false)).toEqual([])
     expect(makeLeadership(null).leadership.successors(() => false)).toEqual([])
@@ -109,7 +109,7 @@ describe('who may lead next', () => {
 })
 
 describe('a node that stops', () => {
-  it('lets nobody wait for a transfer', async () => {
+  it('rejects pending transfers', async () => {
     const { leadership } = makeLeadership(statusOf(n1))
     const transfer = leadership.transfer(n2, 5000)
     leadership.stop()

@@ -67,7 +67,7 @@ const rows: readonly Row[] = [
   ['leaving', 'it is to stop', { ...quiet, desired: 'stop' }, 'leaving'],
 ]
 
-describe('the state of a node', () => {
+describe('the lifecycle of a node', () => {
   it.each(rows)('%s, when %s', (phase, _, observed, next) => {
     const state = { phase, sinceMs: phase === 'serving' ? 0 : sinceMs }
     expect(nextState(state, observed, limitMs).phase).toBe(next)
@@ -81,7 +81,7 @@ describe('the state of a node', () => {
     },
   )
 
-  it('begins a drain at its own time, and keeps that until it ends', () => {
+  it('records when a drain began, and keeps that time until it ends', () => {
     const draining = nextState(initialState, busy, limitMs)
     expect(draining).toEqual({ phase: 'draining', sinceMs: busy.nowMs })
     expect(nextState(draining, { ...busy, nowMs: busy.nowMs + 15_000 }, limitMs).sinceMs).toBe(busy.nowMs)
@@ -97,7 +97,7 @@ describe('the state of a node', () => {
     ['draining', 'drain', { sessions: 1 }, 500],
     ['closing', 'drain', { inFlight: 1, nowMs: 117_000 }, 3000],
     ['draining', 'drain', { inFlight: 1, nowMs: 300_000 }, 0],
-  ])('%s wanting %s with %o is looked at again in %s ms', (phase, desired, more, expected) => {
+  ])('%s with desired state %s and %o is checked again in %s ms', (phase, desired, more, expected) => {
     expect(nextCheckInMs({ phase, sinceMs }, { ...quiet, desired, ...more }, limitMs)).toBe(expected)
   })
 })

@@ -64,7 +64,7 @@ const disagreements = (options: Parameters<typeof sources>[0]): Record<string, s
   Object.fromEntries(memberViews(sources(options)).map(({ id, disagrees }) => [id, disagrees]))
 
 describe('the view of members', () => {
-  it('holds everyone whom gossip, Raft or the directory know, in the order of ids, but who has left for good', () => {
+  it('lists every node known to gossip, Raft or the directory by id, except those that left permanently', () => {
     const views = memberViews(
       sources({
         gossiped: { n4: { status: 'suspect' }, n6: { status: 'left' } },
@@ -82,7 +82,7 @@ describe('the view of members', () => {
     ])
   })
 
-  it('says who drains: by its own word, else by what operators want', () => {
+  it("shows a node's gossiped drain status, or else the operator's request", () => {
     const views = memberViews(
       sources({
         gossiped: {
@@ -104,7 +104,7 @@ describe('the view of members', () => {
     ])
   })
 
-  it("tells a node's own word before the directory's", () => {
+  it("prefers a node's gossiped attributes to the directory's", () => {
     const state = { 'address.http': 'new:1', 'label.zone': 'new', version: '2', startedAt: '5', role: 'voter' }
     const [, n2, n3] = memberViews(
       sources({
@@ -140,7 +140,7 @@ describe('the view of members', () => {
     ],
     ['one amount', { 'capacity.cpu': '4' }, { cpu: 4, gpu: null, memoryBytes: null }],
     ['what is no amount', { 'capacity.cpu': '-1', 'capacity.gpu': '', 'capacity.memoryBytes': '16GiB' }, null],
-  ])('tells what a node says that it has: %s', (_, state, capacity) => {
+  ])('shows the capacity that a node gossips: %s', (_, state, capacity) => {
     const [, n2] = memberViews(sources({ gossiped: { n2: { status: 'alive', state } } }))
     expect(n2?.capacity).toEqual(capacity)
   })

@@ -120,7 +120,7 @@ async function clusterNode({ loses = false } = {}): Promise<{ address: string; a
 }
 
 describe('a node with a join token', () => {
-  it('joins, keeps for its owner alone what it was given, and starts from that ever after', async () => {
+  it('joins, stores its credentials in an owner-only file, and uses them for later starts', async () => {
     const { address, asked } = await clusterNode()
     const file = await tokenFile(`${makeJoinToken(secret, clusterId).text}\n`)
     const config = await settle(configured({ cluster: { join: address, tokenFile: file } }))
@@ -143,7 +143,7 @@ describe('a node with a join token', () => {
     expect(JSON.stringify(lines)).not.toContain(secretText)
   })
 
-  it('listens and is reached ever after as when it joined, unless it is told otherwise', async () => {
+  it('keeps the addresses with which it joined, unless others are configured', async () => {
     const { address } = await clusterNode()
     const file = await tokenFile(makeJoinToken(secret, clusterId).text)
     const listen = { peer: '0.0.0.0:7271', raft: '10.0.0.4:7272' }
@@ -157,7 +157,7 @@ describe('a node with a join token', () => {
     expect(toldElsewhere).toMatchObject({ listen, advertise: { peer: '10.0.0.5:7271' } })
   })
 
-  it('is the same node at every try, also after it ended before it was let in', async () => {
+  it('uses the same id on every attempt, also after a restart before admission', async () => {
     const { address, asked } = await clusterNode({ loses: true })
     const file = await tokenFile(makeJoinToken(secret, clusterId).text)
     await writeMembership(dataDir(), { node: 'node-before' as NodeId, joined: null })
@@ -166,7 +166,7 @@ describe('a node with a join token', () => {
     expect(lines.filter(({ event }) => event === 'join-waits')).toHaveLength(1)
   })
 
-  it('knows its id from before the first request', async () => {
+  it('stores its id before the first request', async () => {
     const file = await tokenFile(
       makeJoinToken(ClusterSecret.from('the secret of quite another cluster'), clusterId).text,
     )
@@ -182,7 +182,7 @@ describe('a node with a join token', () => {
     )
   })
 
-  it('keeps one id, though two processes start from one directory', async () => {
+  it('keeps one id when two processes start from one directory', async () => {
     const { address } = await clusterNode()
     const file = await tokenFile(makeJoinToken(secret, clusterId).text)
     const config = configured({ cluster: { join: address, tokenFile: file } })
@@ -194,14 +194,14 @@ describe('a node with a join token', () => {
     expect(await readdir(dataDir())).toEqual(['cluster.json'])
   })
 
-  it('is told so when it is given the token in place of the file, in words that do not repeat it', async () => {
+  it('reports a token given instead of a file name, without quoting it', async () => {
     const { text } = makeJoinToken(secret, clusterId)
     const said = await refusal(configured({ cluster: { join: '127.0.0.1:1', tokenFile: text } }))
     expect(said).toContain('save the token in a file')
     expect(said).not.toContain(text.slice(0, 60))
   })
 
-  it('warns when others can read the token, and takes it', async () => {
+  it('warns when others can read the token, and still uses it', async () => {
     const { address } = await clusterNode()
     const file = await tokenFile(makeJoinToken(secret, clusterId).text, 0o644)
     await settle(configured({ cluster: { join: address, tokenFile: file } }))
@@ -224,12 +224,12 @@ describe('a node with a join token', () => {
       'bad-config: cluster.tokenFile: /token cannot be used: the join token is invalid',
     ],
     ['that is larger than any token', 'x'.repeat(5000), 'it is larger than 4096 bytes'],
-  ])('is refused a file %s', async (_, text, why) => {
+  ])('refuses a file %s', async (_, text, why) => {
     const file = text === null ? path.join(dir, 'token') : await tokenFile(text)
     expect(await refusal(configured({ cluster: { join: '127.0.0.1:1', tokenFile: file } }))).toContain(why)
   })
 
-  it('is refused a directory that belongs to a cluster by a secret, and one that is being made', async () => {
+  it('refuses a directory that belongs to a cluster with a configured secret, and a half-built one', async () => {
     const file = await tokenFile(makeJoinToken(secret, clusterId).text)
     const config = configured({ cluster: { join: '127.0.0.1:1', tokenFile: file } })
     await mkdir(path.join(dataDir(), 'raft'), { recursive: true })
@@ -243,7 +243,7 @@ describe('a node with a join token', () => {
 describe('a node that has joined', () => {
   beforeEach(() => writeMembership(dataDir(), { node: 'n4' as NodeId, joined: grant }))
 
-  it('is refused another name, another id, and the token of another cluster', async () => {
+  it('refuses another name, another id, and the token of another cluster', async () => {
     expect(await refusal(configured({ cluster: { name: 'test' } }), true)).toBe(
       'wrong-cluster: /data belongs to cluster "prod", but the configuration says "test": remove cluster.name, or use another node.dataDir',
     )
@@ -255,7 +255,7 @@ describe('a node that has joined', () => {
     )
   })
 
-  it('takes a secret that it is given all the same, and forms nothing', async () => {
+  it('uses a configured secret, and does not bootstrap', async () => {
     const config = await settle(configured({ cluster: { secret: 'a secret that the operator gave it later' } }))
     expect(config.cluster).toMatchObject({
       secret: 'a secret that the operator gave it later',
@@ -264,7 +264,7 @@ describe('a node that has joined', () => {
     })
   })
 
-  it('is not started from a file that was changed, in words that do not repeat it', async () => {
+  it('does not start from an altered file, and does not quote it', async () => {
     const file = path.join(dataDir(), 'cluster.json')
     const whole = await readFile(file, 'utf8')
     for (const text of [
@@ -283,7 +283,7 @@ describe('a node that has joined', () => {
 })
 
 describe('a node without a token', () => {
-  it('is what its configuration says', async () => {
+  it('uses its configuration unchanged', async () => {
     const config = configured({ cluster: { secret: secretText } })
     expect(await settle(config)).toBe(config)
     expect(await readdir(dir)).toEqual([])

@@ -34,7 +34,7 @@ function start(ours: Naming) {
   return { differences, own, log, says }
 }
 
-it('a node says its own, and has nothing to say of others that have the same or say nothing', () => {
+it('a node gossips its naming, and does not warn about nodes with the same naming or none', () => {
   const { differences, own, log, says } = start('never')
   says('n2', 'never')
   says('n3', null)
@@ -45,7 +45,7 @@ it('a node says its own, and has nothing to say of others that have the same or 
   expect(log.lines).toEqual([])
 })
 
-it('who differs is told to operators as long as it is so, and logged once', () => {
+it('a differing node is shown to operators while it differs, and is logged once', () => {
   const { differences, log, says } = start('always')
   says('n3', 'never')
   differences.start()

@@ -71,7 +71,7 @@ const limits = { timeoutMs: 1000, signal: new AbortController().signal }
 const removing = (id: string, world: World, force = false): Promise<void> =>
   makeCommands(world).commands.remove(id, { ...limits, force })
 
-describe('what an operator wants of a node', () => {
+describe('drain and leave requests', () => {
   it.each([
     ['drain', 'drain'],
     ['undrain', null],
@@ -88,7 +88,7 @@ describe('what an operator wants of a node', () => {
     expect(did).toEqual([])
   })
 
-  it('of one that is not in the directory yet is not found', async () => {
+  it('a node that is not in the directory yet is not found', async () => {
     const { commands } = makeCommands({ answer: { kind: 'not-found' } })
     await expect(commands.drain('n2', limits)).rejects.toMatchObject({
       code: 'not-found',
@@ -105,7 +105,7 @@ describe('what an operator wants of a node', () => {
     expect(did).toEqual([])
   })
 
-  it('leave is refused of the last voter that stays, and of no other', async () => {
+  it('only the last remaining voter is refused when it leaves', async () => {
     await makeCommands({ leaving: ['n2'] }).commands.leave('n3', limits)
     const { commands, did } = makeCommands({ leaving: ['n2', 'n3'] })
     await expect(commands.leave('n1', limits)).rejects.toMatchObject({
@@ -116,7 +116,7 @@ describe('what an operator wants of a node', () => {
     expect(did).toEqual([])
   })
 
-  it('leave is refused of a voter without which the others could decide nothing', async () => {
+  it('a voter cannot leave if the others would have no quorum', async () => {
     const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3: 'dead' } })
     await expect(commands.leave('n2', limits)).rejects.toMatchObject({
       code: 'change-refused',
@@ -127,19 +127,19 @@ describe('what an operator wants of a node', () => {
 })
 
 describe('the removal of a node', () => {
-  it('takes it out of the configuration, then out of gossip', async () => {
+  it('removes it from the configuration, then from gossip', async () => {
     const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3: 'dead' } })
     await commands.remove('n3', { ...limits, force: false })
     expect(did).toEqual([{ kind: 'remove', node: 'n3' }, 'gossip removes n3'])
   })
 
-  it('of one that Raft does not count is one of gossip', async () => {
+  it('affects only gossip if the node is not in the Raft configuration', async () => {
     const { commands, did } = makeCommands({ gossip: { n4: 'dead' } })
     await commands.remove('n4', { ...limits, force: false })
     expect(did).toEqual(['gossip removes n4'])
   })
 
-  it('of one that has joined while this node lags behind is one of Raft all the same, and of nobody while that can not be told', async () => {
+  it('reaches Raft even if this node has not seen the join, and does nothing while that cannot be checked', async () => {
     const gossip = { n2: 'alive', n3: 'alive', n4: 'dead' } as const
     const { commands, did } = makeCommands({ gossip, joined: ['n4'] })
     await commands.remove('n4', { ...limits, force: false })
@@ -162,7 +162,7 @@ describe('the removal of a node', () => {
     await expect(never.commands.remove('n3', { timeoutMs: 150, force: false })).rejects.toBe(underWay)
   })
 
-  it('looks anew whether the rest can do without it, each time that it has waited', async () => {
+  it('checks the remaining quorum again after each wait', async () => {
     const underWay = new OperatingError('change-under-way', 'another change')
     const world = {
       gossip: { n2: 'dead', n3: 'alive' } as Record<string, MemberStatus>,
@@ -175,7 +175,7 @@ describe('the removal of a node', () => {
     expect(did).toHaveLength(1)
   })
 
-  it('is not made of one that is back meanwhile, unless it is forced', async () => {
+  it('is refused if the node has returned meanwhile, unless it is forced', async () => {
     const underWay = new OperatingError('change-under-way', 'another change')
     const removed = async (force: boolean): Promise<unknown> => {
       const world = {
@@ -193,7 +193,7 @@ describe('the removal of a node', () => {
     expect(await removed(true)).toBeUndefined()
   })
 
-  it('by hand takes out who lives and who is dead, but nobody whom the others need to decide', async () => {
+  it('from Raft directly works on live and dead nodes, but not on one that the quorum needs', async () => {
     const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3: 'alive' } })
     await commands.removeMember('n2' as NodeId, 1000)
     expect(did).toEqual([{ kind: 'remove', node: 'n2' }, 'gossip removes n2'])
@@ -243,7 +243,7 @@ describe('the removal of a node', () => {
     expect(did).toEqual([])
   })
 
-  it('is forced on one that is alive, but not on who the others need to decide', async () => {
+  it('can be forced on a live node, but not on one that the quorum needs', async () => {
     await expect(removing('n2', {}, true)).resolves.toBeUndefined()
     await expect(removing('n2', { gossip: { n2: 'alive', n3: 'dead' } }, true)).rejects.toMatchObject({
       code: 'change-refused',
@@ -255,21 +255,21 @@ describe('the removal of a node', () => {
     })
   })
 
-  it('of a learner asks for no quorum but the one that there is', async () => {
+  it('of a learner needs only the current quorum', async () => {
     const { commands, did } = makeCommands({ learners: ['n4'], gossip: { n2: 'alive', n3: 'dead', n4: 'dead' } })
     await commands.remove('n4', { ...limits, force: false })
     expect(did).toHaveLength(2)
   })
 })
 
-describe('a node that neither Raft counts nor gossip has heard of', () => {
-  it('is removed without force: nothing hangs on it', async () => {
+describe('a node unknown to both Raft and gossip', () => {
+  it('is removed without force, because nothing depends on it', async () => {
     await expect(removing('n2', { voters: ['n1'], listed: ['n2'], gossip: {} })).resolves.toBeUndefined()
   })
 })
 
 describe('this node', () => {
-  it('takes itself out of the configuration, if it is in it', async () => {
+  it('removes itself from the configuration if it is a member', async () => {
     const inIt = makeCommands({})
     await inIt.commands.leaveConfiguration(1000)
     expect(inIt.did).toEqual([{ kind: 'remove', node: 'n1' }])
@@ -287,7 +287,7 @@ describe('this node', () => {
     },
   )
 
-  it('is told when that may not be done', async () => {
+  it('gets an error when its removal may have failed', async () => {
     const unknown = new OperatingError('outcome-unknown', 'no outcome')
     await expect(makeCommands({ changes: [unknown] }).commands.leaveConfiguration(1000)).rejects.toBe(unknown)
   })

@@ -47,7 +47,7 @@ function gossiped(number: number, generation: number): { node: NodeId; generatio
 }
 
 describe('the addresses of the others', () => {
-  it('are the directory’s, each told to consensus once', () => {
+  it('come from the directory, and are passed to consensus once each', () => {
     const lab = new Lab()
     lab.voters(1, 2, 3)
     lab.listed = [told(1, 1), told(2, 1), told(3, 1)]
@@ -56,7 +56,7 @@ describe('the addresses of the others', () => {
     expect(lab.follow()).toEqual([])
   })
 
-  it('are those of the newest start, whoever tells of it', () => {
+  it('come from the newest generation, whatever the source', () => {
     const lab = new Lab()
     lab.voters(1, 2, 3)
     lab.listed = [told(2, 1), told(3, 5)]
@@ -74,7 +74,7 @@ describe('the addresses of the others', () => {
     expect(lab.dialled).toEqual(['peer:2.2', 'peer:3.5'])
   })
 
-  it('are completed by whoever knows more of the same start', () => {
+  it('are merged from several reports of the same generation', () => {
     const lab = new Lab()
     lab.voters(1)
     lab.listed = [told(2, 0, '')]
@@ -86,7 +86,7 @@ describe('the addresses of the others', () => {
     expect(lab.dialled).toEqual(['peer:2.0'])
   })
 
-  it('of raft listeners are dialled by a learner where voters are, and by a voter everywhere', () => {
+  it('are dialled for Raft by a learner only for voters, and by a voter for all nodes', () => {
     const lab = new Lab()
     lab.listed = [told(2, 1), told(3, 1), told(4, 1)]
     lab.voters(2, 3)

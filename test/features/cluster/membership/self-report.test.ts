@@ -44,8 +44,8 @@ function startReport(parts: Partial<SelfReportOptions> = {}): {
   return { state, gauges: () => Object.fromEntries(gauges), clock }
 }
 
-describe('what a node says of itself', () => {
-  it('is who it is and what it has, but for what is not configured', () => {
+describe("a node's gossiped report", () => {
+  it('has its identity and capacity, without unconfigured amounts', () => {
     expect(Object.fromEntries(startReport().state)).toEqual({
       version: '1.2.3',
       startedAt: '7',
@@ -60,7 +60,7 @@ describe('what a node says of itself', () => {
     })
   })
 
-  it('is how it fares: process, disk, queues and room', () => {
+  it('has its load: process, disk, queues and headroom', () => {
     expect(startReport().gauges()).toEqual({
       cpu: expect.any(Number) as number,
       rssBytes: expect.any(Number) as number,
@@ -79,12 +79,12 @@ describe('what a node says of itself', () => {
     })
   })
 
-  it('has no entries that wait while the state is newer than what consensus has said', () => {
+  it('has no queued entries while the state is ahead of the consensus status', () => {
     const cluster = { queues: { proposals: 0, reads: 0 }, state: { appliedIndex: 51 } }
     expect(startReport({ cluster }).gauges()['queue.committedEntries']).toBe(0)
   })
 
-  it('is how its servers fare, of the calls since it said so last', () => {
+  it('has per-server statistics of the calls since the last report', () => {
     const sql = new Map([['sql' as ServerName, { calls: 4, failed: 1, totalMs: 10 }]])
     const taken: ReadonlyMap<ServerName, ServedCalls>[] = [new Map(), sql]
     const { gauges, clock } = startReport({ takeServers: () => taken.shift() ?? new Map() })

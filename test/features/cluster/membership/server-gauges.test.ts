@@ -36,7 +36,7 @@ describe('the gauges of servers', () => {
     ['neither limit', 20, 20, 20],
     ['keys', 300, 4, Math.floor((gaugeKeysMax - 3) / 2)],
     ['bytes', 300, 48, Math.floor((gaugeOwnerBytesMax - (12 + 3) - (12 + 48) - (12 + 14)) / (2 * 12 + 20 + 2 * 48))],
-  ])('leave the least called out and count them, and gossip takes the rest: %s', (_, count, nameLength, told) => {
+  ])('omit and count the least-called servers, so that gossip accepts the rest: %s', (_, count, nameLength, told) => {
     const given = servers(count, nameLength)
     const gauges = serverGauges(given, others)
     expect(gauges.get('serversLeftOut')).toBe(count - told)

@@ -34,8 +34,8 @@ function makeTokens({ formed = true, now = 1_000_000 } = {}) {
   return { tokens, state, propose, lines, clock }
 }
 
-describe('a join token that an operator makes', () => {
-  it('is one of this cluster that it believes, known as it was wanted, with nothing secret in state or log', async () => {
+describe('a join token that an operator creates', () => {
+  it('is valid for this cluster and stored as requested, with no secret in the state or log', async () => {
     const { tokens, state, lines } = makeTokens()
     const made = await tokens.create({ lifetimeMs: 60_000, uses: 2, note: 'rack 7' }, limits)
     expect(made).toEqual({ token: expect.any(String), id: expect.any(String), expiresAt: 1_060_000, usesMax: 2 })
@@ -59,7 +59,7 @@ describe('a join token that an operator makes', () => {
     for (const shown of [JSON.stringify(state.capture()), JSON.stringify(lines)]) expect(shown).not.toContain(key)
   })
 
-  it('lets in for as long as was wanted, also where log time is hours ahead of the clock', async () => {
+  it('lasts as long as requested, even if log time is hours ahead of the clock', async () => {
     const { tokens, state } = makeTokens({ now: 1000 })
     state.apply({ index: 1, time: 1_000_000, command: null })
     expect(await tokens.create({ lifetimeMs: 60_000, uses: 1, note: '' }, limits)).toMatchObject({
@@ -69,7 +69,7 @@ describe('a join token that an operator makes', () => {
     expect(tokens.list()).toMatchObject([{ createdAt: 1_000_000, expiresAt: 1_060_000, status: 'usable' }])
   })
 
-  it('is none before the cluster has formed', async () => {
+  it('is refused before bootstrap', async () => {
     const { tokens, state } = makeTokens({ formed: false })
     await expect(tokens.create({ lifetimeMs: 60_000, uses: 1, note: '' }, limits)).rejects.toMatchObject({
       code: 'no-leader',
@@ -78,7 +78,7 @@ describe('a join token that an operator makes', () => {
     expect([state.appliedIndex, tokens.list()]).toEqual([0, []])
   })
 
-  it('is refused with the reason that the cluster has', async () => {
+  it("is refused with the cluster's reason", async () => {
     const { tokens } = makeTokens()
     const wanted = { lifetimeMs: 60_000, uses: 1, note: '' }
     for (let n = 0; n < joinTokensMax; n += 1) await tokens.create(wanted, limits)
@@ -90,7 +90,7 @@ describe('a join token that an operator makes', () => {
     await expect(slow.tokens.create(wanted, limits)).rejects.toMatchObject({ code: 'change-refused' })
   })
 
-  it('is shown as what it is: usable, used up, expired or revoked; and all are counted', async () => {
+  it('is shown and counted as usable, used up, expired or revoked', async () => {
     const { tokens, propose, clock } = makeTokens()
     const ids: string[] = []
     for (const [at, lifetimeMs] of [60_000, 60_000, 1000, 60_000, 60_000].entries()) {
@@ -116,7 +116,7 @@ describe('a join token that an operator makes', () => {
     expect(tokens.sample()).toEqual({ statusNow: { usable: 2, expired: 1, 'used-up': 1, revoked: 1 }, usesNow: 3 })
   })
 
-  it('that nobody made can not be revoked', async () => {
+  it('cannot be revoked if it does not exist', async () => {
     const { tokens } = makeTokens()
     await expect(tokens.revoke('0'.repeat(16), limits)).rejects.toMatchObject({ code: 'not-found' })
   })

@@ -19,7 +19,7 @@ function watch(raft: RaftStatus | null): { watched: VersionMismatch; stops: Oper
   return { watched, stops }
 }
 
-it('a node stops once a majority of the voters speaks no version that it speaks', () => {
+it('a node stops once a majority of the voters shares no wire version with it', () => {
   const { watched, stops } = watch(statusOf([n1, n2, n3]))
   watched.met(n1, mismatch)
   expect(stops).toEqual([])
@@ -27,7 +27,7 @@ it('a node stops once a majority of the voters speaks no version that it speaks'
   expect(stops).toEqual([mismatch])
 })
 
-it('a node that learns who counts only later stops then', () => {
+it('a node that learns the voters later stops then', () => {
   const { watched, stops } = watch(null)
   watched.met(n1, mismatch)
   watched.met(n2, mismatch)
@@ -36,13 +36,13 @@ it('a node that learns who counts only later stops then', () => {
   expect(stops).toEqual([mismatch])
 })
 
-it('a node that joins a cluster stops at the first member that speaks another version', () => {
+it('a joining node stops at the first member with an incompatible version', () => {
   const { watched, stops } = watch(statusOf([]))
   watched.met(n1, mismatch)
   expect(stops).toEqual([mismatch])
 })
 
-it('a node goes on beside those that do not count, or that speak its version again', () => {
+it('a node keeps running beside incompatible non-voters, and peers that are compatible again', () => {
   const { watched, stops } = watch(statusOf([n1, n2, n3]))
   watched.met('n9' as NodeId, mismatch)
   watched.met(n1, mismatch)
@@ -51,7 +51,7 @@ it('a node goes on beside those that do not count, or that speak its version aga
   expect(stops).toEqual([])
 })
 
-it('a node that has known a leader goes on', () => {
+it('a node that has known a leader keeps running', () => {
   const { watched, stops } = watch(statusOf([n1, n2, n3], n1))
   watched.status(statusOf([n1, n2, n3]))
   watched.met(n1, mismatch)

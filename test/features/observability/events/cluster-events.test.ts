@@ -22,7 +22,7 @@ function raft(leader: string | null, more: Members = {}): RaftStatus {
 }
 
 describe('the events of the cluster', () => {
-  it('are told from when one listens on, in order, to each who listens', async () => {
+  it('reach every subscriber in order, from when it subscribes', async () => {
     const events = new ClusterEvents(() => 7)
     events.memberChanged(event('joined'))
     const [a, b] = [events.open(), events.open()]
@@ -36,7 +36,7 @@ describe('the events of the cluster', () => {
     ])
   })
 
-  it('say how far the drain of a node is', async () => {
+  it('report the progress of a drain', async () => {
     const events = new ClusterEvents(() => 7)
     const feed = events.open()
     for (const how of ['draining', 'drained', 'serving'] as const) events.drainingChanged('n2' as NodeId, how)
@@ -47,7 +47,7 @@ describe('the events of the cluster', () => {
     ])
   })
 
-  it('say when the leader is another, and when a configuration is committed', async () => {
+  it('report a new leader and a committed configuration', async () => {
     const events = new ClusterEvents(() => 7)
     events.raftChanged(null)
     events.raftChanged(raft('n1'))
@@ -63,7 +63,7 @@ describe('the events of the cluster', () => {
     ])
   })
 
-  it('say who was promoted or removed when the change is complete, and why where that is known', async () => {
+  it('report a promotion or removal when it completes, with the reason if known', async () => {
     const events = new ClusterEvents(() => 7)
     events.raftChanged(raft('n1', { voters: ['n1', 'n2'], learners: ['n3', 'n4'] }))
     const feed = events.open()
@@ -80,7 +80,7 @@ describe('the events of the cluster', () => {
     ])
   })
 
-  it('give a reason once: what an operator does with the node later has another', async () => {
+  it('use a reason only once, and not for a later change by an operator', async () => {
     const events = new ClusterEvents(() => 7)
     events.raftChanged(raft('n1', { voters: ['n1', 'n2'], learners: ['n3'] }))
     const feed = events.open()
@@ -93,7 +93,7 @@ describe('the events of the cluster', () => {
     ])
   })
 
-  it('end for who does not take them, and for no one else', async () => {
+  it('end only for the subscriber that does not read them', async () => {
     const events = new ClusterEvents(() => 7)
     const [slow, quick] = [events.open(), events.open()]
     for (let count = 0; count < 8193; count += 1) {
@@ -103,7 +103,7 @@ describe('the events of the cluster', () => {
     await expect(slow.take()).rejects.toMatchObject({ code: 'overloaded' })
   })
 
-  it('are told to 64 at a time, to nobody behind close, and end with the node', async () => {
+  it('allow 64 subscribers, stop after close, and end with the node', async () => {
     const events = new ClusterEvents(() => 7)
     const all = Array.from({ length: 64 }, () => events.open())
     expect(() => events.open()).toThrow('limit 64')

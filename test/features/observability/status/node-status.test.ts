@@ -41,7 +41,7 @@ const statusParts: Partial<StatusParts> = {
 
 const comeBack = 'start it with an empty node.dataDir and a join token ("quorate token create" on a member)'
 
-it('the status says what a node waits for whose cluster has not formed', () => {
+it('the status says what a node waits for before bootstrap', () => {
   const waitingFor = '2 of 3 nodes are there'
   const consensus = consensusWith({ raft: null, waitingFor, quarantine: null })
   expect(makeViews({ ...statusParts, consensus }).status()).toMatchObject({ leader: null, waitingFor })
@@ -56,7 +56,7 @@ it.each<[string, Raft]>([
     `no other voter that this node knows can be reached (n2, n4): start them, check the network, and see in the log of this node whether they refuse it; if the cluster goes on without them, this node was taken out: ${comeBack}`,
     raftOf(null, 'n1', 'n2', 'n4'),
   ],
-])('the status says, as readiness does: %s', (waitingFor, raft) => {
+])('the status agrees with readiness: %s', (waitingFor, raft) => {
   const views = makeViews({
     ...statusParts,
     reachable: isN3,
@@ -94,7 +94,7 @@ describe('a node is ready', () => {
   })
 })
 
-describe('what an operator sees of a damaged node', () => {
+describe('the status of a damaged node', () => {
   const quarantine = { why: 'entry 7 is damaged', lostUpTo: 9, verified: null, isOver: false }
   const counters = { oldestWriteMs: 3, diskFreeBytes: null }
   const progress = [{ node: 'n2', match: 0, state: 'probe', isActive: true, isRecovering: true, isDiskFull: true }]
@@ -102,7 +102,7 @@ describe('what an operator sees of a damaged node', () => {
   const status = { raft, quarantine, isDiskFull: true, counters, connected: [] } as unknown as ConsensusStatus
   const views = makeViews({ ...statusParts, consensus: consensusWith(status) })
 
-  it('is that it does not count, and why', () => {
+  it('says that it does not count toward the quorum, and why', () => {
     const told = { why: 'entry 7 is damaged', lostUpTo: 9, verified: null, over: false }
     expect(views.status()).toMatchObject({ quarantine: told, diskFull: true, warnings: ['named otherwise'] })
     expect(views.raft()).toMatchObject({
@@ -112,7 +112,7 @@ describe('what an operator sees of a damaged node', () => {
     })
   })
 
-  it('is no reason to take it for not ready: it serves calls all the same', () => {
+  it('is still ready, because it serves calls', () => {
     expect(views.readiness().ready).toBe(true)
   })
 })

@@ -79,7 +79,7 @@ function makePublisher(meet: (command: Command) => Promise<void> | void = () => 
 }
 
 describe('the publisher', () => {
-  it('is done when the cluster knows the process, or has no room to be told', async () => {
+  it('is done when the process is registered, or full disks prevent that', async () => {
     let isFull = true
     const { publisher, state } = makePublisher(() => {
       if (isFull) throw new OperatingError('disk-full', 'no room')
@@ -94,7 +94,7 @@ describe('the publisher', () => {
     await publisher.stop(0)
   })
 
-  it('brings what is known of this node to what is true here, and then proposes nothing more', async () => {
+  it("reconciles the cluster's record of this node, and then proposes nothing more", async () => {
     const { publisher, state, proposed } = makePublisher()
     const other = { ...member, node: 'n0' as NodeId }
     const theirs = ['files', 'removed'].map((server) => ({ ...replica(server, 'failed'), node: other.node }))
@@ -124,7 +124,7 @@ describe('the publisher', () => {
     await publisher.stop(100)
   })
 
-  it('keeps what a server offered in an earlier generation, as far as it is allowed now, until it offers anew', async () => {
+  it("keeps an earlier generation's listings, filtered by the current rules, until the server lists again", async () => {
     const { publisher, state } = makePublisher()
     const text = asJsonText('["seen","denied"]')
     const offer = { initialize: text, tools: text, resources: text, resourceTemplates: text, prompts: text }
@@ -145,7 +145,7 @@ describe('the publisher', () => {
     await expect.poll(shown).toEqual(['files ready ["seen","denied"]'])
   })
 
-  it('publishes anew what others took for gone', async () => {
+  it('publishes again what other nodes marked as down', async () => {
     const { publisher, state } = makePublisher()
     publisher.setReplica(replica('files'))
     await expect.poll(() => state.replicas().length).toBe(1)
@@ -156,7 +156,7 @@ describe('the publisher', () => {
     await expect.poll(() => state.replicas()[0]?.status).toBe('ready')
   })
 
-  it('says that this node is down when it stops, and is silent afterwards', async () => {
+  it('marks this node as down when it stops, and proposes nothing afterwards', async () => {
     const { publisher, state, proposed } = makePublisher()
     publisher.setReplica(replica('files'))
     await expect.poll(() => state.replicas().length).toBe(1)
@@ -167,7 +167,7 @@ describe('the publisher', () => {
     expect(proposed).toHaveLength(count)
   })
 
-  it('does not let one server that is refused hold up the others, nor propose it again and again', async () => {
+  it('neither blocks other servers on a refused one, nor keeps proposing it', async () => {
     const { publisher, state, proposed } = makePublisher((command) => {
       if (command.kind === 'replica-set' && command.replica.server === 'big')
         throw new OperatingError('too-large', 'propose: the command is larger than a log entry may be')
@@ -180,7 +180,7 @@ describe('the publisher', () => {
     expect(proposed.length).toBeLessThan(10)
   })
 
-  it('agrees with what the log makes of half a character at the end of a reason', async () => {
+  it("matches the log's encoding of a split character at the end of a reason", async () => {
     const { publisher, state, proposed } = makePublisher()
     publisher.setReplica({ ...replica('files', 'failed'), reason: `${'x'.repeat(499)}\u{1f4a5}` })
     await expect.poll(() => state.replicas().length).toBe(1)
@@ -191,7 +191,7 @@ describe('the publisher', () => {
     expect(proposed).toHaveLength(2)
   })
 
-  it('is down for what is on its way into the state when it stops, too', async () => {
+  it('also marks replicas as down that are still being proposed when it stops', async () => {
     const arrived = deferred<void>()
     const gate = deferred<void>()
     const { publisher, state } = makePublisher((command) => {

@@ -17,7 +17,7 @@ const partsOf = (state) => ({
 })
 
 describe('the view of a server', () => {
-  it('shows a replica as failed whose node can not be reached, whatever that node said last', () => {
+  it('shows a replica on an unreachable node as failed, whatever that node last published', () => {
     const state = new ClusterState()
     for (const node of ['n1', 'n2'] as NodeId[]) {
       const addresses = { http: 'h:1', peer: 'h:2', raft: 'h:3' }
@@ -59,7 +59,7 @@ describe('the view of a server', () => {
     ])
   })
 
-  it('say what of them no URL shows, since another has the name there', () => {
+  it('lists the entries that are hidden at every URL by a name collision', () => {
     const resources = (...uris: string[]): Offer => offer({ resources: JSON.stringify(uris.map((uri) => ({ uri }))) })
     const replicas = [
       replica({ server: 'a', node: 'n1', groups: ['g'], offer: resources('x://1') }),
