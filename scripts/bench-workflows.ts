@@ -1,11 +1,13 @@
 /**
  * Measures workflows on three local nodes with synced writes, against the key writes of the same cluster.
  * `bench-workflows.ts [--seconds 5] [--concurrent 500] [--memory-runs 4000] [--only throughput,latency,...]`
+ * `--file-mib 1024` measures only the nodes' memory while a file of that size passes.
  */
 import { parseArgs } from 'node:util'
 import type { ReportView, RunView } from '../src/features/workflows/schemas.ts'
 import { waitFor } from '../test/wait.ts'
 import { forkScript, scriptCommand } from './lib/child-script.ts'
+import { measureFileMemory } from './lib/file-memory.ts'
 import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './lib/kv-load.ts'
 import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
 import { inspected, memoryOf } from './lib/node-memory.ts'
@@ -17,9 +19,14 @@ const { values: flags } = parseArgs({
     seconds: { type: 'string', default: '5' },
     concurrent: { type: 'string', default: '500' },
     'memory-runs': { type: 'string', default: '4000' },
+    'file-mib': { type: 'string' },
     only: { type: 'string' },
   },
 })
+if (flags['file-mib'] !== undefined) {
+  printTable(['measure', 'result', 'target'], await measureFileMemory(Number(flags['file-mib'])))
+  process.exit()
+}
 const measureMs = Number(flags.seconds) * 1000
 /** Below the default, so that a short run reaches the steady state too. */
 const retainedRunsMax = 500

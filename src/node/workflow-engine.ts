@@ -3,6 +3,7 @@ import { uuidv7 } from 'uuidv7'
 import type { RuntimeOptions } from '../features/workflows/driver/options.ts'
 import { makeTools } from '../features/workflows/driver/tools.ts'
 import { turnMarkFiles } from '../features/workflows/driver/turn-marks.ts'
+import { StepDirectories } from '../features/workflows/files/directory.ts'
 import { startServices, type WorkflowServices } from '../features/workflows/service/index.ts'
 import type { RunAccess } from '../features/workflows/service/runs.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -62,6 +63,7 @@ export function startWorkflowEngine(
     blobs: parts.blobs,
     sealer: consensus.sealer,
     publicUrl: () => config.http.publicUrl?.replace(/\/+$/, '') ?? ownUrl,
+    stepDirectories: new StepDirectories(config.node.dataDir),
     turnMarks: turnMarkFiles(config.node.dataDir),
     retention: { ...config.workflows, idempotencyTtlMs: config.orchestration.idempotencyTtlMs },
     contextOf: (spec, task) => spans.contextOf(spec, task),

@@ -1,6 +1,8 @@
 /** Wires workflows into a node. The engine loads on first use, so a cluster without workflows does not pay for it. */
 import { registerRunBlobs } from '../features/workflows/blobs/run-blobs.ts'
 import { serveWorkflowRpc } from '../features/workflows/driver/messages.ts'
+import { registerFileBlobs } from '../features/workflows/files/file-blobs.ts'
+import { handleWorkflowFiles } from '../features/workflows/files/handlers.ts'
 import { handleWorkflows } from '../features/workflows/handlers.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
@@ -47,8 +49,10 @@ export function wireWorkflows(
   }
 
   handleWorkflows(operations, state, load)
+  handleWorkflowFiles({ operations, rpc: peers.rpc }, state, load)
   serveWorkflowRpc(peers.rpc, async () => (await load()).runtime)
   stops.add('run-blobs', registerRunBlobs(parts.blobs, state))
+  stops.add('run-files', registerFileBlobs(parts.blobs, state))
   stops.add('workflow-events', publishWorkflowEvents(state, events, parts))
   stops.add('workflows', () => stopEngine?.())
   state.watch(loadIfUsed)

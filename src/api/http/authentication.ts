@@ -16,7 +16,7 @@ import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
  * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
- * a principal, so it can reach only static files and public operations.
+ * a principal, so it can reach only static files and public operations. So does a signed URL, which its operation verifies.
  */
 export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
   const { access, authenticator, startGate, responses, gateway } = options
@@ -35,6 +35,7 @@ export function authenticated(next: RequestListener, options: AuthenticationOpti
       const { jwt } = access.policies.current
       return jwt !== null && `${path}/`.startsWith(`${metadataPath}/`) ? sendMetadata(res, path, jwt) : next(req, res)
     }
+    if (!isMcp && signedPath.test(path)) return next(req, res)
     // Browsers send no credentials with a CORS preflight.
     if (isMcp && req.method === 'OPTIONS') return next(req, res)
     const identity = startGate.wait()?.then(() => authenticator.identify(req)) ?? authenticator.identify(req)
@@ -60,6 +61,8 @@ export type AuthenticationOptions = {
   readonly tracer: Tracer
   readonly log: Log
 }
+
+const signedPath = /^\/v1\/(?:signals|step-files)\//
 
 type McpRefusal = { readonly status: number; readonly message: string; readonly data: Record<string, unknown> }
 const contextKey = Symbol('request context')

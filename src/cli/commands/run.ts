@@ -12,6 +12,7 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { nextCommands } from '../printers/run-hints.ts'
 import { leftUndoneLines, printReport, printRun, printRuns } from '../printers/run-printers.ts'
+import { addRunDownload } from './run-download.ts'
 import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 import { parseExact } from '../../std/exact-json.ts'
@@ -82,6 +83,7 @@ export function addRun(program: Command, context: CommandContext): void {
       }),
     ),
   )
+  addRunDownload(run, context)
   command('step <id> <step>', operations.runStep).action((id: string, step: string, options: NodeOptions) =>
     remote(
       options,

@@ -1,7 +1,6 @@
 /** `quorate server volume`. */
-import { createReadStream, createWriteStream } from 'node:fs'
-import { rename, rm, stat } from 'node:fs/promises'
-import { pipeline } from 'node:stream/promises'
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
 import { mebibytes } from '../../features/servers/volumes/core/image.ts'
@@ -11,12 +10,10 @@ import { talksToNode, withClient, type CommandContext, type NodeOptions } from '
 import { printJson, printRows, timeText } from '../printers/printers.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
+import { counted, saveDownload, transfer } from './transfer.ts'
 
 type Options = NodeOptions & { readonly force?: boolean }
 type Invocation = { terminal: Terminal; client: ApiClient; options: Options; name: string; file: string }
-
-/** A node may have to fetch the volume from others first, and to replicate an import afterwards. */
-const transfer = { waitMs: 0, silenceMs: 60_000 }
 
 export function addVolumeVerbs(server: Command, context: CommandContext): void {
   const volume = server.command('volume').description('manage the volumes of servers')
@@ -58,29 +55,9 @@ async function list({ terminal, client, options }: Invocation): Promise<void> {
 }
 
 async function exportTo({ terminal, client, options, name, file }: Invocation): Promise<void> {
-  const parts = client.download(volumeExport, { name }, transfer)
-  if (file === '-') {
-    if (terminal.stdout.isTTY === true || options.json)
-      throw new OperatingError('bad-request', 'name a file for the archive, or redirect stdout and omit --json')
-    for await (const part of parts) terminal.stdout.write(part)
-    return
-  }
-  const existing = await stat(file).catch(() => null)
-  if (existing?.isFile() === false) throw new OperatingError('bad-request', `${file} is not a regular file`)
-  if (existing !== null && options.force !== true)
-    throw new OperatingError('bad-request', `${file} already exists: choose another name, or replace it with --force`)
-  const temporary = `${file}.${process.pid}.tmp`
-  try {
-    await withProgressLine(terminal, (show) =>
-      pipeline(counted(parts, show), createWriteStream(temporary, { flags: 'wx', mode: 0o600, flush: true })),
-    )
-    await rename(temporary, file)
-  } catch (cause) {
-    await rm(temporary, { force: true }).catch(() => undefined)
-    if (cause instanceof OperatingError) throw cause
-    throw new OperatingError('storage-failed', `cannot write ${file}; check its directory and free space`, { cause })
-  }
-  if (options.json) printJson(terminal, { name, file, bytes: (await stat(file)).size })
+  const bytes = await saveDownload(client.download(volumeExport, { name }, transfer), file, { terminal, options })
+  if (file === '-') return
+  if (options.json) printJson(terminal, { name, file, bytes })
   else say(terminal, `saved the volume of server ${name} to ${file}`)
 }
 
@@ -109,13 +86,4 @@ async function remove({ terminal, client, options, name }: Invocation): Promise<
   const body = await client.call(volumeDelete, { name })
   if (options.json) printJson(terminal, body)
   else say(terminal, `deleted the volume of server ${name}`)
-}
-
-async function* counted(parts: AsyncIterable<Uint8Array>, show: (text: string) => void): AsyncGenerator<Uint8Array> {
-  let [bytes, shown] = [0, 0]
-  for await (const part of parts) {
-    bytes += part.length
-    if (bytes - shown >= 2 ** 20) show(mebibytes((shown = bytes)))
-    yield part
-  }
 }

@@ -29,11 +29,16 @@ export async function call<Name extends OperationName>(
   }
 }
 
+/** The URL of an operation, without a query. */
+export function urlOf(name: OperationName, values: Record<string, string | undefined>): URL {
+  const target = operations[name].path.replaceAll(/\{(\w+)\}/g, (_, field: string) => encodeURIComponent(values[field] ?? ''))
+  return new URL(location.origin + basePath + target)
+}
+
 export async function send(name: OperationName, input: object, signal?: AbortSignal): Promise<Response> {
   const { method, path } = operations[name]
   const values = input as Record<string, string | undefined>
-  const target = path.replaceAll(/\{(\w+)\}/g, (_, field: string) => encodeURIComponent(values[field] ?? ''))
-  const url = new URL(location.origin + basePath + target)
+  const url = urlOf(name, values)
   const fields = Object.entries(values).filter(([field, value]) => value !== undefined && !path.includes(`{${field}}`))
   const key = apiKey.peek()
   const headers = new Headers(key === '' ? {} : { authorization: `Bearer ${key}` })

@@ -6,6 +6,7 @@ import type { z } from 'zod'
 import type * as access from '../../features/security/access/operations.ts'
 import type * as alerts from '../../features/observability/alerts/operations.ts'
 import type * as audit from '../../features/security/audit/operations.ts'
+import type * as files from '../../features/workflows/files/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
 import type * as monitoring from '../../features/observability/status/operations.ts'
@@ -37,6 +38,7 @@ export const operations = {
   'run.list': route<typeof workflows.runList>('GET', '/v1/runs'),
   'run.show': route<typeof workflows.runShow>('GET', '/v1/runs/{id}'),
   'run.step': route<typeof workflows.runStep>('GET', '/v1/runs/{id}/steps/{step}'),
+  'run.download': route<typeof files.runDownload>('GET', '/v1/runs/{id}/steps/{step}/files/{name}'),
   'run.approve': route<typeof workflows.runApprove>('POST', '/v1/runs/{id}/approve'),
   'run.cancel': route<typeof workflows.runCancel>('POST', '/v1/runs/{id}/cancel'),
   'run.pause': route<typeof workflows.runPause>('POST', '/v1/runs/{id}/pause'),

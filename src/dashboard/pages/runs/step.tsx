@@ -7,6 +7,7 @@ import type { RunTask } from '../../core/tasks.ts'
 import type { Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, linkWith } from '../../client/router.ts'
+import { StepFiles } from './files.tsx'
 
 const dependenciesShown = 20
 
@@ -60,6 +61,7 @@ export function StepDetail({ run, task }: { run: Run; task: RunTask }): VNode {
             </div>
           )}
           {error && <Code label={`Error (${error.code})`} value={error.message} />}
+          {task.files?.length ? <StepFiles key={key} id={run.id} step={key} files={task.files} /> : null}
           <Loaded query={query}>
             {({ input, output, valuesOmitted }) => (
               <>

@@ -16,6 +16,7 @@ export function backedUpBlobs(read: TableReader): BackedUpBlob[] {
     ...sizes('workflows.blobs'),
     ...backedUpAnswers(read('call-keys.keys').map(([, value]) => value as KeyRecord)),
     ...sizes('volumes.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
+    ...sizes('workflows.files'),
   ]
 }
 

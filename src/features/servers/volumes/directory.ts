@@ -4,29 +4,24 @@
  *
  * System calls are synchronous, because a check must take microseconds. Long work yields to the event loop.
  */
-import fs, { constants, type BigIntStats } from 'node:fs'
+import fs, { type BigIntStats } from 'node:fs'
 import { chmod, mkdir, readdir, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import type { Parts } from '../../../blobs/keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
 import { chunkBytes, limits, parentOf, pathProblem, quotedPath, type Entry, type FileEntry } from './core/image.ts'
 
 /** An entry as a scan finds it. `stamp` changes whenever the entry does. */
 export type Found = { readonly path: string; readonly stamp: string } & (Exclude<Entry, FileEntry> | FoundFile)
 export type FoundFile = Omit<FileEntry, 'chunks'> & { readonly inode: bigint; readonly ctimeNs: bigint }
 
-const directoryFlags = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW
-/** Opening a FIFO would block without O_NONBLOCK. */
-const fileFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
-const hasDescriptorPaths = process.platform === 'linux' && fs.existsSync('/proc/self/fd')
 /** The errors of a name that was removed or replaced meanwhile. */
 const vanishedCodes = new Set(['ENOENT', 'ENOTDIR', 'ELOOP', 'EINVAL', 'ENXIO'])
 const turnMs = 4
 /** Kernels advance file times at least every 10 ms. */
 const tickMs = 12
-
-type OpenDirectory = { readonly descriptor: number; readonly path: string }
 
 export class VolumeDirectory {
   readonly #root: string
@@ -135,7 +130,7 @@ export class VolumeDirectory {
       if (directory === null) break
       const { descriptor, path: parent } = directory
       try {
-        if (depth === names.length - 1) return guarded(file, () => fs.openSync(`${parent}/${name}`, fileFlags))
+        if (depth === names.length - 1) return guarded(file, () => fs.openSync(`${parent}/${name}`, noFollowReadFlags))
         directory = openDirectory(`${parent}/${name}`, file)
       } finally {
         fs.closeSync(descriptor)
@@ -151,8 +146,7 @@ export class VolumeDirectory {
 }
 
 function openDirectory(at: string, shown: string): OpenDirectory | null {
-  const descriptor = guarded(shown, () => fs.openSync(at, directoryFlags))
-  return descriptor === null ? null : { descriptor, path: hasDescriptorPaths ? `/proc/self/fd/${descriptor}` : at }
+  return guarded(shown, () => openDirectoryNoFollow(at))
 }
 
 function inspect(directory: OpenDirectory, name: string, relative: string): Found | null {

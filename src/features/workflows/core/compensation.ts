@@ -3,9 +3,9 @@ import type { Failure, Progress, Task } from '../state/records.ts'
 import { parseTaskKey, taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 
-/** A job that answered a poll exists, even if it never finished. */
-export const hasResult = ({ status, polls, result }: Task): boolean =>
-  status === 'succeeded' || (polls !== undefined && result !== undefined)
+/** A job that answered a poll exists, even if it never finished. So does the effect of a call whose files are incomplete. */
+export const hasResult = ({ status, polls, result, files }: Task): boolean =>
+  status === 'succeeded' || files !== undefined || (polls !== undefined && result !== undefined)
 
 /** A request that is too large fails with the same code, but is repeatable because it was never sent. */
 const hadOversizedResult = (task: Task): boolean => task.isUnrepeatable === true && task.error?.code === 'too-large'

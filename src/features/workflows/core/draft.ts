@@ -2,6 +2,7 @@
 import { assert } from '../../../std/assert.ts'
 import type { Action, Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
+import { filesWeight } from '../files/core/values.ts'
 import { limits } from '../limits.ts'
 import type { ChildAction, Failure, Payload, Progress, Run, RunSpec, RunStatus, Task } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
@@ -138,7 +139,7 @@ export class Draft {
     this.tasks.set(ref.key, after)
     this.changed.set(ref.key, after)
     this.weight +=
-      200 + weightOf(after.input) + weightOf(after.result) + weightOf(after.signal) + weightOf(after.error?.message)
+      200 + weightOf(after.input) + weightOf(after.result) + weightOf(after.signal) + weightOf(after.error?.message) + filesWeight(after)
   }
 
   addChild(action: ChildAction): void {

@@ -4,6 +4,7 @@ import type { Variables } from '../../../expressions/expression.ts'
 import { withinBudget } from '../../../expressions/value.ts'
 import { checkValue } from '../../../std/json-budget.ts'
 import type { Template } from '../definition/template.ts'
+import { filesVariable } from '../files/core/values.ts'
 import { taskKey } from '../state/task-key.ts'
 import { stringifyExact } from '../../../std/exact-json.ts'
 import type { Draft, TaskRef } from './draft.ts'
@@ -73,7 +74,7 @@ function stepVariable(draft: Draft, name: string, item: number | null): unknown 
     task.items === undefined
       ? valueOf(field, draft, step, item)
       : draft.ports.cached(`${key}.${field}`, (source) => valueOf(field, { ...source, tasks: draft.tasks }, step, item))
-  const values: { output?: unknown; result?: unknown; items?: unknown } = {}
+  const values: { output?: unknown; result?: unknown; items?: unknown; files?: unknown } = {}
   return {
     status: publicStatus(task, draft.tasks.get(taskKey(name, item, true))),
     error: task.error ?? null,
@@ -82,6 +83,10 @@ function stepVariable(draft: Draft, name: string, item: number | null): unknown 
     },
     get result() {
       return (values.result ??= read('result'))
+    },
+    get files() {
+      draft.weight += task.items ?? 0
+      return (values.files ??= filesVariable(draft.tasks, key))
     },
     get items() {
       return (values.items ??= itemsVariable(draft, key))

@@ -2,7 +2,7 @@
 import type { Host } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
-import type { Failure, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task, ToolTask } from '../state/records.ts'
+import type { Failure, FileRequest, StepFile, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task, ToolTask } from '../state/records.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {
@@ -38,8 +38,13 @@ export type NotSent = {
   readonly cause: 'unavailable' | 'busy' | 'permanent'
 }
 
+/** The output files that a majority has. With `error`, one of the declared files is not among them. */
+export type StoredFiles = { readonly files: readonly StepFile[]; readonly error?: Failure }
+
+export type CallFiles = FileRequest & { readonly server: string; readonly isCollecting?: true | undefined }
+
 export type AttemptOutcome =
-  | { readonly kind: 'result'; readonly result: Payload; readonly ms: number }
+  | { readonly kind: 'result'; readonly result: Payload; readonly ms: number; readonly stored?: StoredFiles }
   | {
       readonly kind: 'error'
       readonly error: Failure
@@ -80,6 +85,7 @@ export type StepCall = {
   readonly timeoutMs: number | null
   readonly resources: ToolAction['resources']
   readonly isPolled: boolean
+  readonly files?: CallFiles | undefined
   readonly toolTask?: ToolTask | undefined
 }
 

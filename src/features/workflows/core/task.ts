@@ -2,6 +2,7 @@
 import { ValueError } from '../../../expressions/budget.ts'
 import { isObject } from '../../../std/is-object.ts'
 import { durationHint, durationOfText } from '../definition/duration.ts'
+import { evaluateFileRequest, evaluateLocatedArguments, hasOtherInputs } from '../files/core/request.ts'
 import { limits } from '../limits.ts'
 import type { Payload } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
@@ -87,7 +88,9 @@ function checkFinishedItems(draft: Draft, { key }: TaskRef, list: readonly unkno
 function startAction(draft: Draft, ref: TaskRef): void {
   const { now: startedAt } = draft
   const { kind, timeoutMs } = ref.action
-  const given = evaluate(draft, ref.action.input, ref)
+  const files = ref.action.kind === 'tool' ? ref.action.files : null
+  const fileRequest = files === null ? undefined : evaluateFileRequest(draft, ref, files)
+  const given = files === null ? evaluate(draft, ref.action.input, ref) : evaluateLocatedArguments(draft, ref)
   const value = kind === 'sleep' ? sleepMsOf(given) : given
   if (kind === 'tool' && !isObject(value)) throw unexpected('arguments', 'a map', value)
   if (kind === 'sleep' && !(typeof value === 'number' && value >= 0 && value <= limits.durationMs))
@@ -103,10 +106,10 @@ function startAction(draft: Draft, ref: TaskRef): void {
     return draft.update(ref, { status: 'waiting', input, startedAt, wakeAt, attempts: 1 })
   }
   // After a retry of the run the arguments may differ. That is another request, with its own idempotency key or child.
-  const { input: earlier, round = 0 } = draft.get(ref.key)
-  if (earlier !== undefined && identityOf(earlier) !== identityOf(input))
+  const { input: earlier, round = 0, fileRequest: earlierFiles } = draft.get(ref.key)
+  if (earlier !== undefined && (identityOf(earlier) !== identityOf(input) || hasOtherInputs(earlierFiles, fileRequest)))
     draft.update(ref, { round: round + 1, child: undefined })
-  draft.update(ref, { status: 'delayed', input, startedAt })
+  draft.update(ref, { status: 'delayed', input, startedAt, fileRequest })
 }
 
 function sleepMsOf(given: unknown): unknown {

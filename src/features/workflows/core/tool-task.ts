@@ -5,7 +5,7 @@ import { sizeOf, type Failure, type Task } from '../state/records.ts'
 import { taskKey } from '../state/task-key.ts'
 import type { Draft, TaskRef } from './draft.ts'
 import { evaluateCondition } from './evaluate.ts'
-import type { AttemptOutcome, NotSent, TaskStarted } from './ports.ts'
+import type { AttemptOutcome, NotSent, StoredFiles, TaskStarted } from './ports.ts'
 
 export type ToolRef = TaskRef<ToolAction>
 
@@ -38,7 +38,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node)
   if (route.kind === 'not-sent') return waitForServer(draft, ref, route)
   const attempt = { id: `${draft.run.epoch}.${draft.run.sequence + 1}`, ...route.target }
-  const attempts = (task.attempts ?? 0) + 1
+  const attempts = (task.attempts ?? 0) + (task.isCollecting ? 0 : 1)
   draft.update(ref, {
     status: 'running',
     attempt,
@@ -57,6 +57,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     timeoutMs,
     resources,
     isPolled: action.until !== null,
+    files: task.fileRequest && { ...task.fileRequest, server: route.server, isCollecting: task.isCollecting },
     toolTask: task.toolTask,
   }
   draft.watch({ kind: 'attempt', task: key, attempt, call })
@@ -87,6 +88,11 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
     if (task.status === 'running') draft.update(ref, { toolTask: outcome.toolTask })
     return
   }
+  if (task.isCollecting) {
+    draft.update(ref, { isCollecting: undefined })
+    // The files are gone with their node, so the polls go on.
+    return outcome.kind === 'result' ? finishCall(draft, ref, outcome.stored) : delay(draft, ref, ref.action.until?.intervalMs ?? 0)
+  }
   if (outcome.kind === 'lost' || outcome.kind === 'unknown') {
     if (task.status !== 'unknown') recordUnknown(draft, ref, outcome)
     return
@@ -104,7 +110,7 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
     callMs: (task.callMs ?? 0) + outcome.ms,
     bytesReceived: (task.bytesReceived ?? 0) + sizeOf(outcome.result),
   })
-  if (outcome.kind === 'result') finishOrPoll(draft, ref)
+  if (outcome.kind === 'result') finishOrPoll(draft, ref, outcome.stored)
   else if (outcome.error.code === 'too-large') draft.fail(ref, outcome.error, { isUnrepeatable: true })
   else retryOrFail(draft, ref, outcome.error, ref.action.retry.maxAttempts ?? 1)
 }
@@ -127,13 +133,21 @@ function recordUnknown(draft: Draft, ref: ToolRef, outcome: AttemptOutcome & { k
   else retryOrFail(draft, ref, error, action.retry.maxAttempts ?? defaultUnknownAttempts)
 }
 
-function finishOrPoll(draft: Draft, ref: ToolRef): void {
+/** The call has had its effect, so a problem with its files is never retried. */
+function finishCall(draft: Draft, ref: ToolRef, stored: StoredFiles | undefined): void {
+  if (stored?.error === undefined) return draft.finish(ref, 'succeeded', stored && { files: stored.files })
+  const isIdempotent = ref.action.idempotent ?? draft.ports.isIdempotent(ref.action.tool)
+  draft.fail(ref, stored.error, { files: stored.files, isUnrepeatable: isIdempotent ? undefined : true })
+}
+
+function finishOrPoll(draft: Draft, ref: ToolRef, stored: StoredFiles | undefined): void {
   const { until, timeoutMs } = ref.action
-  if (until === null) return draft.finish(ref, 'succeeded')
-  const { polls: earlier = 0, startedAt = draft.now } = draft.get(ref.key)
+  if (until === null) return finishCall(draft, ref, stored)
+  const { polls: earlier = 0, startedAt = draft.now, fileRequest } = draft.get(ref.key)
   const polls = earlier + 1
   draft.update(ref, { polls })
-  if (evaluateCondition(draft, until.condition, ref)) return draft.finish(ref, 'succeeded')
+  if (evaluateCondition(draft, until.condition, ref))
+    return fileRequest?.out.length ? delay(draft, ref, 0, { isCollecting: true }) : draft.finish(ref, 'succeeded')
   const leftMs = startedAt + (timeoutMs ?? Infinity) - draft.now
   // The count continues after a retry of the run, because it is part of the idempotency key.
   if (polls % until.maxPolls === 0 || leftMs <= 0)

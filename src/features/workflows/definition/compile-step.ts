@@ -3,6 +3,7 @@ import { ValueError } from '../../../expressions/budget.ts'
 import { compileSchema, type SchemaCheck } from '../../../expressions/json-schema.ts'
 import { describeError } from '../../../model/operating-error.ts'
 import { amount } from '../../../config/keys.ts'
+import { compileFiles, type FileTemplates } from '../files/core/compile.ts'
 import { level3Calls } from './expression.ts'
 import { suggest, type Path, type Report } from './problems.ts'
 import type { StepDefinition } from './schema.ts'
@@ -39,6 +40,7 @@ export type ToolAction = Common & {
   /** Undefined: the tool's policy decides. */
   readonly idempotent: boolean | undefined
   readonly onUnknown: 'pause' | 'fail'
+  readonly files: FileTemplates | null
   readonly until: { readonly condition: Template; readonly intervalMs: number; readonly maxPolls: number } | null
 }
 export type ChildWorkflowAction = Common & { readonly kind: 'workflow'; readonly workflow: string }
@@ -57,7 +59,7 @@ const commonOptions = [
   'continueOnError',
 ]
 const optionsByKind = {
-  tool: ['arguments', 'retry', 'resources', 'idempotent', 'onUnknown', 'until'],
+  tool: ['arguments', 'retry', 'resources', 'idempotent', 'onUnknown', 'until', 'files'],
   approval: [],
   signal: [],
   sleepMs: [],
@@ -94,6 +96,7 @@ export function compileStep(
     const compiled = compile(value, path, [
       ...(hasItem ? ['item', 'index'] : []),
       ...(hasResult ? ['output', 'result'] : []),
+      ...(path[0] === 'arguments' && source.tool !== undefined ? ['step'] : []),
       ...(path.at(-2) === 'retry' ? ['error', 'attempt'] : []),
     ])
     for (const other of compiled.steps) if (other !== name || !hasResult) dependencies.add(other)
@@ -111,10 +114,12 @@ export function compileStep(
     const until: Exclude<StepDefinition['until'], string> =
       typeof call.until === 'string' ? { condition: call.until } : call.until
     if (call.tool?.includes('${{')) reportHere([...path, 'tool'], 'a tool name cannot contain an expression')
+    const args = template(call.arguments ?? {}, [...path, 'arguments'])
     return {
       kind: 'tool',
       tool: call.tool ?? '',
-      ...common(call, template(call.arguments ?? {}, [...path, 'arguments']), path),
+      ...common(call, args, path),
+      files: compileFiles(call, args, { template, report: reportHere }),
       resources: call.resources && parseResources(call.resources, [...path, 'resources'], reportHere),
       idempotent: call.idempotent,
       onUnknown: call.onUnknown ?? 'pause',
@@ -180,8 +185,8 @@ export function templateCompiler(
     return compileTemplate(source, path, {
       stepNames: visible,
       report,
-      check({ steps, variables, calls, readsItems }) {
-        if (readsItems) level3Uses.add('the step field "items"')
+      check({ steps, variables, calls, level3Fields }) {
+        for (const field of level3Fields) level3Uses.add(`the step field "${field}"`)
         for (const call of calls) if (level3Calls.has(call)) level3Uses.add(`the function "${call}"`)
         for (const step of steps) if (!visible.has(step)) throw new ValueError(unknownStep(step, visible))
         for (const variable of variables)

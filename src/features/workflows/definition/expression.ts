@@ -5,8 +5,8 @@ import { compileExpression, type Expression as CelExpression } from '../../../ex
 export type Expression = CelExpression & {
   /** The steps that it reads through `steps.NAME`. `variables` leaves out `steps`. */
   readonly steps: ReadonlySet<string>
-  /** Whether it reads `steps.NAME.items`, which needs feature level 3. */
-  readonly readsItems: boolean
+  /** The fields of steps that it reads and that need feature level 3. */
+  readonly level3Fields: ReadonlySet<string>
 }
 
 /** A node of feature level 2 cannot compile a definition that calls one of these. */
@@ -17,19 +17,23 @@ export const level3Calls: ReadonlySet<string> = new Set([
   ...['string', 'duration'].map((name) => `${name}(google.protobuf.Duration)`),
 ])
 
-const stepFields = ['output', 'result', 'status', 'error', 'items']
+const stepFields = ['output', 'result', 'status', 'error', 'items', 'files']
 
 export function parseExpression(source: string): Expression {
   const steps = new Set<string>()
   const variables = new Set<string>()
-  let readsItems = false
+  const level3Fields = new Set<string>()
   const expression = compileExpression(source, (variable, [step, field]) => {
+    if (variable === 'step') {
+      if (step !== 'dir' && step !== 'url') throw new ValueError('write step.dir or step.url; another step is steps.NAME')
+      level3Fields.add(step)
+    }
     if (variable !== 'steps') return void variables.add(variable)
     if (step === undefined) throw new ValueError('name the step, as in steps.NAME or steps["NAME"]')
     if (field !== undefined && !stepFields.includes(field))
       throw new ValueError(`a step has no field "${field}"; use ${stepFields.join(', ')}`)
     steps.add(step)
-    readsItems ||= field === 'items'
+    if (field === 'items' || field === 'files') level3Fields.add(field)
   })
-  return { ...expression, variables, steps, readsItems }
+  return { ...expression, variables, steps, level3Fields }
 }

@@ -8,6 +8,7 @@ const stepKeys: readonly string[] = [
   'continueOnError',
   'retry.when',
   'compensate.retry.when',
+  'files',
   'signal',
   'value',
   'approval.schema',

@@ -46,6 +46,15 @@ const sleep = z
     `expected a whole number of milliseconds from 0 to ${limits.durationMs} (366d)`,
   )
 
+const wholeExpression = z.string().includes('${{', 'expected a list, or an expression inside "${{ }}"')
+const files = z.strictObject({
+  in: z
+    .union([z.record(z.string(), z.string()), z.array(z.string()), expression], 'expected a map from names to files, or a list of files')
+    .optional()
+    .describe('Files of earlier steps, by the name under which the tool finds them.'),
+  out: z.union([z.array(z.string()), wholeExpression], 'expected a list of names').optional().describe('The files that the tool writes.'),
+})
+
 const step = call.partial().extend({
   description: z.string().optional(),
   approval: z.strictObject({ message: z.string().optional(), schema: dataSchema }).optional(),
@@ -62,6 +71,7 @@ const step = call.partial().extend({
   forEach: z.union([z.array(z.unknown()).max(limits.items), expression], 'expected a list or an expression').optional(),
   concurrencyMax: z.int().min(1).max(limits.items).optional().describe('Items in progress at once. Default: 256.'),
   until: z.union([expression, poll], 'expected an expression or {condition, intervalMs, maxPolls}').optional(),
+  files: files.optional().describe('Files that the tool reads and writes in step.dir or at step.url.'),
   continueOnError: z.boolean().optional().describe('A failure of the step, or of an item, does not fail the run.'),
   compensate: call.optional().describe('The call that undoes this step.'),
 })

@@ -8,6 +8,7 @@ import { ChurningMap } from '../../../std/churning-map.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { pollTag, type RunBlobs } from '../blobs/run-blobs.ts'
 import type { AttemptOutcome, TaskStarted } from '../core/ports.ts'
+import { Workspaces } from '../files/workspaces.ts'
 import { CallReports } from './call-reports.ts'
 import type { AttemptRequest, ProgressAnswer, ProgressRequest } from './messages.ts'
 import type { Reservation, RuntimeOptions, ToolCall } from './options.ts'
@@ -28,6 +29,7 @@ type Execution = {
 const collectMs = 5000
 
 export class Executor {
+  readonly workspaces: Workspaces
   readonly #options: RuntimeOptions
   readonly #blobs: RunBlobs
   readonly #lease: StateLease
@@ -38,6 +40,7 @@ export class Executor {
   constructor(options: RuntimeOptions, blobs: RunBlobs) {
     this.#options = options
     this.#blobs = blobs
+    this.workspaces = new Workspaces(options)
     this.#lease = new StateLease(options)
   }
 
@@ -87,6 +90,7 @@ export class Executor {
       else {
         this.#executions.delete(key)
         this.#releaseIfDone(key)
+        this.workspaces.taskChanged(key)
       }
     }
   }
@@ -94,6 +98,7 @@ export class Executor {
   /** A snapshot may skip the whole life of a task, so its key is never reported. */
   stateReplaced(): void {
     this.tasksChanged(Array.from(this.#executions.entries(), ([key]) => key))
+    this.workspaces.stateReplaced()
   }
 
   tick(): void {
@@ -105,6 +110,7 @@ export class Executor {
 
   stop(): void {
     for (const executions of this.#executions.values()) for (const execution of executions) this.#end(execution)
+    this.workspaces.stop()
   }
 
   #isSuperseded(key: string, { id, index }: { id: string; index: number }): boolean {
@@ -136,17 +142,22 @@ export class Executor {
         else this.#reservations.set(key, reservation)
       }
       const tag = call.isPolled ? pollTag(task, id) : undefined
+      const send = async (argumentsText: string): Promise<AttemptOutcome> => {
       // Nothing may wait between this check and the call.
       if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
       if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
       const startedAt = clock.monotonic()
-      const outcome = await tools.call(call, text, cancelled, reports)
+      const outcome = await tools.call(call, argumentsText, cancelled, reports)
       return await toAttemptOutcome(
         outcome,
         Math.round(clock.monotonic() - startedAt),
         { run, tag, isSealed: call.isSealed },
         this.#blobs,
       )
+      }
+      const { files, isPolled } = call
+      if (files === undefined) return await send(text)
+      return await this.workspaces.execute({ run, task, index, files, isPolled, cancelled, argumentsText: text }, send)
     } catch (error) {
       return { kind: 'unknown', error: failure('outcome-unknown', describeError(error)), ms: 0 }
     }

@@ -8,6 +8,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { AttemptOutcome, EnginePorts, StepCall } from '../core/ports.ts'
+import type { StepDirectories } from '../files/directory.ts'
 import type { WorkflowState } from '../state/module.ts'
 import type { Incarnation, RunSpec, RunUpdate, ToolTask } from '../state/records.ts'
 import type { AttemptRequest, ToolProgress } from './messages.ts'
@@ -22,6 +23,7 @@ export type RuntimeOptions = {
   readonly sealer: Pick<Sealer, 'hasKey' | 'prepare' | 'seal' | 'sealSync' | 'open' | 'sign' | 'verify'>
   /** Where outside systems reach the API, without a final slash. */
   readonly publicUrl: () => string
+  readonly stepDirectories: StepDirectories
   readonly turnMarks: TurnMarks
   readonly tools: Tools
   readonly members: () => readonly Incarnation[]

@@ -27,6 +27,8 @@ export const tables = {
   finished: table<string>(),
   /** Child run ids by `PARENT/CHILD`. */
   children: table<string>(),
+  /** Level 3. The sizes of steps' output files, by blob key. */
+  files: table<number>(),
   /** Level 3. The number of admitted runs, by concurrency group. */
   groupSizes: table<number>(),
   /** Level 3. Ids of runs that wait for a place in their group, by `GROUP/RUN`. */
@@ -223,11 +225,22 @@ export type Task = { readonly status: TaskStatus } & {
 /** The MCP task as which a server runs a call. */
 export type ToolTask = { readonly id: string; readonly era: 'legacy' | 'modern' }
 
+/** `id` is the key of its blob. */
+export type StepFile = { readonly name: string; readonly id: string; readonly bytes: number }
+
+export type FileRequest = { readonly in: readonly Omit<StepFile, 'bytes'>[]; readonly out: readonly string[] }
+
 type TaskFields = {
   input: Payload
   result: Payload
   /** Level 3. A signal that arrived before its step started. */
   signal: Payload
+  /** Level 3. Set on a step with a directory or a URL for files. */
+  fileRequest: FileRequest
+  /** Level 3. The output files that were stored after the call had succeeded. */
+  files: readonly StepFile[]
+  /** Level 3. The polls are over, and the next attempt only stores the output files. */
+  isCollecting: true
   error: Failure
   startedAt: number
   finishedAt: number

@@ -140,5 +140,6 @@ function reset(task: Task): Task {
   const { input, attempts, polls, round, server, callMs, bytesReceived } = task
   // A cancelled run cannot be retried, so the step gets a new child.
   const child = task.error?.code === 'child-cancelled' ? undefined : task.child
-  return { status: 'pending', input, attempts, polls, round, child, server, callMs, bytesReceived }
+  const files = task.fileRequest && { fileRequest: task.fileRequest }
+  return { status: 'pending', input, attempts, polls, round, child, server, callMs, bytesReceived, ...files }
 }

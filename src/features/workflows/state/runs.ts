@@ -88,7 +88,7 @@ export function deleteRun(context: Context, id: string): boolean {
   if (spec === undefined || run === undefined || !isFinished(run)) return false
   const range = { prefix: `${id}/` }
   for (const child of tables.children.values(range)) deleteRun(context, child)
-  for (const owned of [tables.children, tables.tasks, tables.blobs]) owned.clear(range)
+  for (const owned of [tables.children, tables.tasks, tables.blobs, tables.files]) owned.clear(range)
   if (spec.idempotency !== undefined) tables.runKeys.delete(spec.idempotency.key)
   tables.finished.delete(finishedKey(id, run))
   tables.specs.delete(id)
@@ -115,6 +115,7 @@ export function retainBlob({ tables }: Context, run: string, payload: Payload): 
 export function saveTask({ tables }: Context, run: string, key: string, task: Task): void {
   const earlier = tables.tasks.get(`${run}/${key}`)?.result
   tables.tasks.set(`${run}/${key}`, task)
+  for (const { id, bytes } of task.files ?? []) if (!tables.files.has(id)) tables.files.set(id, bytes)
   if (typeof earlier !== 'object' || earlier.tag === undefined) return
   if (typeof task.result !== 'object' || task.result.tag !== earlier.tag) tables.blobs.delete(blobKey(run, earlier))
 }

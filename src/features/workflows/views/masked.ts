@@ -26,6 +26,7 @@ export function maskedTask<View extends TaskView>(task: View, mask: Mask): View 
     output: mask.value(output),
     message: message && mask.text(message),
     error: mask.failure(error),
+    files: task.files?.map((file) => ({ ...file, name: mask.text(file.name) })),
     progress: progress && { ...progress, message: progress.message && mask.message(progress.message) },
     compensation: compensation && maskedTask(compensation, mask),
   }

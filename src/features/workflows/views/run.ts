@@ -9,6 +9,7 @@ import type { Step } from '../definition/compile-step.ts'
 import type { CompiledWorkflow } from '../definition/compile.ts'
 import type { ToolProgress } from '../driver/messages.ts'
 import { unlessKeyIsGone } from '../driver/run-masks.ts'
+import { fileValue } from '../files/core/values.ts'
 import { limits } from '../limits.ts'
 import type { RunSummary, RunView, StepView, TaskView } from '../schemas.ts'
 import { isQuarantined, quarantineReason } from '../state/probation.ts'
@@ -175,6 +176,7 @@ export function taskView(
     message: message === undefined ? undefined : toText(message),
     progress: snapshot.progress?.get(key),
     signalled: task.signal === undefined ? undefined : true,
+    files: task.files?.map(fileValue),
     input,
     output: result,
     valuesOmitted: (read !== undefined && (input === undefined || result === undefined)) || undefined,

@@ -1,0 +1,137 @@
+/** The directories of attempts on this node. A running server may put a link in place of anything, so none is followed. */
+import { randomUUID } from 'node:crypto'
+import fs, { type BigIntStats } from 'node:fs'
+import { mkdir, open, readdir, rmdir, unlink, type FileHandle } from 'node:fs/promises'
+import path from 'node:path'
+import { partBytes } from '../../../blobs/files.ts'
+import type { Parts } from '../../../blobs/keys.ts'
+import { stepsDirectory } from '../../../model/step-directory.ts'
+import { noFollowReadFlags, openDirectoryNoFollow, type OpenDirectory } from '../../../std/no-follow.ts'
+import { fileLimits, quotedName } from './core/names.ts'
+
+/** A file that cannot be stored. `code` becomes the step's error code. */
+export class FileError extends Error {
+  readonly code: 'file-missing' | 'file-too-large' | 'file-unreadable'
+
+  constructor(code: FileError['code'], message: string) {
+    super(message)
+    this.code = code
+  }
+}
+
+export class StepDirectories {
+  readonly #dataDir: string
+  readonly #leftoversRemoved: Promise<void>
+
+  /** Deletes what an earlier process left behind. */
+  constructor(dataDir: string) {
+    this.#dataDir = path.resolve(dataDir)
+    this.#leftoversRemoved = this.#removeLeftovers()
+  }
+
+  async create(server: string): Promise<StepDirectory> {
+    await this.#leftoversRemoved
+    const directory = path.join(stepsDirectory(this.#dataDir, server), randomUUID())
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    return new StepDirectory(directory)
+  }
+
+  /** A server's own directory stays, because a sandbox may have bound it already. */
+  async #removeLeftovers(): Promise<void> {
+    const root = stepsDirectory(this.#dataDir, '')
+    for (const server of await readdir(root).catch(() => [])) await empty(Buffer.from(root + server)).catch(() => undefined)
+  }
+}
+
+/** Names must have passed `fileNameProblem`. */
+export class StepDirectory {
+  readonly path: string
+
+  constructor(directory: string) {
+    this.path = directory
+  }
+
+  async write(name: string, parts: Parts): Promise<void> {
+    // An exclusive create fails on a link.
+    const handle = await this.#within((directory) => open(`${directory}/${name}`, 'wx', 0o600))
+    try {
+      for await (const part of parts) await handle.writeFile(part)
+    } finally {
+      await handle.close()
+    }
+  }
+
+  names(): Promise<string[]> {
+    return this.#within((directory) => readdir(directory)).then((names) => names.sort(), () => [])
+  }
+
+  /** Yields parts that are each valid until the next. Throws FileError. */
+  async *read(name: string): AsyncGenerator<Uint8Array> {
+    const subject = `the output file ${quotedName(name)}`
+    let handle: FileHandle | undefined
+    try {
+      handle = await this.#within((directory) => open(`${directory}/${name}`, noFollowReadFlags))
+      const before = await handle.stat({ bigint: true })
+      if (!before.isFile())
+        throw new FileError('file-unreadable', `${subject} is not a regular file; pack a directory into an archive`)
+      if (before.size > fileLimits.bytes)
+        throw new FileError('file-too-large', `${subject} has ${before.size} bytes; the limit is ${fileLimits.bytes}`)
+      const buffer = Buffer.allocUnsafe(partBytes)
+      let left = Number(before.size)
+      while (left > 0) {
+        const { bytesRead } = await handle.read(buffer, 0, Math.min(left, partBytes))
+        if (bytesRead === 0) break
+        left -= bytesRead
+        yield buffer.subarray(0, bytesRead)
+      }
+      if (left > 0 || stampOf(await handle.stat({ bigint: true })) !== stampOf(before))
+        throw new FileError('file-unreadable', `${subject} changed while it was stored; finish writing before the tool returns`)
+    } catch (error) {
+      if (error instanceof FileError) throw error
+      const { code } = error as NodeJS.ErrnoException
+      if (code === 'ENOENT') throw new FileError('file-missing', `the tool did not write ${subject}`)
+      const isLink = code === 'ELOOP' || code === 'ENOTDIR'
+      const reason = isLink ? 'or its directory is a link, which is never followed' : `cannot be read (${code})`
+      throw new FileError('file-unreadable', `${subject} ${reason}`)
+    } finally {
+      await handle?.close()
+    }
+  }
+
+  remove(): Promise<void> {
+    return removeEntry(Buffer.from(this.path))
+  }
+
+  async #within<Result>(act: (directory: string) => Promise<Result>): Promise<Result> {
+    const directory = openDirectoryNoFollow(this.path)
+    try {
+      return await act(directory.path)
+    } finally {
+      fs.closeSync(directory.descriptor)
+    }
+  }
+}
+
+const stampOf = ({ size, mtimeNs }: BigIntStats): string => `${size}:${mtimeNs}`
+
+/** A recursive `rm` could be led out of the directory by a link that appears meanwhile. Names may not be UTF-8. */
+async function removeEntry(at: Buffer): Promise<void> {
+  const stats = fs.lstatSync(at, { throwIfNoEntry: false })
+  if (stats === undefined) return
+  if (!stats.isDirectory()) return unlink(at)
+  await empty(at)
+  await rmdir(at)
+}
+
+async function empty(at: Buffer): Promise<void> {
+  const directory: OpenDirectory = openDirectoryNoFollow(at)
+  try {
+    fs.fchmodSync(directory.descriptor, 0o700)
+    const failures: unknown[] = []
+    for (const name of await readdir(directory.path, { encoding: 'buffer' }))
+      await removeEntry(Buffer.concat([Buffer.from(`${directory.path}/`), name])).catch((error) => failures.push(error))
+    if (failures.length > 0) throw failures[0]
+  } finally {
+    fs.closeSync(directory.descriptor)
+  }
+}
