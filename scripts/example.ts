@@ -16,22 +16,37 @@ const options = new Command('npm run example --')
   .description('Train and deploy a recommender across six MCP servers on three local nodes.')
   .option('--fail-deploy', 'make the deployment fail, to show the rollback')
   .option('--kill-node', 'kill the node that is training the model')
+  .option('--large', 'move an 85 MB data set and a 125 MB model')
   .option('--keep-running', 'keep the cluster and the endpoint running until Ctrl-C')
-  .option('--dir <path>', 'where the servers write their files (default: a new temporary directory)')
+  .option('--dir <path>', 'where each server gets its own directory (default: a new temporary directory)')
   .showHelpAfterError()
   .parse()
-  .opts<{ failDeploy?: true; killNode?: true; keepRunning?: true; dir?: string }>()
+  .opts<{ failDeploy?: true; killNode?: true; large?: true; keepRunning?: true; dir?: string }>()
 
 const source = path.join(import.meta.dirname, '../examples/pipeline')
 const serverNames = ['data', 'compute', 'storage', 'integration', 'security', 'notification']
+const shownFolders = [
+  'storage/raw',
+  'storage/backups',
+  'compute/jobs',
+  'security/access-log',
+  'security/grants',
+  'integration/webhooks',
+  'notification/alerts',
+  'notification/outbox',
+  'endpoint/events',
+]
 const dir = path.resolve(options.dir ?? (await mkdtemp(path.join(tmpdir(), 'quorate-example-'))))
-const workspace = new Workspace(dir)
-const endpoint = await startEndpoint(workspace, { rejectsDeployments: options.failDeploy === true })
+const workspaceOf = (name: string): Workspace => new Workspace(path.join(dir, name))
+const endpoint = await startEndpoint(workspaceOf('endpoint'), {
+  security: workspaceOf('security'),
+  rejectsDeployments: options.failDeploy === true,
+})
 
 const serverOf = (name: string) => ({
   command: process.execPath,
   args: ['--import', import.meta.resolve('tsx'), path.join(source, 'servers', `${name}.ts`)],
-  env: { PIPELINE_WORKSPACE: dir, PIPELINE_ENDPOINT: endpoint.url },
+  env: { PIPELINE_WORKSPACE: path.join(dir, name), PIPELINE_ENDPOINT: endpoint.url },
   placement: { replicas: 1 },
 })
 
@@ -65,25 +80,16 @@ async function runExample(): Promise<number> {
   for (const node of cluster.nodes) await waitFor('the six servers to start', () => listsAllServers(node), 120_000)
   await quorate('workflow', 'apply', path.relative('.', path.join(source, 'workflow.yaml')))
   await quorate('workflow', 'plan', 'recommender')
-  const { id } = await api(liveNode(), 'POST /v1/workflows/recommender/runs', {})
+  const inputs = options.large ? { dataBytes: 85_000_000, modelBytes: 125_000_000 } : {}
+  const { id } = await api(liveNode(), 'POST /v1/workflows/recommender/runs', { inputs })
   const [, killed] = await Promise.all([quorate('run', 'watch', id), options.killNode && killTrainingNode(id)])
   // Printed afterwards, because the live display would overwrite it.
   if (killed) console.log(`\n${killed}`)
   await quorate('run', 'report', id)
 
   console.log(`\nFiles in ${dir}:`)
-  for (const folder of [
-    'access-log',
-    'webhooks',
-    'alerts',
-    'backups',
-    'grants',
-    'encrypted',
-    'events',
-    'outbox',
-    'scratch',
-  ])
-    console.log(`  ${folder.padEnd(10)}  ${workspace.list(folder).length}`)
+  const root = new Workspace(dir)
+  for (const folder of shownFolders) console.log(`  ${folder.padEnd(20)}  ${root.list(folder).length}`)
   const { status } = await api(liveNode(), `GET /v1/runs/${id}?values=false`)
   if (options.keepRunning) {
     console.log(`\nDashboard: ${liveNode().url}\nCLI: export QUORATE_URL=${urls()}\nPress Ctrl-C to stop.`)
@@ -98,7 +104,7 @@ async function listsAllServers(node: LocalNode): Promise<boolean> {
 }
 
 async function killTrainingNode(id: string): Promise<string> {
-  const { steps, owner } = await waitForRun(liveNode(), id, (run) => (run.steps.train?.polls ?? 0) >= 2)
+  const { steps, owner } = await waitForRun(liveNode(), id, (run) => (run.steps.train?.polls ?? 0) >= 2, 600_000)
   const node = cluster.node(steps.train?.node ?? '')
   await node.kill('SIGKILL')
   return `Killed ${node.id} with SIGKILL after poll ${steps.train?.polls} of the training. The run's owner was ${owner}.`

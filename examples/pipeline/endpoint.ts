@@ -2,14 +2,19 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { json } from 'node:stream/consumers'
-import { decrypt, type Encrypted } from './encryption.ts'
+import { buffer, json } from 'node:stream/consumers'
+import { decrypt } from './encryption.ts'
+import { parseModel } from './files.ts'
 import { recommend, type Model } from './recommender.ts'
 import type { Workspace } from './workspace.ts'
 
 export type Endpoint = { url: string; close: () => void }
 
-export async function startEndpoint(workspace: Workspace, options: { rejectsDeployments: boolean }): Promise<Endpoint> {
+/** `security` stands in for the service that the endpoint would ask for keys and grants. */
+export async function startEndpoint(
+  workspace: Workspace,
+  options: { security: Workspace; rejectsDeployments: boolean },
+): Promise<Endpoint> {
   const models = new Map<string, Model>()
 
   async function handle(request: IncomingMessage): Promise<[status: number, body: object]> {
@@ -17,11 +22,12 @@ export async function startEndpoint(workspace: Workspace, options: { rejectsDepl
     const [, collection, id = ''] = pathname.split('/')
     switch (`${request.method} ${collection}`) {
       case 'PUT models': {
-        const { grant, model } = (await json(request)) as { grant: string; model: Encrypted }
-        if (!workspace.list('grants').includes(grant)) return [403, { error: 'unknown or revoked grant' }]
+        const [grant, encrypted] = [searchParams.get('grant') ?? '', await buffer(request)]
+        if (!options.security.list('grants').includes(grant)) return [403, { error: 'unknown or revoked grant' }]
         if (options.rejectsDeployments) return [503, { error: 'deployments are frozen' }]
-        models.set(id, decrypt(workspace, model) as Model)
-        return [200, { id }]
+        const content = decrypt(options.security, encrypted)
+        models.set(id, parseModel(content))
+        return [200, { id, bytes: content.length }]
       }
       case 'GET models': {
         const model = models.get(id)

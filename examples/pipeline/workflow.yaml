@@ -1,4 +1,4 @@
-# Every tool deduplicates by the idempotency key, so every call is marked idempotent and survives the loss of its node.
+# Every tool is safe to repeat, so every call is marked idempotent and survives the loss of its node.
 name: recommender
 description: Train a recommender on purchases and deploy it
 inputs:
@@ -6,14 +6,19 @@ inputs:
   properties:
     year: { type: integer, default: 2026 }
     epochs: { type: integer, default: 30 }
+    dataBytes: { type: integer, default: 0, description: Pads the data set to this size. }
+    modelBytes: { type: integer, default: 0, description: Pads the model to this size. }
 
 steps:
   extract:
-    tool: data__sql_query
+    tool: data__export_rows
     idempotent: true
     arguments:
       sql: SELECT customer, product FROM purchases WHERE year = ?
       params: ['${{ inputs.year }}']
+      to: ${{ step.dir }}/rows.jsonl
+      bytes: ${{ inputs.dataBytes }}
+    files: { out: [rows.jsonl] }
   log_access:
     tool: security__log_access
     idempotent: true
@@ -22,19 +27,26 @@ steps:
     tool: storage__upload_file
     idempotent: true
     dependsOn: [log_access]
-    arguments: { folder: 'scratch/${{ run.id }}', content: '${{ steps.extract.output.rows }}' }
+    files: { in: '${{ steps.extract.files }}' }
+    arguments: { from: '${{ step.dir }}/rows.jsonl', folder: raw }
     compensate: { tool: storage__delete_path, arguments: { path: '${{ output.path }}' }, idempotent: true }
   clean:
     tool: data__clean_rows
     idempotent: true
-    arguments: { from: '${{ steps.store.output.path }}', to: 'scratch/${{ run.id }}/clean.json' }
-    compensate: { tool: storage__delete_path, arguments: { path: '${{ output.path }}' }, idempotent: true }
+    dependsOn: [store]
+    files: { in: '${{ steps.extract.files }}', out: [clean.jsonl] }
+    arguments: { from: '${{ step.dir }}/rows.jsonl', to: '${{ step.dir }}/clean.jsonl' }
   train:
     tool: compute__train_model
     idempotent: true
+    files:
+      in: { data.jsonl: "${{ steps.clean.files['clean.jsonl'] }}" }
+      out: [model.bin]
     arguments:
-      job: scratch/${{ run.id }}/job
-      data: ${{ steps.clean.output.path }}
+      job: jobs/${{ run.id }}
+      data: ${{ step.dir }}/data.jsonl
+      to: ${{ step.dir }}/model.bin
+      bytes: ${{ inputs.modelBytes }}
       epochs: ${{ inputs.epochs }}
     resources: { gpu: 2 }
     until: { condition: output.state == "done", intervalMs: 500 }
@@ -56,7 +68,8 @@ steps:
   backup:
     tool: storage__backup_file
     idempotent: true
-    arguments: { path: '${{ steps.clean.output.path }}' }
+    files: { in: '${{ steps.clean.files }}' }
+    arguments: { from: '${{ step.dir }}/clean.jsonl' }
     compensate: { tool: storage__delete_path, arguments: { path: '${{ output.path }}' }, idempotent: true }
   authorize:
     tool: security__authorize
@@ -72,14 +85,15 @@ steps:
   encrypt:
     tool: security__encrypt_file
     idempotent: true
-    arguments: { path: '${{ steps.train.output.path }}' }
-    compensate: { tool: storage__delete_path, arguments: { path: '${{ output.path }}' }, idempotent: true }
+    files: { in: '${{ steps.train.files }}', out: [model.enc] }
+    arguments: { from: '${{ step.dir }}/model.bin', to: '${{ step.dir }}/model.enc' }
   deploy:
     tool: integration__deploy_model
     idempotent: true
     dependsOn: [backup, check_loss]
+    files: { in: '${{ steps.encrypt.files }}' }
     arguments:
-      path: ${{ steps.encrypt.output.path }}
+      from: ${{ step.url }}/model.enc
       grant: ${{ steps.authorize.output.path }}
       webhook: ${{ steps.webhook.output.path }}
     retry: { maxAttempts: 3 }
@@ -95,12 +109,14 @@ finally:
     idempotent: true
     arguments: { to: ml-team, text: 'Run ${{ run.id }} ended as ${{ run.status }}' }
   clean_up:
-    tool: storage__delete_path
+    tool: compute__delete_job
     idempotent: true
-    arguments: { path: 'scratch/${{ run.id }}' }
+    arguments: { job: 'jobs/${{ run.id }}' }
 
 outputs:
   rows: ${{ steps.clean.output.rows }}
+  dataBytes: ${{ steps.extract.files['rows.jsonl'].bytes }}
+  modelBytes: ${{ steps.deploy.output.bytes }}
   loss: ${{ steps.train.output.loss }}
   url: ${{ steps.deploy.output.url }}?customer=c0
   recommendation: ${{ steps.verify.output }}

@@ -1,4 +1,4 @@
-/** A directory of JSON files that all servers share. It stands in for an object store. Every write is atomic. */
+/** The directory of one server, which no other server reads. Every write is atomic. */
 import { randomUUID } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
@@ -28,10 +28,23 @@ export class Workspace {
 
   /** Does nothing if the file exists, so the first of several concurrent writers wins. */
   create(file: string, value: unknown): { path: string } {
+    return this.#publish(file, (temporary) => fs.writeFileSync(temporary, JSON.stringify(value), { mode: 0o600 }))
+  }
+
+  /** Like `create`, with the content of a file outside the directory. */
+  copyIn(file: string, source: string): { path: string } {
+    return this.#publish(file, (temporary) => fs.copyFileSync(source, temporary))
+  }
+
+  copyOut(file: string, target: string): void {
+    fs.copyFileSync(this.#resolve(file), target)
+  }
+
+  #publish(file: string, write: (temporary: string) => void): { path: string } {
     const target = this.#resolve(file)
     const temporary = this.#resolve(`.${randomUUID()}.tmp`)
     fs.mkdirSync(path.dirname(target), { recursive: true })
-    fs.writeFileSync(temporary, JSON.stringify(value), { mode: 0o600 })
+    write(temporary)
     try {
       fs.linkSync(temporary, target)
     } catch (error) {

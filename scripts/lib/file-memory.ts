@@ -10,8 +10,18 @@ import { api, waitForRun } from './workflow-api.ts'
 const MiB = 1024 * 1024
 const file = "${{ steps.write.files['data'] }}"
 const steps = (place: 'dir' | 'url'): object => ({
-  write: { tool: 'a__write', timeoutMs: '20m', arguments: { to: `\${{ step.${place} }}/data`, bytes: '${{ inputs.bytes }}' }, files: { out: ['data'] } },
-  read: { tool: 'b__hash', timeoutMs: '20m', arguments: { from: `\${{ step.${place} }}/data` }, files: { in: { data: file } } },
+  write: {
+    tool: 'a__write',
+    timeoutMs: '20m',
+    arguments: { to: `\${{ step.${place} }}/data`, bytes: '${{ inputs.bytes }}' },
+    files: { out: ['data'] },
+  },
+  read: {
+    tool: 'b__hash',
+    timeoutMs: '20m',
+    arguments: { from: `\${{ step.${place} }}/data` },
+    files: { in: { data: file } },
+  },
 })
 
 function statusMiB({ pid }: LocalNode, field: 'VmRSS' | 'VmHWM'): number {
@@ -29,7 +39,8 @@ export async function measureFileMemory(mebibytes: number): Promise<string[][]> 
     const run = await api(n3, `GET /v1/runs/${id}`)
     if (run.status !== 'succeeded') throw new Error(`the run failed: ${JSON.stringify(run.error)}`)
     const hash = createHash('sha256')
-    for await (const part of (await request(`${n3.url}/v1/runs/${id}/steps/write/files/data`)).body) hash.update(part as Buffer)
+    for await (const part of (await request(`${n3.url}/v1/runs/${id}/steps/write/files/data`)).body)
+      hash.update(part as Buffer)
     const hashes = Object.values(run.steps).map(({ output }) => (output as { sha256: string }).sha256)
     if (new Set([...hashes, hash.digest('hex')]).size !== 1) throw new Error('the file changed on its way')
     await api(n3, `DELETE /v1/runs/${id}`)

@@ -22,7 +22,12 @@ export async function api<Body = RunView>(node: Node, route: string, body?: unkn
 }
 
 /** Polls through outages. */
-export function waitForRun(node: Node, id: string, isReached: string | ((run: RunView) => unknown), deadlineMs = 60_000): Promise<RunView> {
+export function waitForRun(
+  node: Node,
+  id: string,
+  isReached: string | ((run: RunView) => unknown),
+  deadlineMs = 60_000,
+): Promise<RunView> {
   let last: unknown
   return waitFor(
     () => `run ${id} to reach ${String(isReached)}: ${JSON.stringify(last)}`,

@@ -1,8 +1,9 @@
 /** The compute server: background training jobs. Each epoch leaves a checkpoint, from which any replica can resume. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
+import { readRows, writeModel } from '../files.ts'
 import { initialModel, recommend, trainEpoch, type Model, type Purchase } from '../recommender.ts'
-import { serve, tool, workspace } from './shared.ts'
+import { fileTool, serve, tool, workspace } from './shared.ts'
 
 /** Slows training down enough to watch it, and to kill a node meanwhile. */
 const epochPauseMs = 100
@@ -32,15 +33,19 @@ async function train(job: string, epochs: number): Promise<void> {
 }
 
 await serve('compute', [
-  tool(
+  fileTool(
     'train_model',
-    'Start or resume a training job, and report its progress.',
-    { job: jobFolder, data: z.string(), epochs: z.int().min(1).max(1000) },
-    ({ job, data, epochs }) => {
+    'Start or resume a training job, and report its progress. When it is done, write the model, padded to `bytes`.',
+    { job: jobFolder, data: z.string(), to: z.string(), bytes: z.int().default(0), epochs: z.int().min(1).max(1000) },
+    ({ job, data, to, bytes, epochs }) => {
       if (failures.has(job)) throw failures.get(job)
-      workspace.create(`${job}/0.json`, initialModel(workspace.read(data) as Purchase[]))
+      if (!workspace.has(`${job}/0.json`)) {
+        const purchases = readRows(data).map(({ customer, product }) => ({ customer, product }) as Purchase)
+        workspace.create(`${job}/0.json`, initialModel(purchases))
+      }
       if (!running.has(job)) void train(job, epochs)
       const { path, model } = latestCheckpoint(job)
+      if (model.epoch >= epochs) writeModel(to, model, bytes)
       return { job, state: model.epoch < epochs ? 'running' : 'done', epoch: model.epoch, loss: model.loss, path }
     },
   ),

@@ -1,7 +1,8 @@
 /** The data server: SQL over generated purchases, and cleaning of data sets. */
 import initSqlJs, { type ParamsObject, type SqlValue } from 'sql.js'
 import { z } from 'zod'
-import { serve, tool, workspace } from './shared.ts'
+import { readRows, writeRows } from '../files.ts'
+import { fileTool, serve, tool } from './shared.ts'
 
 const interests = [
   ['tent', 'stove', 'lantern', 'backpack', 'compass'],
@@ -38,16 +39,36 @@ await serve('data', [
     { sql: z.string(), params: z.array(z.string().or(z.number())).default([]) },
     ({ sql, params }) => query(sql, params),
   ),
-  tool(
+  fileTool(
+    'export_rows',
+    'Write the result of a SQL query to a file, padded to about `bytes`.',
+    {
+      sql: z.string(),
+      params: z.array(z.string().or(z.number())).default([]),
+      to: z.string(),
+      bytes: z.int().default(0),
+    },
+    ({ sql, params, to, bytes }) => {
+      const { rows } = query(sql, params)
+      const notes = '.'.repeat(Math.ceil(bytes / Math.max(1, rows.length)))
+      writeRows(
+        to,
+        rows.map((row) => ({ ...row, notes })),
+      )
+      return { rows: rows.length }
+    },
+  ),
+  fileTool(
     'clean_rows',
     'Copy a data set without its duplicate and incomplete rows.',
     { from: z.string(), to: z.string() },
     ({ from, to }) => {
-      const rows = workspace.read(from) as ParamsObject[]
+      const rows = readRows(from)
       const complete = rows.filter((row) => !Object.values(row).includes(null))
-      const unique = [...new Map(complete.map((row) => [JSON.stringify(row), row])).values()]
+      const unique = [...new Map(complete.map((row) => [JSON.stringify({ ...row, notes: null }), row])).values()]
       if (unique.length === 0) throw new Error(`${from} has no complete rows`)
-      return { ...workspace.create(to, unique), rows: unique.length, dropped: rows.length - unique.length }
+      writeRows(to, unique)
+      return { rows: unique.length, dropped: rows.length - unique.length }
     },
   ),
   tool(
@@ -55,7 +76,7 @@ await serve('data', [
     'Count the distinct values in a column of a data set.',
     { path: z.string(), column: z.string() },
     ({ path, column }) => ({
-      count: new Set((workspace.read(path) as ParamsObject[]).map((row) => row[column])).size,
+      count: new Set(readRows(path).map((row) => row[column])).size,
     }),
   ),
 ])

@@ -5,8 +5,8 @@ import { requiredEnv, serve, tool, workspace } from './shared.ts'
 const endpoint = requiredEnv('PIPELINE_ENDPOINT')
 const modelId = z.string().regex(/^\w+$/)
 
-async function send(method: string, route: string, body?: object): Promise<object> {
-  const response = await fetch(`${endpoint}/${route}`, { method, body: body ? JSON.stringify(body) : null })
+async function send(method: string, route: string, body: RequestInit['body'] = null): Promise<object> {
+  const response = await fetch(`${endpoint}/${route}`, { method, body, duplex: 'half' })
   const result = (await response.json()) as { error?: string }
   if (!response.ok) throw new Error(`the endpoint returned ${response.status}: ${result.error}`)
   return result
@@ -22,13 +22,15 @@ await serve('integration', [
   tool('delete_webhook', 'Delete a webhook.', { path: z.string() }, ({ path }) => workspace.remove(path)),
   tool(
     'deploy_model',
-    'Deploy an encrypted model and call a webhook.',
-    { path: z.string(), grant: z.string(), webhook: z.string() },
-    async ({ path, grant, webhook }, id) => {
+    'Stream an encrypted model from a URL to the endpoint, and call a webhook.',
+    { from: z.url(), grant: z.string(), webhook: z.string() },
+    async ({ from, grant, webhook }, id) => {
       const { route } = workspace.read(webhook) as { route: string }
-      await send('PUT', `models/${id}`, { grant, model: workspace.read(path) })
-      await send('PUT', `${route}/${id}`, { event: 'deployed', model: id })
-      return { id, url: `${endpoint}/models/${id}` }
+      const model = await fetch(from)
+      if (!model.ok) throw new Error(`cannot read the model: ${await model.text()}`)
+      const deployed = await send('PUT', `models/${id}?grant=${encodeURIComponent(grant)}`, model.body)
+      await send('PUT', `${route}/${id}`, JSON.stringify({ event: 'deployed', model: id }))
+      return { ...deployed, id, url: `${endpoint}/models/${id}` }
     },
   ),
   tool('undeploy_model', 'Remove a deployed model.', { id: modelId }, ({ id }) => send('DELETE', `models/${id}`)),

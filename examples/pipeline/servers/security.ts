@@ -1,7 +1,8 @@
 /** The security server: an access log, deployment grants and encryption. */
+import { readFileSync, writeFileSync } from 'node:fs'
 import { z } from 'zod'
 import { encrypt } from '../encryption.ts'
-import { serve, tool, workspace } from './shared.ts'
+import { fileTool, serve, tool, workspace } from './shared.ts'
 
 const file = { path: z.string() }
 
@@ -13,7 +14,14 @@ await serve('security', [
     workspace.create(`grants/${id}.json`, grant),
   ),
   tool('revoke', 'Revoke a grant.', file, ({ path }) => workspace.remove(path)),
-  tool('encrypt_file', 'Store an encrypted copy of a file.', file, ({ path }, id) =>
-    workspace.create(`encrypted/${id}.json`, encrypt(workspace, workspace.read(path))),
+  fileTool(
+    'encrypt_file',
+    'Write an encrypted copy of a file.',
+    { from: z.string(), to: z.string() },
+    ({ from, to }) => {
+      const encrypted = encrypt(workspace, readFileSync(from))
+      writeFileSync(to, encrypted)
+      return { bytes: encrypted.length }
+    },
   ),
 ])

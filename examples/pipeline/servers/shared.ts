@@ -1,6 +1,7 @@
-/** What the six servers share: the workspace, and tools that are idempotent by the key in `_meta`. */
+/** The code that the six servers share: a directory for each, and tools that are idempotent by the key in `_meta`. */
 import { createHash, randomUUID } from 'node:crypto'
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
+import type { CallToolResult } from '@modelcontextprotocol/sdk/types.js'
 import type { z } from 'zod'
 import { serveStdio } from '../../servers/stdio.ts'
 import { Workspace } from '../workspace.ts'
@@ -39,8 +40,26 @@ export function tool<Shape extends z.ZodRawShape>(
         workspace.create(receipt, { key, at: Date.now(), result })
       }
       const { result } = workspace.read(receipt) as { result: Record<string, unknown> }
-      return { content: [{ type: 'text', text: JSON.stringify(result) }], structuredContent: result }
+      return toolResult(result)
     })
+}
+
+/** A tool that writes output files stores no receipt: a repeated call has a new `step.dir`, and must write them again. */
+export function fileTool<Shape extends z.ZodRawShape>(
+  name: string,
+  description: string,
+  parameters: Shape,
+  execute: (args: z.infer<z.ZodObject<Shape>>) => Record<string, unknown>,
+): Tool {
+  const inputSchema: z.ZodRawShape = parameters
+  return (server) =>
+    server.registerTool(name, { description, inputSchema }, (args) =>
+      toolResult(execute(args as z.infer<z.ZodObject<Shape>>)),
+    )
+}
+
+function toolResult(result: Record<string, unknown>): CallToolResult {
+  return { content: [{ type: 'text', text: JSON.stringify(result) }], structuredContent: result }
 }
 
 export async function serve(name: string, tools: Tool[]): Promise<void> {

@@ -1,19 +1,22 @@
-/** The storage server: immutable JSON files and their backups. */
+/** The storage server: immutable files and their backups. */
 import { z } from 'zod'
-import { serve, tool, workspace } from './shared.ts'
+import { fileTool, serve, tool, workspace } from './shared.ts'
 
 const file = { path: z.string() }
 
 await serve('storage', [
   tool(
     'upload_file',
-    'Store JSON as a new file in a folder.',
-    { folder: z.string(), content: z.unknown() },
-    ({ folder, content }, id) => workspace.create(`${folder}/${id}.json`, content),
+    'Store a copy of a file in a folder.',
+    { from: z.string(), folder: z.string() },
+    ({ from, folder }, id) => workspace.copyIn(`${folder}/${id}`, from),
   ),
-  tool('download_file', 'Read a file.', file, ({ path }) => ({ content: workspace.read(path) })),
-  tool('backup_file', 'Copy a file to the backups.', file, ({ path }, id) =>
-    workspace.create(`backups/${id}.json`, workspace.read(path)),
+  fileTool('download_file', 'Copy a stored file to another place.', { ...file, to: z.string() }, ({ path, to }) => {
+    workspace.copyOut(path, to)
+    return { path }
+  }),
+  tool('backup_file', 'Copy a file to the backups.', { from: z.string() }, ({ from }, id) =>
+    workspace.copyIn(`backups/${id}`, from),
   ),
   tool('delete_path', 'Delete a file or folder, if it exists.', file, ({ path }) => workspace.remove(path)),
 ])

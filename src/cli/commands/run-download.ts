@@ -21,7 +21,10 @@ export function addRunDownload(run: Command, context: CommandContext): void {
           const problem = fileNameProblem(name)
           if (problem !== null) throw new OperatingError('bad-request', problem)
           const file = options.output ?? `./${name}`
-          const bytes = await saveDownload(client.download(runDownload, { id, step, name }, transfer), file, { terminal, options })
+          const bytes = await saveDownload(client.download(runDownload, { id, step, name }, transfer), file, {
+            terminal,
+            options,
+          })
           if (file === '-') return
           if (options.json) printJson(terminal, { name, file, bytes })
           else say(terminal, `saved ${bytes} bytes to ${file}`)

@@ -46,7 +46,10 @@ export async function saveDownload(
   return (await stat(file)).size
 }
 
-export async function* counted(parts: AsyncIterable<Uint8Array>, show: (text: string) => void): AsyncGenerator<Uint8Array> {
+export async function* counted(
+  parts: AsyncIterable<Uint8Array>,
+  show: (text: string) => void,
+): AsyncGenerator<Uint8Array> {
   let [bytes, shown] = [0, 0]
   for await (const part of parts) {
     bytes += part.length

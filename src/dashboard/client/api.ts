@@ -31,7 +31,9 @@ export async function call<Name extends OperationName>(
 
 /** The URL of an operation, without a query. */
 export function urlOf(name: OperationName, values: Record<string, string | undefined>): URL {
-  const target = operations[name].path.replaceAll(/\{(\w+)\}/g, (_, field: string) => encodeURIComponent(values[field] ?? ''))
+  const target = operations[name].path.replaceAll(/\{(\w+)\}/g, (_, field: string) =>
+    encodeURIComponent(values[field] ?? ''),
+  )
   return new URL(location.origin + basePath + target)
 }
 

@@ -77,7 +77,10 @@ const task = z.object({
     .optional()
     .describe('What a running tool has last reported.'),
   signalled: z.boolean().optional().describe('A signal has arrived early, and waits for the step to start.'),
-  files: z.array(z.object({ name: z.string(), bytes: z.int(), sha256: z.string(), id: z.string() })).optional().describe('Its output files.'),
+  files: z
+    .array(z.object({ name: z.string(), bytes: z.int(), sha256: z.string(), id: z.string() }))
+    .optional()
+    .describe('Its output files.'),
   input: z.unknown().optional(),
   output: z.unknown().optional(),
   valuesOmitted: z.boolean().optional().describe('The input or output is too large for this response, or unavailable.'),

@@ -8,7 +8,7 @@ import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { beforeEach, expect, it, onTestFinished } from 'vitest'
 import { Workspace } from '../../../examples/pipeline/workspace.ts'
 
-const undoable = ['webhooks', 'alerts', 'backups', 'grants', 'encrypted']
+const undoable = ['integration/webhooks', 'notification/alerts', 'storage/raw', 'storage/backups', 'security/grants']
 let dir
 let workspace
 beforeEach(() => {
@@ -19,13 +19,15 @@ beforeEach(() => {
 
 async function runExample(flags, status) {
   const args = ['--import', 'tsx', 'scripts/example.ts', '--dir', dir, ...flags]
-  const output = await promisify(execFile)(process.execPath, args, { timeout: 170_000 })
+  const output = await promisify(execFile)(process.execPath, args, {
+    timeout: flags.includes('--large') ? 880_000 : 170_000,
+  })
   expect(output.stdout).toContain(`(recommender, ${status})`)
   expect(output.stdout.includes('SIGKILL')).toBe(flags.includes('--kill-node'))
-  expect(workspace.readAll('outbox')).toEqual([{ to: 'ml-team', text: expect.stringContaining(status) }])
-  expect(workspace.list('access-log')).toHaveLength(1)
-  expect(workspace.list('scratch')).toEqual([])
-  for (const folder of [...undoable, 'events'])
+  expect(workspace.readAll('notification/outbox')).toEqual([{ to: 'ml-team', text: expect.stringContaining(status) }])
+  expect(workspace.list('security/access-log')).toHaveLength(1)
+  expect(workspace.list('compute/jobs')).toEqual([])
+  for (const folder of [...undoable, 'endpoint/events'])
     expect(workspace.list(folder), folder).toHaveLength(status === 'succeeded' ? 1 : 0)
   return output
 }
@@ -34,6 +36,13 @@ it('deploys a working model although the training node is killed', async () => {
   const { stdout, stderr } = await runExample(['--kill-node'], 'succeeded')
   expect(stdout).toContain('"recommendation":{"customer":"c0","product":"tent"}')
   expect(stderr).toMatch(new RegExp(`train +succeeded .* on (?!${/Killed (n\d)/.exec(stdout)?.[1]})`))
+})
+
+it('moves the real sizes across the nodes although one is killed', { tags: ['soak'], timeout: 900_000 }, async () => {
+  const { stdout, stderr } = await runExample(['--large', '--kill-node'], 'succeeded')
+  expect(stdout).toMatch(/"dataBytes":850\d{5},"modelBytes":125000000/)
+  expect(stdout).toContain('"product":"tent"')
+  expect(new Set(stderr.match(/ on n\d/g)).size).toBe(3)
 })
 
 it('succeeds without flags', { tags: ['soak'] }, async () => {
@@ -45,9 +54,11 @@ it.each(['--fail-deploy', '--fail-deploy --kill-node'])(
   { tags: ['soak'] },
   async (flags) => {
     await runExample(flags.split(' '), 'compensated')
-    const receipts = workspace.readAll('receipts').toSorted((left, right) => left.at - right.at)
-    const undone = receipts.flatMap(({ key }) => /(encrypt|train|clean|store):compensate/.exec(key)?.[1] ?? [])
-    expect(undone).toEqual(['encrypt', 'train', 'clean', 'store'])
+    const receipts = ['integration', 'compute', 'storage']
+      .flatMap((server) => workspace.readAll(`${server}/receipts`))
+      .toSorted((left, right) => left.at - right.at)
+    const undone = receipts.flatMap(({ key }) => /(train|store):compensate/.exec(key)?.[1] ?? [])
+    expect(undone).toEqual(['train', 'store'])
   },
 )
 

@@ -88,19 +88,26 @@ describe('workflow files', { timeout: 120_000 }, () => {
   })
 
   it('keep the result and the misnamed file when an output is missing, and compensate the call', async () => {
-    const compensate = { tool: 'a__write', arguments: { to: path.join(cluster.dir, 'undone'), bytes: '${{ size(output.sha256) }}' } }
+    const compensate = {
+      tool: 'a__write',
+      arguments: { to: path.join(cluster.dir, 'undone'), bytes: '${{ size(output.sha256) }}' },
+    }
     const { id, status, error, steps } = await run({
       make: { ...write('${{ step.dir }}/model.pt', ['model.bin']), retry: { maxAttempts: 3 }, compensate },
     })
     expect([status, error.code, steps.make.attempts]).toEqual(['compensated', 'file-missing', 1])
     expect(error.message).toBe('the tool did not write the output file "model.bin"; kept for download: "model.pt"')
-    expect(sha256(Buffer.from(await (await download(id, 'make', 'model.pt')).arrayBuffer()))).toBe(steps.make.output.sha256)
+    expect(sha256(Buffer.from(await (await download(id, 'make', 'model.pt')).arrayBuffer()))).toBe(
+      steps.make.output.sha256,
+    )
     expect((await download(id, 'make', 'model.bin')).status).toBe(404)
   })
 
   it('refuse a name that leaves the directory, and a transformed step.dir, before the call', async () => {
     for (const name of ['../x', '/etc/x', '..', 'a\\b', '']) {
-      await expect(start({ make: write('${{ step.dir }}/x', [name]) })).rejects.toThrow("directly in the step's directory")
+      await expect(start({ make: write('${{ step.dir }}/x', [name]) })).rejects.toThrow(
+        "directly in the step's directory",
+      )
       const { error, steps } = await run({ make: write('${{ step.dir }}/x', ['${{ inputs.name }}']) }, { name })
       expect([error.code, steps.make.attempts]).toEqual(['bad-value', 0])
     }
@@ -121,7 +128,10 @@ describe('workflow files', { timeout: 120_000 }, () => {
 
   it('are served at step.url by any node, for declared names and during the attempt alone', async () => {
     const note = path.join(cluster.dir, 'note')
-    const id = await start({ hold: { tool: 'a__hold', arguments: { url: '${{ step.url }}', note }, files: { out: ['out'] } }, wait: { approval: {} } })
+    const id = await start({
+      hold: { tool: 'a__hold', arguments: { url: '${{ step.url }}', note }, files: { out: ['out'] } },
+      wait: { approval: {} },
+    })
     const url = await waitFor('the URL', () => fs.existsSync(note) && fs.readFileSync(note, 'utf8'))
     const elsewhere = n2.url + new URL(url).pathname
     const put = async (target, body = 'refused') => (await fetch(target, { method: 'PUT', body })).status
@@ -158,12 +168,20 @@ it('signed URLs need no key in a cluster that requires one', { timeout: 120_000 
   onTestFinished(() => secured.stop().then(() => undefined))
   const [node] = secured.nodes
   const admin = (route, body?) => api(node, route, body, { authorization: `Bearer ${key}` })
-  const steps = { make: write('${{ step.url }}/data', ['data']), url: { value: '${{ signalUrl("done") }}' }, done: { signal: {} } }
+  const steps = {
+    make: write('${{ step.url }}/data', ['data']),
+    url: { value: '${{ signalUrl("done") }}' },
+    done: { signal: {} },
+  }
   await admin('PUT /v1/workflows/signed', { steps })
   const { id } = await admin('POST /v1/workflows/signed/runs')
   const url = await waitFor('the URL', async () => (await admin(`GET /v1/runs/${id}`)).steps.url.output)
   expect((await fetch(url, { method: 'POST', body: '{}' })).status).toBe(200)
-  const status = await waitFor('the end', () => admin(`GET /v1/runs/${id}`).then((shown) => shown.finishedAt && shown.status), 60_000)
+  const status = await waitFor(
+    'the end',
+    () => admin(`GET /v1/runs/${id}`).then((shown) => shown.finishedAt && shown.status),
+    60_000,
+  )
   expect(status).toBe('succeeded')
   expect((await fetch(`${node.url}/v1/runs/${id}/steps/make/files/data`)).status).toBe(401)
 })

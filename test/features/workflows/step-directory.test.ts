@@ -53,7 +53,9 @@ it('refuses an output that is missing, a directory, too large or still being wri
   await expect(read('absent')).rejects.toMatchObject({ code: 'file-missing' })
   await expect(read('folder')).rejects.toThrow('not a regular file')
   await expect(read('huge')).rejects.toMatchObject({ code: 'file-too-large' })
-  await expect(read('growing', () => fs.appendFileSync(`${directory.path}/growing`, 'b'))).rejects.toThrow('changed while')
+  await expect(read('growing', () => fs.appendFileSync(`${directory.path}/growing`, 'b'))).rejects.toThrow(
+    'changed while',
+  )
 })
 
 it('deletes the directories of an earlier process', async () => {

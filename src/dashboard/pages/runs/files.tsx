@@ -32,7 +32,11 @@ export function StepFiles({ id, step, files }: Props): VNode {
       <h3>Files</h3>
       {files.map(({ name, bytes }) => (
         <div key={name}>
-          <a href={urlOf('run.download', { id, step, name }).href} download={name} onClick={(event) => void save(event, name)}>
+          <a
+            href={urlOf('run.download', { id, step, name }).href}
+            download={name}
+            onClick={(event) => void save(event, name)}
+          >
             {name}
           </a>{' '}
           <small>{formatBytes(bytes)}</small>

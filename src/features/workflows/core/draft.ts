@@ -139,7 +139,12 @@ export class Draft {
     this.tasks.set(ref.key, after)
     this.changed.set(ref.key, after)
     this.weight +=
-      200 + weightOf(after.input) + weightOf(after.result) + weightOf(after.signal) + weightOf(after.error?.message) + filesWeight(after)
+      200 +
+      weightOf(after.input) +
+      weightOf(after.result) +
+      weightOf(after.signal) +
+      weightOf(after.error?.message) +
+      filesWeight(after)
   }
 
   addChild(action: ChildAction): void {

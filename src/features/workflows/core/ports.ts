@@ -2,7 +2,18 @@
 import type { Host } from '../../../expressions/budget.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { ToolAction } from '../definition/compile-step.ts'
-import type { Failure, FileRequest, StepFile, Incarnation, NewRun, Payload, RunRequest, RunStatus, Task, ToolTask } from '../state/records.ts'
+import type {
+  Failure,
+  FileRequest,
+  StepFile,
+  Incarnation,
+  NewRun,
+  Payload,
+  RunRequest,
+  RunStatus,
+  Task,
+  ToolTask,
+} from '../state/records.ts'
 
 /** Both throw ValueError for a value that is over the budget. */
 export type StoredValues = {

@@ -91,7 +91,9 @@ export function recordOutcome(draft: Draft, ref: ToolRef, outcome: AttemptOutcom
   if (task.isCollecting) {
     draft.update(ref, { isCollecting: undefined })
     // The files are gone with their node, so the polls go on.
-    return outcome.kind === 'result' ? finishCall(draft, ref, outcome.stored) : delay(draft, ref, ref.action.until?.intervalMs ?? 0)
+    return outcome.kind === 'result'
+      ? finishCall(draft, ref, outcome.stored)
+      : delay(draft, ref, ref.action.until?.intervalMs ?? 0)
   }
   if (outcome.kind === 'lost' || outcome.kind === 'unknown') {
     if (task.status !== 'unknown') recordUnknown(draft, ref, outcome)

@@ -25,7 +25,8 @@ export function parseExpression(source: string): Expression {
   const level3Fields = new Set<string>()
   const expression = compileExpression(source, (variable, [step, field]) => {
     if (variable === 'step') {
-      if (step !== 'dir' && step !== 'url') throw new ValueError('write step.dir or step.url; another step is steps.NAME')
+      if (step !== 'dir' && step !== 'url')
+        throw new ValueError('write step.dir or step.url; another step is steps.NAME')
       level3Fields.add(step)
     }
     if (variable !== 'steps') return void variables.add(variable)

@@ -49,10 +49,16 @@ const sleep = z
 const wholeExpression = z.string().includes('${{', 'expected a list, or an expression inside "${{ }}"')
 const files = z.strictObject({
   in: z
-    .union([z.record(z.string(), z.string()), z.array(z.string()), expression], 'expected a map from names to files, or a list of files')
+    .union(
+      [z.record(z.string(), z.string()), z.array(z.string()), expression],
+      'expected a map from names to files, or a list of files',
+    )
     .optional()
     .describe('Files of earlier steps, by the name under which the tool finds them.'),
-  out: z.union([z.array(z.string()), wholeExpression], 'expected a list of names').optional().describe('The files that the tool writes.'),
+  out: z
+    .union([z.array(z.string()), wholeExpression], 'expected a list of names')
+    .optional()
+    .describe('The files that the tool writes.'),
 })
 
 const step = call.partial().extend({

@@ -143,17 +143,17 @@ export class Executor {
       }
       const tag = call.isPolled ? pollTag(task, id) : undefined
       const send = async (argumentsText: string): Promise<AttemptOutcome> => {
-      // Nothing may wait between this check and the call.
-      if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
-      if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
-      const startedAt = clock.monotonic()
-      const outcome = await tools.call(call, argumentsText, cancelled, reports)
-      return await toAttemptOutcome(
-        outcome,
-        Math.round(clock.monotonic() - startedAt),
-        { run, tag, isSealed: call.isSealed },
-        this.#blobs,
-      )
+        // Nothing may wait between this check and the call.
+        if (!this.#lease.isFresh && !(await this.#renewLease())) return this.#notStarted()
+        if (cancelled.aborted || this.#isSuperseded(key, { id, index })) return this.#notStarted()
+        const startedAt = clock.monotonic()
+        const outcome = await tools.call(call, argumentsText, cancelled, reports)
+        return await toAttemptOutcome(
+          outcome,
+          Math.round(clock.monotonic() - startedAt),
+          { run, tag, isSealed: call.isSealed },
+          this.#blobs,
+        )
       }
       const { files, isPolled } = call
       if (files === undefined) return await send(text)

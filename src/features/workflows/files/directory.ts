@@ -39,7 +39,8 @@ export class StepDirectories {
   /** A server's own directory stays, because a sandbox may have bound it already. */
   async #removeLeftovers(): Promise<void> {
     const root = stepsDirectory(this.#dataDir, '')
-    for (const server of await readdir(root).catch(() => [])) await empty(Buffer.from(root + server)).catch(() => undefined)
+    for (const server of await readdir(root).catch(() => []))
+      await empty(Buffer.from(root + server)).catch(() => undefined)
   }
 }
 
@@ -62,7 +63,10 @@ export class StepDirectory {
   }
 
   names(): Promise<string[]> {
-    return this.#within((directory) => readdir(directory)).then((names) => names.sort(), () => [])
+    return this.#within((directory) => readdir(directory)).then(
+      (names) => names.sort(),
+      () => [],
+    )
   }
 
   /** Yields parts that are each valid until the next. Throws FileError. */
@@ -85,7 +89,10 @@ export class StepDirectory {
         yield buffer.subarray(0, bytesRead)
       }
       if (left > 0 || stampOf(await handle.stat({ bigint: true })) !== stampOf(before))
-        throw new FileError('file-unreadable', `${subject} changed while it was stored; finish writing before the tool returns`)
+        throw new FileError(
+          'file-unreadable',
+          `${subject} changed while it was stored; finish writing before the tool returns`,
+        )
     } catch (error) {
       if (error instanceof FileError) throw error
       const { code } = error as NodeJS.ErrnoException

@@ -17,7 +17,8 @@ export function registerFileBlobs(store: BlobStore, state: WorkflowState): () =>
     // What failed attempts stored is collected once their task has finished.
     mayBeCommitted: (key) =>
       [...tasksOf(tables, groupOf(key))].some(
-        ([task, { fileRequest, finishedAt }]) => fileRequest && finishedAt === undefined && fileTag(task) === tagOf(key),
+        ([task, { fileRequest, finishedAt }]) =>
+          fileRequest && finishedAt === undefined && fileTag(task) === tagOf(key),
       ),
     graceMs: 60_000,
   })

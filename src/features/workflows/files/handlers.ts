@@ -25,5 +25,7 @@ export function handleWorkflowFiles(
   })
   operations.register(stepFileGet, async (input, { timeoutMs }) => readStepFile(await signedOptions(timeoutMs), input))
   operations.register(stepFilePut, async (input, { timeoutMs }) => writeStepFile(await signedOptions(timeoutMs), input))
-  rpc.handle(accessStepFile, async (request, { from }) => (await load()).runtime.executor.workspaces.access(request, from))
+  rpc.handle(accessStepFile, async (request, { from }) =>
+    (await load()).runtime.executor.workspaces.access(request, from),
+  )
 }

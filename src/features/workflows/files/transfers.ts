@@ -9,7 +9,10 @@ import { accessStepFile, verifyStepToken, type FileAccess, type FileAnswer } fro
 
 type Signed = { readonly token: string; readonly name: string }
 
-export function download(options: RuntimeOptions, { id, step, name }: { id: string; step: string; name: string }): Promise<ByteStream> {
+export function download(
+  options: RuntimeOptions,
+  { id, step, name }: { id: string; step: string; name: string },
+): Promise<ByteStream> {
   const { runs, tasks } = options.state.tables
   if (!runs.has(id)) throw runNotFound(id)
   const { files = [], items } = tasks.get(`${id}/${step}`) ?? {}
@@ -17,12 +20,20 @@ export function download(options: RuntimeOptions, { id, step, name }: { id: stri
   if (file !== undefined) return streamOf(options, { key: file.id, bytes: file.bytes })
   const known = files.map((each) => quotedName(each.name)).join(', ') || 'none'
   const hint = items === undefined ? `its files: ${known}` : `name an item, as in ${step}[0]`
-  throw new OperatingError('not-found', `step ${quotedName(step)} of run ${id} has no file ${quotedName(name)}; ${hint}`)
+  throw new OperatingError(
+    'not-found',
+    `step ${quotedName(step)} of run ${id} has no file ${quotedName(name)}; ${hint}`,
+  )
 }
 
 export async function readStepFile(options: RuntimeOptions, { token, name }: Signed): Promise<ByteStream> {
   const { node, workspace } = verifyStepToken(options, token)
-  const { blob } = await options.rpc.request(node, accessStepFile, { kind: 'read', workspace, name }, { timeoutMs: 15_000 })
+  const { blob } = await options.rpc.request(
+    node,
+    accessStepFile,
+    { kind: 'read', workspace, name },
+    { timeoutMs: 15_000 },
+  )
   return streamOf(options, blob as StoredBlob)
 }
 
@@ -55,7 +66,10 @@ async function* withinLimit(name: string, parts: AsyncIterable<Uint8Array>): Asy
   let bytes = 0
   for await (const part of parts) {
     if ((bytes += part.length) > fileLimits.bytes)
-      throw new OperatingError('too-large', `the file ${quotedName(name)} exceeds the limit of ${fileLimits.bytes} bytes`)
+      throw new OperatingError(
+        'too-large',
+        `the file ${quotedName(name)} exceeds the limit of ${fileLimits.bytes} bytes`,
+      )
     yield part
   }
 }

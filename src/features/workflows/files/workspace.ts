@@ -57,10 +57,16 @@ export class Workspace {
     if (request.kind === 'read') {
       const blob = this.#uploads.get(name) ?? this.#inputs.get(name)
       if (blob !== undefined) return { blob }
-      throw new OperatingError('not-found', `the step has no file ${quotedName(name)}; files.in has ${listed([...this.#inputs.keys()])}`)
+      throw new OperatingError(
+        'not-found',
+        `the step has no file ${quotedName(name)}; files.in has ${listed([...this.#inputs.keys()])}`,
+      )
     }
     if (!out.includes(name))
-      throw new OperatingError('bad-request', fileNameProblem(name) ?? `${quotedName(name)} is not an output file; files.out has ${listed(out)}`)
+      throw new OperatingError(
+        'bad-request',
+        fileNameProblem(name) ?? `${quotedName(name)} is not an output file; files.out has ${listed(out)}`,
+      )
     if (request.kind === 'end-upload') {
       await this.#options.blobs.fetch(request.blob, from)
       this.#checkOpen()
@@ -69,7 +75,10 @@ export class Workspace {
     }
     const count = (this.#uploadCounts.get(name) ?? 0) + 1
     if (count > fileLimits.uploads)
-      throw new OperatingError('conflict', `an attempt may upload ${quotedName(name)} at most ${fileLimits.uploads} times`)
+      throw new OperatingError(
+        'conflict',
+        `an attempt may upload ${quotedName(name)} at most ${fileLimits.uploads} times`,
+      )
     this.#uploadCounts.set(name, count)
     return { prefix: this.#prefix }
   }
@@ -82,7 +91,10 @@ export class Workspace {
     const store = (name: string): Promise<Failure | undefined> =>
       this.#store(name).then(
         ({ key, bytes }) => void files.push({ name, id: key, bytes }),
-        (error: unknown) => ({ code: error instanceof FileError ? error.code : 'storage-failed', message: describeError(error) }),
+        (error: unknown) => ({
+          code: error instanceof FileError ? error.code : 'storage-failed',
+          message: describeError(error),
+        }),
       )
     const errors: (Failure | undefined)[] = []
     for (const name of out) errors.push(await store(name))
@@ -118,7 +130,10 @@ export class Workspace {
     for (const { name, id } of this.#setup.in) {
       const blob = this.#inputOf(id)
       if (blob === null)
-        throw new OperatingError('not-found', `the input file ${quotedName(name)} is not a file of this run, its parents or their children`)
+        throw new OperatingError(
+          'not-found',
+          `the input file ${quotedName(name)} is not a file of this run, its parents or their children`,
+        )
       this.#inputs.set(name, blob)
     }
     if (needsUrl) this.#url = await stepUrl(this.#options, this.id)

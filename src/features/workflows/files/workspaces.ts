@@ -29,7 +29,10 @@ export class Workspaces {
     this.#options = options
   }
 
-  async execute(attempt: FileAttempt, call: (argumentsText: string) => Promise<AttemptOutcome>): Promise<AttemptOutcome> {
+  async execute(
+    attempt: FileAttempt,
+    call: (argumentsText: string) => Promise<AttemptOutcome>,
+  ): Promise<AttemptOutcome> {
     const { run, task, files, isPolled, cancelled } = attempt
     const key = `${run}/${task}`
     const kept = isPolled ? this.#polled.get(key)?.workspace : undefined
@@ -45,7 +48,10 @@ export class Workspaces {
     const text = await workspace.prepare(attempt.argumentsText).catch((error: unknown) => {
       close()
       const code = error instanceof OperatingError ? error.code : 'storage-failed'
-      return notSent({ code, message: `cannot provide the step's files on node ${this.#options.self.node}: ${describeError(error)}` })
+      return notSent({
+        code,
+        message: `cannot provide the step's files on node ${this.#options.self.node}: ${describeError(error)}`,
+      })
     })
     if (typeof text !== 'string') return text
     if (isPolled) return call(text)
@@ -87,5 +93,7 @@ export class Workspaces {
 
 async function withFiles(outcome: AttemptOutcome & { kind: 'result' }, workspace: Workspace): Promise<AttemptOutcome> {
   const stored = await workspace.collect()
-  return workspace.isClosed ? lost('the executing node ended the attempt while it stored the files') : { ...outcome, stored }
+  return workspace.isClosed
+    ? lost('the executing node ended the attempt while it stored the files')
+    : { ...outcome, stored }
 }

@@ -24,8 +24,10 @@ export function compileFiles(
     for (const [key, file] of Object.entries(inputs)) {
       const place = Array.isArray(inputs) ? Number(key) : key
       if (typeof place === 'string') check(place, ['in', place])
-      if (!file.includes('${{')) report(['files', 'in', place], `expected a file, as in \${{ steps.NAME.files['rows.csv'] }}`)
+      if (!file.includes('${{'))
+        report(['files', 'in', place], `expected a file, as in \${{ steps.NAME.files['rows.csv'] }}`)
     }
-  if (typeof out === 'object') for (const [index, name] of out.entries()) if (!name.includes('${{')) check(name, ['out', index])
+  if (typeof out === 'object')
+    for (const [index, name] of out.entries()) if (!name.includes('${{')) check(name, ['out', index])
   return { in: template(inputs, ['files', 'in']), out: template(out, ['files', 'out']) }
 }

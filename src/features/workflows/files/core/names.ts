@@ -17,7 +17,9 @@ export function fileNameProblem(name: string): string | null {
   if (name === '' || name === '.' || name === '..' || /[/\\]/.test(name))
     return `${subject} must name a file directly in the step's directory; use a plain name without slashes, such as rows.csv`
   if (/[\p{Cc}\p{Cs}\uFFFD]/u.test(name)) return `${subject} has a control character or is not valid text`
-  return Buffer.byteLength(name) > fileLimits.nameBytes ? `${subject} is longer than ${fileLimits.nameBytes} bytes` : null
+  return Buffer.byteLength(name) > fileLimits.nameBytes
+    ? `${subject} is longer than ${fileLimits.nameBytes} bytes`
+    : null
 }
 
 /** Arguments are evaluated before an attempt has a node, which then replaces these with the real values. */

@@ -29,28 +29,39 @@ export function evaluateFileRequest(draft: Draft, ref: TaskRef, templates: FileT
   const files = Array.isArray(inputs)
     ? inputs.map((file) => inputFile(file))
     : Object.entries(inputs).map(([name, file]) => inputFile(file, name))
-  checkNames('files.in', files.map(({ name }) => name))
+  checkNames(
+    'files.in',
+    files.map(({ name }) => name),
+  )
   checkNames('files.out', out)
   return { in: files, out }
 }
 
 /** Other content makes a call another request, although its arguments are the same. */
 export function hasOtherInputs(before: FileRequest | undefined, after: FileRequest | undefined): boolean {
-  const contentOf = (request?: FileRequest): string => JSON.stringify(request?.in.map(({ name, id }) => [name, id.slice(-64)]) ?? [])
+  const contentOf = (request?: FileRequest): string =>
+    JSON.stringify(request?.in.map(({ name, id }) => [name, id.slice(-64)]) ?? [])
   return contentOf(before) !== contentOf(after)
 }
 
 function inputFile(file: unknown, name?: string): FileRequest['in'][number] {
   if (isObject(file) && typeof file.id === 'string' && file.id.length <= 200 && typeof file.name === 'string')
     return { name: name ?? file.name, id: file.id }
-  throw unexpected(`${name === undefined ? 'each item' : quotedName(name)} of files.in`, 'a file from steps.NAME.files', file)
+  throw unexpected(
+    `${name === undefined ? 'each item' : quotedName(name)} of files.in`,
+    'a file from steps.NAME.files',
+    file,
+  )
 }
 
 function checkNames(field: string, names: readonly string[]): void {
   if (names.length > fileLimits.count)
-    throw new ValueError(`${field} has ${names.length} files; the limit is ${fileLimits.count}, so pack them into an archive`)
+    throw new ValueError(
+      `${field} has ${names.length} files; the limit is ${fileLimits.count}, so pack them into an archive`,
+    )
   for (const [index, name] of names.entries()) {
-    const problem = fileNameProblem(name) ?? (names.indexOf(name) < index ? `the name ${quotedName(name)} occurs twice` : null)
+    const problem =
+      fileNameProblem(name) ?? (names.indexOf(name) < index ? `the name ${quotedName(name)} occurs twice` : null)
     if (problem !== null) throw new ValueError(`${field}: ${problem}`)
   }
 }
