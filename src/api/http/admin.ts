@@ -13,6 +13,7 @@ import type { Api, RouteOptions } from './operation-routes.ts'
 import { KvKeys } from './kv-keys.ts'
 import { LargeBodies } from './large-bodies.ts'
 import { anonymousContext } from '../../model/principal.ts'
+import { redacted } from '../../model/secrets.ts'
 import { traceIdOf } from '../../model/trace.ts'
 
 /**
@@ -37,7 +38,7 @@ export function makeAdmin(options: AdminOptions): RequestListener {
     const answer = answerError(error, traceId)
     const fields = {
       method: incoming?.method,
-      path: incoming?.url?.slice(0, loggedPathMax),
+      path: incoming?.url?.slice(0, loggedPathMax).replace(/qsig_[\w-]+/, redacted),
       status: answer.status,
       traceId,
       error,

@@ -15,6 +15,8 @@ import { hasColour, oneLine, say, writeStyled, type Terminal } from '../printers
 const pollMs = 200
 const outageMaxMs = 60_000
 const liveLinesMax = 12
+/** A log gets a tool's progress at most this often. */
+const progressLogMs = 1000
 
 export async function watchRun(
   terminal: Terminal,
@@ -56,7 +58,7 @@ const activeStatuses = new Set(['running', 'waiting', 'compensating'])
 class Display {
   readonly #terminal: Terminal
   readonly #options: NodeOptions
-  readonly #logged = new Map<string, string>()
+  readonly #logged = new Map<string, { state: string; status: string; at: number }>()
   readonly #notes = new Set<string>()
   #liveLines = 0
 
@@ -83,13 +85,16 @@ class Display {
     this.note(`run ${run.id} of ${run.workflow}`)
     for (const step of steps) {
       const state = `${step.status} ${stepDetail(step)}`
+      const last = this.#logged.get(step.key)
+      const isReporting = [step, ...(step.items ?? [])].some(({ progress }) => progress !== undefined)
+      if (isReporting && last?.status === step.status && performance.now() - last.at < progressLogMs) continue
       if (
         step.status === 'pending' ||
         (isLive && activeStatuses.has(step.status)) ||
-        this.#logged.get(step.key) === state
+        last?.state === state
       )
         continue
-      this.#logged.set(step.key, state)
+      this.#logged.set(step.key, { state, status: step.status, at: performance.now() })
       writeStyled(stderr, `${this.#paint(step, lineOf(step))}\n`)
     }
     const elapsed = elapsedText(run.createdAt, run.finishedAt)

@@ -33,6 +33,12 @@ export function withContinuationPart(outcome: Outcome, part: keyof Continuation,
   return { kind: 'result', result: withJsonMember(outcome.result, continuationMember, parts) }
 }
 
+/** A workflow step has no session to keep its requests about a legacy task on the endpoint that created it. */
+export function withTaskEndpoint(outcome: Outcome, endpoint: number): Outcome {
+  if (outcome.kind !== 'result' || objectAt(outcome.result, 'task') === undefined) return outcome
+  return { kind: 'result', result: withJsonMember(outcome.result, continuationMember, toJsonText({ endpoint })) }
+}
+
 export function continuationOf(result: JsonText): Continuation {
   const [node, endpoint, suspended] = ['node', 'endpoint', 'suspended'].map((part) =>
     jsonScalarAt(result, continuationMember, part),

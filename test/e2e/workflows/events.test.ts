@@ -10,9 +10,9 @@ import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { api, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
 
-/** A server at a URL whose tasks outlive a connection, and end when the test says so. */
+/** Endpoints whose tasks outlive a connection, and end when the test says so. Each knows only its own tasks. */
 const tasks = []
-const taskOf = ({ taskId }) => tasks.find((task) => task.taskId === taskId)
+const taskOf = ({ taskId }, url) => tasks.find((task) => task.taskId === taskId && task.url === url)
 const methods = {
   initialize: () => ({
     protocolVersion: '2025-11-25',
@@ -23,19 +23,19 @@ const methods = {
   'tools/list': () => ({
     tools: [{ name: 'train', inputSchema: { type: 'object' }, execution: { taskSupport: 'required' } }],
   }),
-  'tools/call'(params) {
-    tasks.push({ taskId: randomUUID(), status: 'working', statusMessage: 'epoch 1', pollInterval: 100, params })
+  'tools/call'(_, url) {
+    tasks.push({ taskId: randomUUID(), status: 'working', statusMessage: 'epoch 1', pollInterval: 100, url })
     return { task: tasks.at(-1) }
   },
   'tasks/get': taskOf,
   'tasks/result': () => ({ content: [], structuredContent: { loss: 0.25 } }),
-  'tasks/cancel': (params) => Object.assign(taskOf(params), { status: 'cancelled' }),
+  'tasks/cancel': (params, url) => Object.assign(taskOf(params, url) ?? {}, { status: 'cancelled' }),
 }
 const jobs = createServer(async (request, response) => {
   if (request.method !== 'POST') return void response.writeHead(405).end()
   const { id, method, params } = await json(request)
   if (id === undefined) return void response.writeHead(202).end()
-  const result = methods[method]?.(params)
+  const result = methods[method]?.(params, request.url)
   const answer = result ? { result } : { error: { code: method in methods ? -32_602 : -32_601, message: 'not found' } }
   response.setHeader('content-type', 'application/json').end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
 })
@@ -52,7 +52,7 @@ beforeAll(async () => {
   const servers = {
     everything: stdio('node_modules/@modelcontextprotocol/server-everything/dist/index.js', 'n1'),
     modern: stdio('test/fixtures/modern-conformance.mjs', 'n2'),
-    jobs: { url: `http://127.0.0.1:${jobs.address().port}/mcp` },
+    jobs: { endpoints: ['a', 'b'].map((name) => ({ url: `http://127.0.0.1:${jobs.address().port}/${name}` })) },
   }
   cluster = await startLocalCluster({ nodes: 3, servers })
   n3 = cluster.nodes[2]

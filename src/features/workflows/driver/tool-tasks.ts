@@ -1,5 +1,6 @@
 /** Follows a tool call that its server runs as an MCP task, in either era of the protocol. */
 import type { Outcome } from '../../../mcp/calls/call.ts'
+import { continuationOf } from '../../../mcp/calls/stateless.ts'
 import { rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { modernCodes, objectAt, resultTypeOf, tasksExtension } from '../../../mcp/protocol/modern.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -28,12 +29,14 @@ export function createdTask(outcome: Outcome): ToolTask | null {
   if (outcome.kind !== 'result') return null
   const era = resultTypeOf(outcome.result) === 'task' ? 'modern' : 'legacy'
   const id = jsonScalarAt(outcome.result, ...(era === 'modern' ? ['taskId'] : ['task', 'taskId']))
-  return typeof id === 'string' ? { id, era } : null
+  return typeof id === 'string' ? { id, era, endpoint: continuationOf(outcome.result).endpoint } : null
 }
 
 /** Whether a modern server refused the call, without running it, because the client must support tasks. */
 export function needsTasksExtension(outcome: Outcome): boolean {
-  const isRefusal = outcome.kind === 'error' && jsonScalarAt(outcome.error, 'code') === modernCodes.missingCapability
+  // The era bridge gives a caller without an envelope the older code.
+  const codes: unknown[] = [modernCodes.missingCapability, rpcCodes.invalidRequest]
+  const isRefusal = outcome.kind === 'error' && codes.includes(jsonScalarAt(outcome.error, 'code'))
   return (
     isRefusal && objectAt(outcome.error, 'data', 'requiredCapabilities', 'extensions', tasksExtension) !== undefined
   )

@@ -117,6 +117,7 @@ export function makeTools(options: ToolsOptions): Tools {
         params: toJsonText({ taskId: task.id }),
         origin: null,
         context: step.context,
+        continuation: { endpoint: task.endpoint },
         ...(task.era === 'modern' && { client: taskClient }),
       }
       const request: TaskPorts['request'] = (method, timeoutMs, signal) =>

@@ -19,7 +19,7 @@ import { httpLinks } from '../http/http-links.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './supervised-upstream.ts'
 import type { UpstreamStatus } from './upstream.ts'
-import { withContinuationPart } from '../../calls/stateless.ts'
+import { withContinuationPart, withTaskEndpoint } from '../../calls/stateless.ts'
 
 /**
  * The `endpoints` of one HTTP server, presented as a single upstream. Each endpoint has its own connection, health checks and
@@ -110,6 +110,7 @@ export class EndpointSet implements Pick<ServerUpstreams, keyof ServerUpstreams>
       const begunAt = clock.monotonic()
       outcome = await endpoint.upstream.call(attempt, listener, cancelled)
       if (call.client !== undefined) outcome = withContinuationPart(outcome, 'endpoint', endpoint.index)
+      else if (call.context?.workflow && isBound(call)) outcome = withTaskEndpoint(outcome, endpoint.index)
       const nowMs = clock.monotonic()
       const durationMs = nowMs - begunAt
       const verdict = verdictOf(attempt, outcome, durationMs, timeOf({ ...call, timeoutMs: null }, server))
