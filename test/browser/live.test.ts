@@ -180,3 +180,25 @@ it('does not squeeze a message to one word per line on a phone', async () => {
   const { width, height } = await page.getByRole('cell', { name: message }).boundingBox()
   expect(width).toBeGreaterThan(height)
 })
+
+describe('the run page', () => {
+  it('shows the progress of a tool, and sends a signal once its data is valid', async () => {
+    const steps = { paid: { signal: { schema: { required: ['amount'] } } } }
+    await request(`${url}/v1/workflows/payment`, 'PUT', { steps })
+    const { id } = await request(`${url}/v1/workflows/payment/runs`, 'POST', {})
+    const page = await visit(`runs/${id}`)
+    await button(page, 'Send signal').click()
+    const dialog = page.getByRole('dialog')
+    await button(dialog, 'Send signal').click()
+    await expectText(dialog, 'still waits')
+    await dialog.locator('textarea').fill('{"amount": 12}')
+    await button(dialog, 'Send signal').click()
+    await expectText(page.getByLabel('Run status'), 'succeeded')
+
+    const run = await request(`${url}/v1/runs/${id}`, 'GET')
+    expect(run.steps.paid.output).toEqual({ amount: 12 })
+    const paid = { ...run.steps.paid, status: 'running', progress: { progress: 1, total: 4, message: '<b>epoch 1</b>' } }
+    const working = await visitWith(`runs/${id}`, `**/v1/runs/${id}?*`, { ...run, steps: { paid } })
+    await expectText(card(working, 'Progress'), '<b>epoch 1</b>')
+  })
+})
