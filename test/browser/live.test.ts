@@ -197,7 +197,11 @@ describe('the run page', () => {
 
     const run = await request(`${url}/v1/runs/${id}`, 'GET')
     expect(run.steps.paid.output).toEqual({ amount: 12 })
-    const paid = { ...run.steps.paid, status: 'running', progress: { progress: 1, total: 4, message: '<b>epoch 1</b>' } }
+    const paid = {
+      ...run.steps.paid,
+      status: 'running',
+      progress: { progress: 1, total: 4, message: '<b>epoch 1</b>' },
+    }
     const working = await visitWith(`runs/${id}`, `**/v1/runs/${id}?*`, { ...run, steps: { paid } })
     await expectText(card(working, 'Progress'), '<b>epoch 1</b>')
   })

@@ -88,12 +88,7 @@ class Display {
       const last = this.#logged.get(step.key)
       const isReporting = [step, ...(step.items ?? [])].some(({ progress }) => progress !== undefined)
       if (isReporting && last?.status === step.status && performance.now() - last.at < progressLogMs) continue
-      if (
-        step.status === 'pending' ||
-        (isLive && activeStatuses.has(step.status)) ||
-        last?.state === state
-      )
-        continue
+      if (step.status === 'pending' || (isLive && activeStatuses.has(step.status)) || last?.state === state) continue
       this.#logged.set(step.key, { state, status: step.status, at: performance.now() })
       writeStyled(stderr, `${this.#paint(step, lineOf(step))}\n`)
     }

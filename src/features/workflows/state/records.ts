@@ -223,7 +223,11 @@ export type Task = { readonly status: TaskStatus } & {
 }
 
 /** The MCP task as which a server runs a call. */
-export type ToolTask = { readonly id: string; readonly era: 'legacy' | 'modern' }
+export type ToolTask = {
+  readonly id: string
+  readonly era: 'legacy' | 'modern'
+  readonly endpoint?: number | undefined
+}
 
 /** `id` is the key of its blob. */
 export type StepFile = { readonly name: string; readonly id: string; readonly bytes: number }
