@@ -1,15 +1,16 @@
 /**
- * What a tool call costs: direct to a small raw server, through a bare relay, through the node that the server is on and
- * through another node (forwarded); the same for two stdio servers, one raw (a line in, a line out) and
- * one made with the official SDK (what users have). To these direct is what it is for their users, a process for each session;
- * beside it all sessions share the pipe of one, which is what a gateway saves, and what no HTTP front comes near.
- * The paths take turns within each round, so that a slow minute of the machine hits all; told are medians over the rounds, and
- * ratios to direct and to the relay. A `stateless` path makes the same calls with MCP 2026-07-28, and has a ratio to sessions.
- * `--released` also runs each path through a cluster of the last release (lib/released-build.ts) and reports the ratio.
+ * Measures the cost of a tool call: directly to a small raw server, through a bare relay, through the server's node,
+ * and forwarded through another node. It does the same for two stdio servers, one raw and one on the official SDK.
  *
- * `--idle` measures instead what idle sessions and open streams cost, in memory and in the speed of others' calls;
- * `--million` what memory is left behind by many calls through two nodes; `--dropped` what sessions with processes of their
- * own leave behind that nobody closes.
+ * For stdio, "direct" means one process per session, as users run it. Another path shares one pipe among all sessions,
+ * which shows what a gateway saves; no HTTP front comes near it. The paths take turns in each round, so that a slow
+ * minute affects them all. Results are medians over the rounds, with ratios to direct and to the relay. A `stateless`
+ * path makes the same calls with MCP 2026-07-28, and has a ratio to sessions.
+ *
+ * - `--released` also runs each path through the last release (lib/released-build.ts) and reports the ratio.
+ * - `--idle` measures what idle sessions and open streams cost in memory and in the speed of other calls.
+ * - `--million` measures the memory that many calls through two nodes leave behind.
+ * - `--dropped` measures what abandoned sessions with per-session processes leave behind.
  */
 import { parseArgs } from 'node:util'
 import { measureDropped } from './lib/calls-dropped.ts'
@@ -22,7 +23,7 @@ import { printTable } from './lib/table.ts'
 
 const callsMax = 1_000_000
 const warmupMs = 500
-/** Direct to a stdio server each session has a process of its own: so many at most, and each has its code to compile. */
+/** The limit on per-session processes in the direct stdio path. Each has to compile its own code. */
 const processesMax = 64
 const processWarmupMs = 5000
 

@@ -1,12 +1,12 @@
 /**
- * What gossip costs and how fast it is, in four parts (`--parts simulated,sockets,processes,joins`, all by default):
- * `simulated` in virtual time (test/cluster/gossip/sim.ts): how long until a killed node is dead on every other, until a new node and a
- *   changed label or gauge are known to all, what a quiet cluster sends, how often a healthy node is accused while one is starved;
- *   bytes are those of the core's messages, without frames and encoding. `--nodes 3,5,25,100`, `--seeds 3`.
- * `sockets`: drivers over real sockets in this process, at `--drivers 3,10`.
- * `processes`: whole nodes, killed with SIGKILL, at `--processes 3,5`, `--rounds 5`; needs a build, as `joins` does.
- * `joins`: five nodes form a cluster, five more join it at once by a token.
- * `--json` for programs.
+ * Measures gossip's cost and speed. `--parts` selects from four parts, all by default, and `--json` prints JSON.
+ *
+ * - `simulated`, in virtual time (test/cluster/gossip/sim.ts): the time to detect a killed node and to spread a new
+ *   node, label or gauge; idle traffic; and false suspicions while one node is starved. Bytes exclude framing and
+ *   encoding. Options: `--nodes 3,5,25,100`, `--seeds 3`.
+ * - `sockets`: drivers over real sockets in this process. Option: `--drivers 3,10`.
+ * - `processes`: whole nodes, killed with SIGKILL. Options: `--processes 3,5`, `--rounds 5`. Needs a build.
+ * - `joins`: five nodes bootstrap a cluster, and five more join at once with a token. Needs a build.
  */
 import { parseArgs } from 'node:util'
 import { Sim, nodeId } from '../test/cluster/gossip/sim.ts'
@@ -72,7 +72,7 @@ async function report(
   console.log()
 }
 
-/** Probes each second, as a node does by default; five keep their lanes to all. */
+/** Probes every second, which is the default. Five nodes keep lanes to all others. */
 async function overSockets(nodes: number): Promise<Figures> {
   const gossip = new RealGossip({ voters: 5, speed: 1 })
   const since = async (what: string, probe: () => boolean): Promise<number> => {
@@ -119,7 +119,7 @@ function measure(nodes: number, seed: number): Figures {
   }
 }
 
-/** A cluster that has come together and to rest. */
+/** A cluster that has converged and is idle. */
 function formed(options: SimOptions): Sim {
   const sim = new Sim({ ...options, lossPerMille: 0 })
   if (sim.runUntil(() => isFormed(sim), 120_000) === null) throw new Error('the cluster does not form')
@@ -164,7 +164,9 @@ function quiet(options: SimOptions): number {
   return Math.round((sim.bytesSent - before) / 60 / options.nodes)
 }
 
-/** Ten minutes of 10 % loss with one node whose event loop stands still for 4 s of every 5; per node and hour, of healthy nodes. */
+/**
+ * False suspicions per healthy node and hour, over ten minutes of 10 % loss with one node blocked for 4 s in every 5.
+ */
 function accusations(options: SimOptions): Figures {
   const sim = formed({ ...options, lossPerMille: 100 })
   const starved = nodeId(0)

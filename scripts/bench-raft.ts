@@ -1,9 +1,11 @@
 /**
- * What a write and a read cost: three node processes on a real disk, clients in a process of their own, beside a ceiling
- * that does the same work without Raft and, with `--against etcd`, three etcd processes (asked as we are, by HTTP and JSON,
- * and over gRPC). The systems take turns within each round, so that a slow minute of the machine hits all; told are medians over the
- * rounds and ratios. `--baseline MAIN_JS` lets another build take turns too; `--million` watches memory and disk instead.
- * `--at leader,spread` selects where the clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
+ * Measures writes and reads on three node processes with a real disk, from a separate client process. It compares them
+ * with a ceiling that does the same work without Raft and, with `--against etcd`, with three etcd processes over both
+ * HTTP and gRPC. The systems take turns in each round, so that a slow minute affects them all. Results are medians over
+ * the rounds, and ratios.
+ *
+ * `--baseline MAIN_JS` adds another build, and `--million` watches memory and disk instead. `--at leader,spread`
+ * selects where the clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
  */
 import { mkdtemp, rm, statfs } from 'node:fs/promises'
 import { availableParallelism, loadavg, tmpdir } from 'node:os'
@@ -34,7 +36,7 @@ type Summary = Scenario & {
 const tmpfsType = 0x01021994
 const warmupMs = 500
 const callsMax = 1_000_000
-/** Beyond warm-up and measuring: start of the process and the last calls. */
+/** Time for the process to start and the last calls to finish, on top of warm-up and measurement. */
 const loadSlackMs = 45_000
 const operations: readonly Operation[] = ['put', 'read', 'stale-read']
 
@@ -123,7 +125,7 @@ async function million(quorate: KvSystem): Promise<void> {
 async function measureAll(systems: readonly KvSystem[]): Promise<void> {
   const loadBefore = loadavg()[0] ?? 0
   const summaries: Summary[] = []
-  // Every key is there before the first is read, and compilers have seen what they will run.
+  // Write every key before the first read, and warm up the JIT for each operation.
   for (const operation of new Set<Operation>(['put', ...asked])) {
     for (const system of systems) {
       if (!isAble(system, operation)) continue
@@ -157,7 +159,7 @@ async function compare(systems: readonly KvSystem[], scenario: Scenario): Promis
   const measured = new Map<KvSystem, Measurement[]>(able.map((system) => [system, []]))
   for (const system of able) await measure(system, { ...scenario, measureMs: warmupOf(system, scenarioWarmupMs) })
   for (let round = 0; round < rounds; round += 1) {
-    // Each round begins with another system, so that none always comes first.
+    // Rotate the order, so that no system always runs first.
     for (let turn = 0; turn < able.length; turn += 1) {
       const system = able[(round + turn) % able.length]
       if (system === undefined) continue
@@ -173,7 +175,7 @@ function warmupOf({ protocol }: KvSystem, ms: number): number {
   return protocol === 'http' ? ms : ms / 2
 }
 
-/** The ceiling has but one way to read. */
+/** The ceiling has only one kind of read. */
 function isAble(system: KvSystem, operation: Operation): boolean {
   return system.name !== 'ceiling' || operation !== 'stale-read'
 }

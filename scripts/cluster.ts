@@ -1,7 +1,7 @@
 /**
- * Starts, stops and shows N local nodes in the background: `cluster.ts start [--nodes N] [--dir D]`, `stop`, `status`.
- * The folder remembers pid and start time of each node, so that no other process is ever signalled. A second start of
- * the same folder starts what does not run, on the same ports and with the same data.
+ * Manages N local nodes in the background: `cluster.ts start [--nodes N] [--dir D]`, `stop`, `status`. The folder
+ * records each node's pid and start time, so that no other process is ever signalled. Starting the same folder again
+ * starts the nodes that are not running, with the same ports and data.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises'

@@ -1,7 +1,7 @@
 /**
- * What a client feels when the leader is killed: three real nodes under a steady load of calls and writes, SIGKILL of
- * the leader, round after round. Told are the times to the first acknowledged write and the first good call that began
- * after the kill, and what must be nothing: acknowledged writes lost, processes left. Exit code 1 when it is not.
+ * Measures failover as clients see it. Three real nodes serve a steady load of calls and writes, and each round kills
+ * the leader with SIGKILL. It reports the time to the first acknowledged write and the first successful call that began
+ * after the kill. Exits with 1 if an acknowledged write is lost or a process is left behind.
  */
 import { parseArgs } from 'node:util'
 import { scriptCommand } from './lib/child-script.ts'

@@ -1,7 +1,7 @@
 /**
- * Lets the simulation hunt the mutants (test/simulation/mutants): bugs that are put into a copy of the sources one by one.
- * Prints which claim caught each, and after how much. `--only NAME,NAME` hunts some of them, `--markdown` prints the table
- * as Markdown. Exit code 1: one survived its budget.
+ * Tests the simulation with mutants (test/simulation/mutants): bugs that are inserted one at a time into a copy of the
+ * source. Prints which invariant caught each, and how soon. `--only NAME,NAME` selects mutants, and `--markdown` prints
+ * the table as Markdown. Exits with 1 if a mutant survives its budget.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'

@@ -1,18 +1,18 @@
 /**
- * Real nodes on bad networks: plays scenarios of scripts/partition/scenarios against a cluster of processes whose links go
- * through proxies with faults, while clients write, read and call; then checks what they were told.
+ * Tests real nodes on faulty networks. It plays the scenarios in scripts/partition/scenarios against a cluster whose links
+ * pass through fault proxies, while clients write, read and call, and then checks the clients' history.
  *
- *   partition isolate-leader ring      these (names, or files)
- *   partition --all | --short          every one, or the few that CI runs
- *   partition --list                   what there is
- *   partition ... --seed 7             of the workload, of loss and of storms (default: the time)
- *   partition ... --repeat 10          each so often, with the seeds that follow
- *   partition ... --json               a summary a line, for other programs
- *   partition ... --keep               leaves logs and data of each run, and says where
- *   partition ... --weaken WHAT        makes the subject of a check weak, or puts a bug into the nodes, to see it fail
- *   partition ... --prove              each with what its file says that it fails with: passes when a check fails
+ *   partition isolate-leader ring      runs these scenarios (names or files)
+ *   partition --all | --short          runs all, or the few that CI runs
+ *   partition --list                   lists the scenarios
+ *   partition ... --seed 7             seeds the workload, losses and storms (default: the time)
+ *   partition ... --repeat 10          repeats each, with consecutive seeds
+ *   partition ... --json               prints one JSON summary per line
+ *   partition ... --keep               keeps each run's logs and data, and prints where
+ *   partition ... --weaken WHAT        breaks what a check examines, or inserts a bug, to see the check fail
+ *   partition ... --prove              runs each with its `fails with` flaw, and passes if a check fails
  *
- * Exit code 1: a check failed (--prove: none did). 2: wrong usage.
+ * Exits with 1 if a check failed (with --prove: if none did), and with 2 on bad usage.
  */
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
@@ -80,10 +80,10 @@ async function main(): Promise<number> {
   return failed.length === 0 ? 0 : 1
 }
 
-/** Runs with a flaw that is left to chance; whether it shows may need more than one. */
+/** A flaw that depends on chance may need several runs to show. */
 const proofsMax = 3
 
-/** Answers what did not fail, which is nothing or one line. */
+/** Returns one line if the run failed to fail, and otherwise nothing. */
 async function proveOne(play: (turn: number) => Promise<Summary>): Promise<string[]> {
   for (let turn = 0; turn < proofsMax; turn += 1) {
     const { isOk, checks, scenario } = await play(turn)
@@ -94,7 +94,9 @@ async function proveOne(play: (turn: number) => Promise<Summary>): Promise<strin
   return [`in ${proofsMax} runs`]
 }
 
-/** Answers what failed. A run that came to no end, as when its nodes did not start in time, is no reason to leave out the others. */
+/**
+ * Returns the failures. A run that cannot finish, for example because its nodes start late, does not skip the others.
+ */
 async function repeatOne(
   play: (turn: number) => Promise<Summary>,
   { seed, repeat }: { readonly seed: number; readonly repeat: number },

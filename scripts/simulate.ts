@@ -1,15 +1,15 @@
 /**
- * Plays simulated clusters from seeds: real cores and real drivers on a simulated clock, network, disk and process.
+ * Runs simulated clusters from seeds: real cores and drivers on a simulated clock, network, disk and process.
  *
- *   simulate --seeds 200 --from 1    many, up to the first that breaks a claim (--keep-going: all)
- *   simulate --seed 17               one, with what happened in it
- *   simulate --plan file.json        a plan that was printed
- *   simulate --shrink 17             makes the plan of a failing seed small, and prints it
- *   simulate --joins ...             the plans in which nodes join and autopilot decides who votes
- *   simulate --json                  ends with a line for other programs
- *   simulate --report                also tells how fast it goes and what the lives were like
+ *   simulate --seeds 200 --from 1    runs many seeds, up to the first violation (--keep-going: all)
+ *   simulate --seed 17               runs one seed and prints its trace
+ *   simulate --plan file.json        runs a printed plan
+ *   simulate --shrink 17             minimizes the plan of a failing seed, and prints it
+ *   simulate --joins ...             uses plans in which nodes join and autopilot chooses the voters
+ *   simulate --json                  ends with a line of JSON
+ *   simulate --report                also reports the speed and statistics of the runs
  *
- * Exit code 1: a claim broke.
+ * Exits with 1 if an invariant was violated.
  */
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
@@ -37,7 +37,7 @@ const { values } = parseArgs({
 
 const drawPlan = values.joins ? drawJoiningPlan : drawChangingPlan
 
-/** Plays it with its trace, and prints the end of that. */
+/** Replays the plan with tracing, and prints the end of the trace. */
 async function replay(plan: Plan): Promise<boolean> {
   const outcome = await simulate(plan, { traced: true })
   const { faults, ...rest } = plan

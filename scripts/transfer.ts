@@ -1,6 +1,6 @@
 /**
- * How long handing leadership over takes in a cluster of three real processes: from the operator's request at the leader to
- * its answer that names the new one, and from that request to the first write acknowledged through a third node.
+ * Measures a leadership transfer among three real processes: from the operator's request to the response that names the
+ * new leader, and to the first write acknowledged through a third node.
  */
 import { parseArgs } from 'node:util'
 import { startLocalCluster } from './lib/local-cluster.ts'

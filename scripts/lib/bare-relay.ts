@@ -1,6 +1,6 @@
 /**
- * The least that something between client and server can do in Node: `bare-relay.ts PORT TARGET-PORT` forwards every
- * request and answer as bytes over kept connections. What the cluster's own cost is compared with.
+ * A minimal Node.js relay, the baseline for the cluster's overhead. `bare-relay.ts PORT TARGET-PORT` forwards requests
+ * and responses as bytes over keep-alive connections.
  */
 import { Agent, createServer, request } from 'node:http'
 

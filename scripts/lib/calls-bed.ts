@@ -1,6 +1,7 @@
 /**
- * What measurements of calls need: a small raw server over HTTP and over stdio, a stdio server of the official SDK, a bare
- * relay for each, a cluster that has the servers on n1, and the ways from a client to them. Whatever it started is ended.
+ * The test bed for call benchmarks: a raw server over HTTP and stdio, a stdio server on the official SDK, a bare relay
+ * for each, a cluster that runs the servers on n1, and the paths from a client to them. It stops everything that it
+ * started.
  */
 import type { ChildProcess } from 'node:child_process'
 import { forkScript, forkServer, scriptCommand } from './child-script.ts'
@@ -12,27 +13,27 @@ import { callTool, createAgent, openSession } from './raw-mcp.ts'
 import type { StdioCommand } from './raw-stdio.ts'
 import { waitFor } from '../../test/wait.ts'
 
-/** One way from the client to a server. */
+/** One path from the client to a server. */
 export type CallPath = {
   readonly name: string
   readonly target: LoadPlan['target']
   readonly tool: string
-  /** Names of the paths to the same server that it is compared with: without anything between, and with a bare relay. */
+  /** The names of the baseline paths to the same server: direct, and through a bare relay. */
   readonly direct: string
   readonly relay: string
   /** Set on a stateless path: the name of the same path with sessions. */
   readonly withSessions?: string
-  /** What stands between client and server: each one's name and pid. */
+  /** The name and pid of each process between client and server. */
   readonly between: readonly { readonly name: string; pid(): number }[]
 }
 
-/** `cpuUs`: of each that stands between, per call; heartbeats of nodes included. */
+/** `cpuUs` is the CPU time per call of each process in between, including the nodes' heartbeats. */
 export type Measurement = LoadResult & { readonly cpuUs: Readonly<Record<string, number>> }
 
 export type CallsBed = { readonly cluster: LocalCluster; readonly paths: readonly CallPath[]; stop(): Promise<void> }
 
 const catalogMs = 20_000
-/** Beyond warm-up and measuring: start of the process, opening of the sessions and the last calls. */
+/** Time to start the process, open the sessions and finish the last calls, on top of warm-up and measurement. */
 const loadSlackMs = 60_000
 const sessionsMax = 20_000
 

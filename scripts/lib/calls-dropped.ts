@@ -1,7 +1,6 @@
 /**
- * What sessions leave behind that are opened and dropped without goodbye, each with a process of its own of a stdio server:
- * processes and memory of the server's node, after each wave of them has ended by idleness. A leak is what still grows from
- * the first wave to the last.
+ * Measures what abandoned sessions with per-session stdio processes leave behind: the processes and memory of the
+ * server's node after each wave has expired. Growth from the first wave to the last is a leak.
  */
 import path from 'node:path'
 import { startLocalCluster, type LocalCluster, type LocalNode } from './local-cluster.ts'
@@ -47,7 +46,7 @@ export async function measureDropped({ nodes, sessions, json }: DroppedOptions):
   }
 }
 
-/** Answers how many processes the node had at most. */
+/** Returns the node's peak number of processes. */
 async function openAndDrop(node: LocalNode, count: number): Promise<number> {
   const agent = createAgent(atOnce)
   let started = 0
@@ -66,7 +65,7 @@ async function openAndDrop(node: LocalNode, count: number): Promise<number> {
   return most
 }
 
-/** No session is left, and no process beside those that were there before the first. */
+/** Whether no session remains, and no process beyond those that ran before the first. */
 async function isQuiet(cluster: LocalCluster, processes: number): Promise<boolean> {
   const node = cluster.node('n1')
   const listed = (await (await fetch(`${node.url}/v1/sessions`)).json()) as { sessions: readonly unknown[] }

@@ -1,6 +1,6 @@
 /**
- * What idle sessions cost: their memory on every node of the cluster, and whether the calls of others become slower when
- * they, and open streams, are there. All are opened on n1.
+ * Measures the cost of idle sessions and open streams: their memory on every node, and their effect on other calls. All
+ * are opened on n1.
  */
 import { startBed, measure, pathNamed, type CallsBed } from './calls-bed.ts'
 import { forkScript } from './child-script.ts'
@@ -109,7 +109,7 @@ async function memories(bed: CallsBed): Promise<Map<string, NodeMemory>> {
   return found
 }
 
-/** Settles when all are held; answers how to let them go. */
+/** Resolves when all sessions are open, with the function that releases them. */
 async function holdIdle(plan: IdlePlan): Promise<() => void> {
   const child = forkScript('idle-sessions')
   await new Promise<void>((resolve, reject) => {

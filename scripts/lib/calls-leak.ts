@@ -1,6 +1,6 @@
 /**
- * What many calls through two nodes leave behind: the memory of both nodes after each tenth of the calls, each right
- * after a full collection of garbage. A leak is what still grows between the second tenth and the last.
+ * Measures the memory of two nodes after each tenth of many forwarded calls, right after a full garbage collection.
+ * Growth between the second tenth and the last is a leak.
  */
 import { measure, pathNamed, startBed } from './calls-bed.ts'
 import { inspected, memoryOf } from './node-memory.ts'
@@ -10,7 +10,7 @@ export type LeakOptions = { bytes: number; nodes: number; calls: number; json: b
 
 const parts = 10
 const callers = 64
-/** A tenth ends by its count of calls; this only ends what hangs. */
+/** A tenth ends by its call count. This timeout only catches a hang. */
 const partMs = 20 * 60_000
 
 export async function measureLeak({ bytes, nodes, calls, json }: LeakOptions): Promise<void> {

@@ -1,9 +1,9 @@
 /**
- * What the same parts can do without Raft: the HTTP server, a WebSocket to each of two others, and synced LevelDB
- * batches that take all that has come meanwhile. A write is answered when two of three have it on the disk. No terms, no
- * checks, no state: what a node of ours is measured against.
+ * The upper bound for a node's write throughput: the same parts without Raft. It has an HTTP server, a WebSocket to
+ * each of two followers, and synced LevelDB batches with group commit. A write is acknowledged once two of three have
+ * it on disk. There are no terms, checks or state.
  *
- * `ceiling.ts FOLDER HTTP_PORT WS_PORT` serves WebSockets; with the ports of the others behind it, HTTP as well.
+ * `ceiling.ts FOLDER HTTP_PORT WS_PORT` serves WebSockets, and also HTTP if the followers' ports follow.
  */
 import { createServer, type ServerResponse } from 'node:http'
 import { Level } from 'level'
@@ -18,7 +18,7 @@ type Batch = { readonly writes: readonly Write[]; copies: number }
 
 let lastIndex = 0
 
-/** Writes what it is given in turn, all that waits as one batch. */
+/** Writes in order, with all waiting writes in one batch. */
 class Disk {
   readonly #waiting: { readonly values: readonly Uint8Array[]; readonly done: () => void }[] = []
   #isWriting = false
@@ -54,12 +54,12 @@ function logKey(index: number): Uint8Array {
   return key
 }
 
-/** The leader: one batch goes out whenever the disk is free, with all writes that have come until then. */
+/** The leader sends one batch whenever the disk is free, with all writes received until then. */
 class Leader {
   readonly #disk: Disk
   readonly #links: readonly WebSocket[]
   readonly #state = new Map<string, Buffer>()
-  /** By number; the first is the oldest that not all have. */
+  /** By number. The first is the oldest that is not on every node. */
   readonly #batches = new Map<number, Batch>()
   #gathered: Write[] = []
   #count = 0

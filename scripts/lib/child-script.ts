@@ -1,4 +1,4 @@
-/** Runs the TypeScript files beside this one as processes of their own. */
+/** Runs the TypeScript files in this folder as child processes. */
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
@@ -11,12 +11,12 @@ export function scriptCommand(name: string, ...args: string[]): { command: strin
   return { command: process.execPath, args: ['--import', loader, scriptPath(name), ...args] }
 }
 
-/** Ends when this process does: its message channel closes. */
+/** The child exits with this process, because its message channel closes. */
 export function forkScript(name: string, ...args: string[]): ChildProcess {
   return fork(scriptPath(name), args, { execArgv: ['--import', loader] })
 }
 
-/** Forks a script that serves, and waits until it says that it listens. */
+/** Forks a server script, and waits until it reports that it is listening. */
 export async function forkServer(name: string, ...args: string[]): Promise<ChildProcess> {
   const child = forkScript(name, ...args)
   const failed = once(child, 'exit').then(([code]) => Promise.reject(new Error(`${name} ended with ${String(code)}`)))

@@ -1,6 +1,6 @@
 /**
- * A local cluster on disk: one folder with the shared secret and, for each node, its configuration, data directory and
- * log file. Ports are chosen once, so that a restarted node comes back where it was.
+ * A local cluster on disk: one folder with the shared secret and each node's configuration, data directory and log.
+ * Ports are chosen once, so that a restarted node keeps its addresses.
  */
 import { randomBytes } from 'node:crypto'
 import { mkdir, writeFile } from 'node:fs/promises'
@@ -29,23 +29,23 @@ export type NodePlan = {
   readonly configFile: string
   readonly dataDir: string
   readonly logFile: string
-  /** Where a node that joins looks for its token; null of one that forms the cluster. */
+  /** The token file of a joining node. Null for a node that bootstraps the cluster. */
   readonly tokenFile: string | null
-  /** Of the peer and the raft listener: where the node listens, and the port that others are told. */
+  /** For the peer and Raft listeners: the advertised port and the bound one. */
   readonly fronts: readonly { readonly port: number; readonly bound: number }[]
 }
 
 export type PlanOptions = {
   dir: string
   nodes: number
-  /** Further nodes that join later with a token, with the ids that follow; they know all who form the cluster. */
+  /** Further nodes, with the next ids, that join later with a token. They know all initial nodes. */
   joiners?: number
-  /** Others are told ports at which no node listens, for proxies in between. */
+  /** Nodes advertise ports at which they do not listen, so that proxies can sit in between. */
   isFronted?: boolean
   servers: Readonly<Record<string, ServerPlan>>
   /** Labels of nodes by id, for `placement.where`. */
   labels?: Readonly<Record<string, Readonly<Record<string, string>>>>
-  /** Further sections for every node, such as `consensus`; of `node` what the plan does not say itself. */
+  /** Further sections for every node, such as `consensus`. In `node`, the plan's own keys take precedence. */
   config?: Readonly<Record<string, object>>
 }
 

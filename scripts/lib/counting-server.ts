@@ -1,8 +1,8 @@
 /**
- * An MCP server over stdin and stdout whose only tool, `count`, has a side effect that can be counted: each execution
- * appends one line `{"id", "attempt", "pid"}` to a file, on disk before the call is answered. Several processes share the
- * file. `counting-server.ts FILE` serves. `counting-server.ts FILE twice` executes every call twice, and with `skip` every
- * tenth is answered without being executed, so that checks that look for it can be seen to find it.
+ * A stdio MCP server whose only tool, `count`, has a countable side effect. Each execution durably appends a line
+ * `{"id", "attempt", "pid"}` to a file before it responds. Several processes share the file. Run it as
+ * `counting-server.ts FILE`. To test the checks, `twice` executes every call twice, and `skip` answers every tenth call
+ * without executing it.
  */
 import { fsyncSync, openSync, writeSync } from 'node:fs'
 import { createInterface } from 'node:readline'
@@ -27,7 +27,7 @@ const countTool = {
 
 const [file = '', mode] = process.argv.slice(2)
 const skipEach = 10
-// Appended lines of this size are whole, whoever else appends.
+// Appends of this size are atomic, even with other writers.
 const effects = openSync(file, 'a')
 let calls = 0
 

@@ -1,4 +1,4 @@
-/** Three etcd processes on loopback with their defaults, to measure against. Ended by stop, and when this process ends. */
+/** Three etcd processes on loopback with default settings, for comparison. They end on `stop` or with this process. */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import path from 'node:path'
@@ -13,7 +13,7 @@ export type EtcdCluster = {
   readonly dataDirs: readonly string[]
   /** HOST:PORT of each, the leader first. */
   readonly targets: () => Promise<readonly string[]>
-  /** The binary's own word. */
+  /** As the binary reports it. */
   readonly version: string
   stop(): Promise<void>
 }

@@ -1,17 +1,16 @@
-/** Loopback ports that nobody listens on, and that nobody else who asks here is given. */
+/** Finds free loopback ports, and never gives the same one to two callers. */
 import { createServer, type Server } from 'node:net'
 
 /**
- * Below the ranges from which systems take ports for outgoing connections (Linux 32768, others 49152): a port from
- * there may be gone when a killed node wants it back.
+ * Below the ephemeral ranges (Linux 32768, others 49152), where a killed node's port could be taken before it restarts.
  */
 const lowest = 20_000
 const highest = 32_000
 const triesMax = 500
 
 /**
- * A port that was given out is listened on at another loopback address until this process ends, so that another process does
- * not find it free before it is used, or while a node is down. A system without that address goes by what is in use.
+ * An allocated port is reserved by listening on it at another loopback address until this process ends. Other processes
+ * then skip it before it is used and while a node is down. A system without that address only checks current use.
  */
 const claimHost = '127.0.0.2'
 const given = new Set<number>()

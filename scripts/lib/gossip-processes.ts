@@ -1,4 +1,4 @@
-/** What gossip does among real processes: how soon a killed one is dead to all, what a quiet cluster sends, how ten form and join. */
+/** Measures gossip among real processes: failure detection, idle traffic, and the bootstrap and join of ten nodes. */
 import { waitFor } from '../../test/wait.ts'
 import { startLocalCluster } from './local-cluster.ts'
 import type { LocalCluster, LocalNode } from './local-cluster.ts'
@@ -8,7 +8,7 @@ type Member = { readonly id: string; readonly status: string; readonly raft: str
 
 const agreedMs = 60_000
 
-/** Each round kills one, the leader every other time, and starts it again when the others have called it dead. */
+/** Each round kills one node, the leader every other time, and restarts it once the others report it dead. */
 export async function killedToDead(nodes: number, rounds: number): Promise<readonly number[]> {
   const cluster = await startLocalCluster({ nodes })
   try {
@@ -32,7 +32,7 @@ export async function killedToDead(nodes: number, rounds: number): Promise<reado
   }
 }
 
-/** Bytes of messages that a node sends in a second, when nothing happens but that gauges change. */
+/** The message bytes that a node sends per second when only gauges change. */
 export async function quietBytes(nodes: number, seconds: number): Promise<readonly number[]> {
   const cluster = await startLocalCluster({ nodes })
   try {
@@ -47,14 +47,14 @@ export async function quietBytes(nodes: number, seconds: number): Promise<readon
 }
 
 export type FormedAndJoined = {
-  /** From the start of the processes until all founders are ready. */
+  /** From the start of the processes until all initial nodes are ready. */
   readonly formedMs: number
-  /** From the start of the joiners, all at once, until the last one is ready; and until all nodes see all as they are. */
+  /** From the joiners' simultaneous start until the last is ready, and until all nodes agree on the members. */
   readonly readyMs: number
   readonly knownMs: number
 }
 
-/** So many founders, then so many more at once by one token. */
+/** Bootstraps `founders` nodes, then joins `joiners` more at once with one token. */
 export async function formAndJoin(founders: number, joiners: number): Promise<FormedAndJoined> {
   const begun = performance.now()
   const cluster = await startLocalCluster({ nodes: founders, joiners })
@@ -79,7 +79,7 @@ export async function tokenFor(cluster: LocalCluster, uses: number): Promise<str
   return token
 }
 
-/** Every node sees all as alive, counted by Raft, and no disagreement. */
+/** Waits until every node sees all as alive and in the Raft configuration, without disagreement. */
 function agreed(nodes: readonly LocalNode[], count: number): Promise<boolean> {
   return waitFor(
     `${count} nodes that agree`,

@@ -1,7 +1,7 @@
 /**
- * The cheapest gRPC client for etcd's KV service: HTTP/2 on one socket, calls already encoded, many at once. A call is
- * taken for done when its stream ends, and for failed when no message came before that: a server that refuses sends
- * trailers only. What a server may ask of the connection (settings, pings, windows) is answered.
+ * A minimal gRPC client for etcd's KV service: HTTP/2 on one socket, with many pre-encoded calls at once. A call is
+ * done when its stream ends. It has failed if no message came first, because a refusal has only trailers. The client
+ * answers the server's settings, pings and window updates.
  */
 import { connect, type Socket } from 'node:net'
 import type { WireConnection } from './kv-wire.ts'
@@ -9,7 +9,7 @@ import type { WireConnection } from './kv-wire.ts'
 const frame = { data: 0, headers: 1, reset: 3, settings: 4, ping: 6, goAway: 7, windowUpdate: 8 } as const
 const flags = { ack: 1, endStream: 1, endHeaders: 4 } as const
 const headerBytes = 9
-/** Windows so large that they are hardly ever opened again. */
+/** Large enough that windows rarely need an update. */
 const windowBytes = 2 ** 30
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
 
@@ -43,7 +43,7 @@ export class GrpcConnection implements WireConnection {
     })
   }
 
-  /** `request`: both frames of a call (`encodeCall`); gets its stream here. */
+  /** `request` holds both frames of a call (`encodeCall`). Its stream id is set here. */
   send(request: Buffer, done: (failure: string | null) => void): void {
     const stream = this.#nextStream
     this.#nextStream += 2
@@ -113,7 +113,7 @@ export class GrpcConnection implements WireConnection {
     this.#write(frame.windowUpdate, 0, increment)
   }
 
-  /** Of the connection, which is stream 0. */
+  /** Writes a connection-level frame, on stream 0. */
   #write(type: number, flag: number, payload: Buffer): void {
     this.#socket.write(encodeFrame({ type, flag, payload }))
   }

@@ -1,6 +1,6 @@
 /**
- * The cheapest HTTP/1.1 client there is: one keep-alive socket, one request at a time, already encoded. It reads just
- * enough of an answer to know its status and where it ends, so that a measurement measures the server.
+ * A minimal HTTP/1.1 client: one keep-alive socket and one pre-encoded request at a time. It parses only a response's
+ * status and length, so that a benchmark measures the server.
  */
 import { connect, type Socket } from 'node:net'
 import type { WireConnection } from './kv-wire.ts'

@@ -1,6 +1,6 @@
 /**
- * Holds idle sessions of one URL, and a standalone stream of some, in a process of its own: takes one IdlePlan by message,
- * says `held` when all are there, and holds them until its message channel closes.
+ * A child process that holds idle sessions of one URL, some with a standalone stream. It receives an IdlePlan, sends
+ * `held` when all are open, and keeps them until its message channel closes.
  */
 import { request } from 'undici'
 import { createAgent, openSession, type RawSession } from './raw-mcp.ts'
@@ -17,7 +17,7 @@ async function hold({ url, sessions, streams }: IdlePlan): Promise<IdleMessage> 
     const count = Math.min(openingMax, sessions - opened.length)
     opened.push(...(await Promise.all(Array.from({ length: count }, () => openSession(url, agent)))))
   }
-  // No time-out: nothing is said on an idle stream but a comment now and then.
+  // No timeout, because an idle stream carries only occasional comments.
   const streamAgent = createAgent(streams)
   let held = 0
   for (const session of opened.slice(0, streams)) {

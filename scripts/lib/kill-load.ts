@@ -1,7 +1,6 @@
 /**
- * The load of kill-leader, and its history as the clients saw it: which writes were acknowledged, which are unknown,
- * which calls failed. Writers use all nodes in turn; callers only living nodes and servers on living nodes, so that a
- * failed call is the cluster's doing.
+ * The load of kill-leader and its history: which writes were acknowledged or unknown, and which calls failed. Writers
+ * use all nodes in turn. Callers use only live nodes and their servers, so a failed call is the cluster's fault.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Agent, request } from 'undici'
@@ -12,7 +11,7 @@ import { waitFor } from '../../test/wait.ts'
 export type Recovery = {
   /** From the kill to the first acknowledgement of a write that began after it. */
   firstWriteMs: number
-  /** From the kill to the first good answer to a call that began after it. */
+  /** From the kill to the first successful call that began after it. */
   firstCallMs: number
   /** Calls since the kill. */
   calls: number
@@ -23,7 +22,7 @@ export type Recovery = {
 
 const writers = 4
 const pauseMs = 10
-/** A fresh write this often, whatever hangs: so that the first one that can succeed does. */
+/** A new write starts at this interval even if others hang, so that recovery is seen as early as possible. */
 const probeMs = 25
 const probesMax = 200
 const readsAtOnce = 32
@@ -49,7 +48,7 @@ export class KillLoad {
   #calls = 0
   #callsFailed = 0
   #failures: string[] = []
-  /** On performance's clock; null while nobody was killed. */
+  /** From `performance.now()`. Null until a node is killed. */
   #killedAt: number | null = null
   #firstWriteMs: number | null = null
   #firstCallMs: number | null = null
@@ -78,7 +77,7 @@ export class KillLoad {
     return sleep(ms)
   }
 
-  /** Throws when the load did not run before the kill: what comes after would prove nothing. */
+  /** Throws if the load was not running before the kill, because the round would then prove nothing. */
   expectHealthy(): void {
     const acknowledged = this.#acknowledged.size - this.#ackedBefore
     if (acknowledged === 0 || this.#calls === this.#callsFailed) throw new Error(`no steady load: ${this.describe()}`)
@@ -115,7 +114,7 @@ export class KillLoad {
     this.#loops = []
   }
 
-  /** Reads the acknowledged keys of the round through each node: by the cluster's word, and from the node's own state. */
+  /** Reads the round's acknowledged keys through each node, both linearizably and from its local state. */
   async countLost(): Promise<number> {
     const keys = [...this.#acknowledged.keys()].slice(this.#ackedBefore)
     return (await this.#countMissing(keys, 'linearizable')) + (await this.#countMissing(keys, 'stale'))
@@ -194,14 +193,14 @@ export class KillLoad {
     await Promise.all(probes)
   }
 
-  /** Writes a key of its own, until it is acknowledged or unknown. A node that provably did not take it is left for the next. */
+  /** Writes a new key until it is acknowledged or its outcome is unknown. A definite refusal moves to the next node. */
   async #write(firstNode: number): Promise<void> {
     this.#writes += 1
     const key = `kill-leader/${this.#round}/${this.#writes}`
     for (let turn = firstNode; this.#running; turn += 1) {
       const node = this.#nodes[turn % this.#nodes.length]
       if (node === undefined) return
-      // Each attempt writes a value of its own: one that was refused and appears after all counts as a loss too.
+      // Each attempt writes a distinct value, so a refused write that appears anyway also counts as a loss.
       const value = `attempt ${turn} of ${key}`
       const begun = performance.now()
       const outcome = await this.#put(node, key, value)

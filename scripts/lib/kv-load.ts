@@ -1,6 +1,6 @@
 /**
- * The load generator for keys and values, a process of its own: takes one KvLoadPlan by message, warms up, says
- * `measuring`, keeps one request of each client in flight until time or count is over, says what it measured, and ends.
+ * The key-value load generator, a child process. It receives a KvLoadPlan, warms up, sends `measuring`, keeps one
+ * request per client in flight until the time or count is reached, reports its results and exits.
  */
 import {
   clientsPerEtcdConnection,
@@ -27,12 +27,12 @@ export type KvLoadPlan = {
 export type KvLoadResult = {
   calls: number
   failed: number
-  /** The first thing that went wrong; '' when nothing did. */
+  /** The first failure, or '' if there was none. */
   failure: string
   seconds: number
   p50Ms: number
   p99Ms: number
-  /** What this process itself spent on one call. */
+  /** This process's own CPU time per call. */
   loadCpuMsPerCall: number
 }
 export type KvLoadMessage =
@@ -42,7 +42,7 @@ export type KvLoadMessage =
 
 type Client = { connection: WireConnection; requests: readonly Buffer[] }
 
-/** Steps through the keys from a place of its own, so that clients do not write the same key at once. */
+/** Each client starts at a different key, so that clients do not write the same key at once. */
 const step = 7919
 
 async function run(plan: KvLoadPlan): Promise<KvLoadResult> {
@@ -56,7 +56,7 @@ async function run(plan: KvLoadPlan): Promise<KvLoadResult> {
       done()
     })
   }
-  /** Each client asks until `isOver`, which is told of each answer. */
+  /** Each client sends requests until `isOver`, which is called with each response's latency. */
   const all = (isOver: (ms: number) => boolean): Promise<void> =>
     new Promise((resolve) => {
       let running = clients.length

@@ -1,6 +1,6 @@
 /**
- * Many writes over few keys, and what stays of them: memory of the nodes and bytes of their data directories, looked at
- * after every twentieth. Flat means: the second half needs no more than the first did.
+ * Makes many writes to a few keys, and samples the nodes' memory and data directories after every twentieth. Usage is
+ * flat if the second half needs no more than the first.
  */
 import { readdirSync, statSync } from 'node:fs'
 import path from 'node:path'
@@ -72,7 +72,7 @@ export async function watchMillion(options: {
   )
 }
 
-/** What is deleted while it is looked at counts nothing. */
+/** A file that is deleted during the scan counts as empty. */
 function folderBytes(folder: string): number {
   return readdirSync(folder, { withFileTypes: true }).reduce((sum, entry) => {
     const full = path.join(folder, entry.name)

@@ -1,4 +1,4 @@
-/** What bench-raft measures: a cluster of ours, the ceiling, and etcd, each as processes of its own on the same disk. */
+/** The systems that bench-raft compares: Quorate, the ceiling and etcd, each as separate processes on the same disk. */
 import { mkdir } from 'node:fs/promises'
 import path from 'node:path'
 import { forkServer } from './child-script.ts'
@@ -65,7 +65,7 @@ export async function startCeiling(dir: string): Promise<KvSystem> {
   }
 }
 
-/** Two systems that are the same three processes: asked as ours is, and over gRPC. */
+/** Two systems on the same three processes: one over HTTP and one over gRPC. */
 export async function startEtcdSystems(dir: string): Promise<KvSystem[]> {
   await mkdir(dir, { recursive: true })
   const etcd = await startEtcd(dir, nodes)

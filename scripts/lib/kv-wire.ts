@@ -1,4 +1,4 @@
-/** How the three systems that are measured are asked: every request is encoded before the first is sent. */
+/** The clients of the three measured systems. Every request is encoded before the first is sent. */
 import { GrpcConnection, encodeCall, encodeMessage } from './grpc-wire.ts'
 import { HttpConnection } from './http-wire.ts'
 
@@ -7,14 +7,14 @@ export type Protocol = 'http' | 'etcd-http' | 'etcd-grpc'
 export type Operation = 'put' | 'read' | 'stale-read'
 
 export type WireConnection = {
-  /** `done` gets what went wrong, or null; over HTTP a connection carries one request at a time. */
+  /** `done` receives the failure, or null. Over HTTP, a connection carries one request at a time. */
   send(request: Buffer, done: (failure: string | null) => void): void
   close(): void
 }
 
-/** Of each key so many values take turns, so that no write repeats the one before it. */
+/** Each key cycles through this many values, so that no write repeats the previous one. */
 const valuesEach = 4
-/** Calls at once on one connection to etcd, as its own benchmark advises: several clients share one. */
+/** Clients that share one connection to etcd, as etcd's own benchmark advises. */
 export const clientsPerEtcdConnection = 16
 
 export function openConnection(protocol: Protocol, host: string, port: number): Promise<WireConnection> {
@@ -33,7 +33,7 @@ export function encodeRequests(options: {
   for (let variant = 0; variant < (operation === 'put' ? valuesEach : 1); variant += 1) {
     for (let number = 0; number < keys; number += 1) {
       const key = `bench/${String(number).padStart(6, '0')}`
-      // A JSON string of that many bytes: what one system takes as a value, the other must take as well.
+      // A JSON string of that many bytes, which every system accepts as a value.
       const value = `"${`${variant}-${key}-`.padEnd(bytes - 2, 'v')}"`
       requests.push(encoders[protocol](operation, { authority, key, value }))
     }

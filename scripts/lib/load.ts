@@ -1,6 +1,6 @@
 /**
- * The load generator, a process of its own: takes one LoadPlan by message, opens its sessions, warms up, says
- * `measuring`, keeps one call of each session in flight until time or count is over, says what it measured, and ends.
+ * The load generator, a child process. It receives a LoadPlan, opens its sessions, warms up, sends `measuring`, keeps
+ * one call per session in flight until the time or count is reached, reports its results and exits.
  */
 import { callTool, closeSession, createAgent, openSession, type RawSession } from './raw-mcp.ts'
 import { RawStdio, type StdioCommand } from './raw-stdio.ts'
@@ -17,12 +17,12 @@ export type LoadPlan = {
   measureMs: number
   callsMax: number
 }
-/** A program: each session has a process of it, as each client of a stdio server has; or all share the pipe of one. */
+/** A stdio server, with either one process per session or one pipe shared by all. */
 export type StdioTarget = StdioCommand & { readonly processes: 'each' | 'one' }
 export type LoadResult = {
   calls: number
   failed: number
-  /** The first thing that went wrong; '' when nothing did. */
+  /** The first failure, or '' if there was none. */
   failure: string
   seconds: number
   p50Ms: number
@@ -36,9 +36,9 @@ export type LoadMessage =
 type Caller = { call(): Promise<string | null> }
 type Callers = { callers: Caller[]; close(): Promise<void> }
 
-/** So many of the last calls are remembered for the quantiles. */
+/** How many of the latest calls are kept for the quantiles. */
 const timesMax = 200_000
-/** So many sessions are opened at once. */
+/** How many sessions are opened at once. */
 const openingMax = 16
 
 async function openCallers({ target, tool, bytes, sessions, isStateless }: LoadPlan): Promise<Callers> {

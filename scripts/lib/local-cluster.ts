@@ -1,7 +1,7 @@
 /**
- * A cluster of real node processes on loopback, for measurements and end-to-end tests. Whatever it started is ended,
- * by pid and start time: on stop, when the start fails, and when this process exits. Nodes are killed and restarted one
- * by one; their ports and data stay.
+ * A cluster of real node processes on loopback, for benchmarks and end-to-end tests. It ends the processes that it
+ * started, identified by pid and start time, on `stop`, on a failed start and when this process exits. Nodes can be
+ * killed and restarted individually, and keep their ports and data.
  */
 import type { ChildProcess } from 'node:child_process'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -20,7 +20,7 @@ export type LocalClusterOptions = {
   nodes: number
   /** Further nodes that are planned and not started: `join` starts one. */
   joiners?: number
-  /** Told before the first node starts, to put something between nodes: they advertise the ports of `NodePlan.fronts`. */
+  /** Called before the first node starts, to put proxies between the nodes, which advertise `NodePlan.fronts`. */
   fronted?: (plans: readonly NodePlan[]) => Promise<void>
   servers?: Readonly<Record<string, ServerPlan>>
   /** Labels of nodes by id, for `placement.where`. */
@@ -30,7 +30,7 @@ export type LocalClusterOptions = {
   env?: Readonly<Record<string, string>>
   config?: Readonly<Record<string, object>>
   cli?: string
-  /** Of Node itself, for every node. */
+  /** Arguments for Node.js itself, on every node. */
   nodeArgs?: readonly string[]
 }
 
@@ -41,7 +41,7 @@ export type LocalCluster = {
   /** The id of the leader that a majority agrees on; waits for one. */
   leader(): Promise<string>
   node(id: string): LocalNode
-  /** Ends all nodes (SIGTERM, then SIGKILL) and answers which processes that they had started were left, and are now ended. */
+  /** Ends all nodes (SIGTERM, then SIGKILL). Returns the child processes that they leaked, which are ended too. */
   stop(): Promise<readonly ProcessName[]>
 }
 
@@ -107,7 +107,7 @@ export class LocalNode {
   #child: ChildProcess | null = null
   #name: ProcessName | null = null
   #ended: (how: string) => void = () => undefined
-  /** What ended lives of this node had started, so that stop finds what was left behind. */
+  /** The children of this node's earlier processes, so that `stop` can find leaks. */
   #children: ProcessName[] = []
 
   constructor(plan: NodePlan, options: SpawnOptions) {
@@ -120,7 +120,7 @@ export class LocalNode {
     this.logFile = plan.logFile
   }
 
-  /** The pid of its current or last life; 0 before the first. */
+  /** The pid of the current or last process. 0 before the first start. */
   get pid(): number {
     return this.#name?.pid ?? 0
   }
@@ -129,12 +129,12 @@ export class LocalNode {
     return this.#child !== null && this.#child.exitCode === null && this.#child.signalCode === null
   }
 
-  /** Told whenever a life of the node ends: its exit code or signal. */
+  /** Called with the exit code or signal whenever the node's process ends. */
   onEnded(listener: (how: string) => void): void {
     this.#ended = listener
   }
 
-  /** Of its last life; null while it runs, and when a signal ended it. */
+  /** The last process's exit code. Null while it runs, or if a signal ended it. */
   get exitCode(): number | null {
     return this.#child?.exitCode ?? null
   }
@@ -148,7 +148,7 @@ export class LocalNode {
     )
   }
 
-  /** The processes that this life of the node has started. */
+  /** The children of the node's current process. */
   children(): readonly ProcessName[] {
     return this.isRunning ? descendantsOf(this.pid) : []
   }
@@ -161,7 +161,10 @@ export class LocalNode {
     if (signal === 'SIGKILL' || signal === 'SIGTERM') await this.#untilEnded(signal)
   }
 
-  /** Starts the node from its disk, ended with SIGTERM before if it runs; settles when it is ready. `cli`: its build from now on. */
+  /**
+   * Restarts the node from its disk, with SIGTERM first if it runs, and waits until it is ready. `cli` replaces its
+   * build.
+   */
   async restart(cli = this.#options.cli): Promise<void> {
     await this.kill('SIGTERM')
     this.#options = { ...this.#options, cli }
@@ -181,10 +184,10 @@ export class LocalNode {
     await this.restart()
   }
 
-  /** SIGTERM, SIGKILL when that is not enough; then ends what the node has left behind, and answers what that was. */
+  /** Sends SIGTERM, then SIGKILL if needed. Ends and returns the processes that the node leaked. */
   async end(): Promise<readonly ProcessName[]> {
     try {
-      // A stopped process takes no SIGTERM.
+      // A stopped process does not handle SIGTERM.
       if (this.#name !== null && this.isRunning) signalProcess(this.#name, 'SIGCONT')
       await this.kill('SIGTERM')
     } catch {
@@ -196,7 +199,7 @@ export class LocalNode {
     return left
   }
 
-  /** For the exit of this process, where nothing can be waited for. */
+  /** Synchronous, for use while this process exits. */
   endNow(): void {
     const children = [...this.#children, ...this.children()]
     if (this.#name !== null && this.isRunning) signalProcess(this.#name, 'SIGKILL')

@@ -1,6 +1,6 @@
 /**
- * What a node's process holds in memory right after a full collection of its garbage, asked over Node's inspector. The
- * node was started with `inspected` and wrote into its log where its inspector listens.
+ * Reads a node's memory right after a full garbage collection, through the Node.js inspector. The node must have been
+ * started with `inspected`, so that its log names the inspector's address.
  */
 import { readFileSync } from 'node:fs'
 import { WebSocket } from 'ws'

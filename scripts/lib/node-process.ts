@@ -1,4 +1,4 @@
-/** One node of a local cluster as an operating-system process: started from the build, asked over HTTP. */
+/** One node of a local cluster as an operating system process, started from the build and queried over HTTP. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import path from 'node:path'
@@ -18,9 +18,9 @@ export type SpawnOptions = {
   /** The built main.js to run; another build's for tests across versions. */
   cli: string
   env: Readonly<Record<string, string>>
-  /** Of Node itself, as for a profile. */
+  /** Arguments for Node.js itself, for example to profile. */
   nodeArgs: readonly string[]
-  /** Lives on when this process ends. */
+  /** Outlives this process. */
   detached: boolean
 }
 
@@ -44,7 +44,7 @@ export function spawnNode(plan: NodePlan, options: SpawnOptions): ChildProcess {
   }
 }
 
-/** Waits for /readyz. Gives up at once when `ended` tells that the process has. */
+/** Waits for /readyz. Fails at once if `ended` reports that the process has exited. */
 export async function waitReady(plan: NodePlan, ended: () => string | null): Promise<void> {
   await waitFor(
     () => `${plan.id} to be ready at ${plan.url}\n${logTail(plan)}`,
@@ -58,7 +58,7 @@ export async function waitReady(plan: NodePlan, ended: () => string | null): Pro
   )
 }
 
-/** What a node answers to GET; null when it does not answer 200. */
+/** The node's response to a GET, or null unless it is 200. */
 export async function getJson(url: string): Promise<Record<string, unknown> | null> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(requestMs) })
@@ -70,9 +70,7 @@ export async function getJson(url: string): Promise<Record<string, unknown> | nu
   }
 }
 
-/**
- * The leader that a majority of all nodes agree on now; null while there is none. A node that is not there has no voice.
- */
+/** The leader that a majority of all nodes agrees on, or null. A node that is down does not vote. */
 export async function findLeader(plans: readonly NodePlan[]): Promise<{ id: string; term: number } | null> {
   const views = (await Promise.all(plans.map((plan) => getJson(`${plan.url}/v1/raft`)))).filter((view) => view !== null)
   const leader = views.find(

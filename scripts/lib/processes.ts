@@ -1,6 +1,6 @@
 /**
- * Processes of this machine, read from /proc, or from ps where there is none. A process is named by its pid together
- * with its start time: a pid alone may be another's by the time it is signalled.
+ * Finds processes through /proc, or ps where there is none. A process is identified by pid and start time, because a
+ * pid may be reused before it is signalled.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, readdirSync } from 'node:fs'
@@ -12,7 +12,7 @@ type ProcessEntry = ProcessName & { readonly parent: number }
 const tickMs = 10
 const hasProc = existsSync('/proc/self/stat')
 
-/** The running process with this pid; null when there is none, or only its exit status is left. */
+/** The running process with this pid. Null if there is none or it is a zombie. */
 export function findProcess(pid: number): ProcessName | null {
   const entry = hasProc ? readEntry(pid) : (listWithPs().find((entry) => entry.pid === pid) ?? null)
   return entry === null ? null : { pid: entry.pid, started: entry.started }
@@ -33,7 +33,7 @@ export function signalProcess(name: ProcessName, signal: NodeJS.Signals): boolea
   }
 }
 
-/** Everything that the process has started and that still has it as an ancestor. */
+/** All current descendants of the process. */
 export function descendantsOf(pid: number): ProcessName[] {
   const all = hasProc ? listFromProc() : listWithPs()
   const found: ProcessName[] = []
@@ -47,14 +47,14 @@ export function descendantsOf(pid: number): ProcessName[] {
   return found
 }
 
-/** User and system time of the process so far, ms; null where the system does not tell. */
+/** The process's user and system time in ms, or null if the system does not report it. */
 export function cpuMs(pid: number): number | null {
   const fields = readStat(pid)
   if (fields === null) return null
   return (Number(fields[11]) + Number(fields[12])) * tickMs
 }
 
-/** Memory of the process that is in RAM now, bytes; null where the system does not tell. */
+/** The process's resident memory in bytes, or null if the system does not report it. */
 export function residentBytes(pid: number): number | null {
   try {
     const kib = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]

@@ -30,7 +30,7 @@ export async function openSession(url: string, agent: Agent, signal?: AbortSigna
   return session
 }
 
-/** Calls a tool. Null when it went well; otherwise what was wrong. Never rejects. */
+/** Calls a tool. Returns null on success, or else the failure. Never rejects. */
 export async function callTool(
   session: RawSession,
   call: { id: number; name: string; arguments: object },
@@ -75,7 +75,7 @@ function postStateless(
   })
 }
 
-/** The server may forget it. One without an id has nothing to forget. */
+/** Ends the session on the server, unless it has no id. */
 export async function closeSession({ url, id, agent }: RawSession): Promise<void> {
   if (id === null) return
   const response = await request(url, {

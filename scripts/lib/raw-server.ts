@@ -1,14 +1,14 @@
 /**
- * The smallest MCP server: one tool, `echo`, answered without the SDK. `raw-server.ts http PORT` serves Streamable HTTP
- * with plain JSON answers, `raw-server.ts stdio` serves stdin and stdout. What a measurement compares with.
- * `raw-server.ts stdio stubborn` outlives its stdin, so that its node must end it.
+ * A minimal MCP server without the SDK, with one tool, `echo`, as a benchmark baseline. `raw-server.ts http PORT`
+ * serves Streamable HTTP with plain JSON responses, and `raw-server.ts stdio` serves stdin and stdout. `raw-server.ts
+ * stdio stubborn` outlives its stdin, so that its node must end it.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { createInterface } from 'node:readline'
 
 type Message = { id?: string | number; method?: string; params?: { arguments?: { text?: string } } }
 
-/** Even a stubborn server ends, should nobody end it. */
+/** Even a stubborn server exits eventually, in case nothing ends it. */
 const stubbornMs = 10 * 60_000
 const bodyBytesMax = 4 * 1024 * 1024
 const initialized = {

@@ -29,7 +29,7 @@ export class RawStdio {
     return client
   }
 
-  /** Null when it went well; otherwise what was wrong. */
+  /** Returns null on success, or else the failure. */
   async call(name: string, input: object): Promise<string | null> {
     const line = await this.#request('tools/call', { name, arguments: input })
     return line.includes('"result"') ? null : line.slice(0, 300)

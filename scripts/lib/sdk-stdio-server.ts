@@ -1,4 +1,4 @@
-/** A stdio server as people write them: the official SDK's, with one tool, `echo`. What a process behind a node really does per call. */
+/** A typical stdio server on the official SDK, with one tool, `echo`. It shows a realistic cost per call. */
 import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { StdioServerTransport } from '@modelcontextprotocol/sdk/server/stdio.js'
 import { z } from 'zod'

@@ -1,7 +1,7 @@
 /**
- * The least that can stand between HTTP and a stdio server in Node: `stdio-relay.ts PORT COMMAND ARG...` writes each body as a
- * line and answers with the line that comes back. Reads nothing of either: requests of one server that answers in order need no
- * matching of ids. What the cluster's own cost on stdio servers is compared with.
+ * A minimal Node.js relay from HTTP to a stdio server, the baseline for the cluster's overhead. `stdio-relay.ts PORT
+ * COMMAND ARG...` writes each body as a line and responds with the next line. It parses neither, because a server that
+ * answers in order needs no matching of ids.
  */
 import { spawn } from 'node:child_process'
 import { createServer, type ServerResponse } from 'node:http'

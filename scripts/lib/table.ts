@@ -1,4 +1,4 @@
-/** Tables and the two numbers that the measurements are told in. */
+/** Tables and statistics for benchmark output. */
 
 /** Columns as wide as their widest cell; all but the first that hold numbers only are aligned right. */
 export function printTable(head: readonly string[], rows: readonly (readonly string[])[]): void {
@@ -16,7 +16,7 @@ export function tableLines(head: readonly string[], rows: readonly (readonly str
   })
 }
 
-/** The value that this share (0 to 1) of the values does not exceed; NaN of none. */
+/** The value that this share (0 to 1) of the values does not exceed. NaN for an empty list. */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = [...values].sort((a, b) => a - b)
   return sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)] ?? Number.NaN

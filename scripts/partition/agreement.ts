@@ -1,12 +1,12 @@
-/** Whether all members agree: on who leads, who counts and who lives, and on having applied the same. */
+/** Checks that all members agree on the leader, the configuration and liveness, and have applied the same state. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { getJson } from '../lib/node-process.ts'
 import type { NodeTarget } from './types.ts'
 
 export type Membership = {
-  /** Who should be a member, and run. */
+  /** The nodes that should be running members. */
   readonly members: readonly NodeTarget[]
-  /** Of these, who takes nothing new by an operator's will, and so need not be ready. */
+  /** The members that an operator is draining, which need not be ready. */
   readonly draining: ReadonlySet<string>
 }
 
@@ -23,7 +23,7 @@ type Seen = { readonly id: string; readonly status: string; readonly disagrees: 
 
 const checkIntervalMs = 200
 
-/** What is still amiss when the deadline passes, one sentence each; empty at the first moment when nothing is. */
+/** Returns an empty list as soon as there are no problems, or the problems that remain at the deadline. */
 export async function waitForAgreement(
   check: () => Promise<readonly string[]>,
   { deadlineMs, signal }: { deadlineMs: number; signal: AbortSignal | null },
@@ -36,13 +36,13 @@ export async function waitForAgreement(
   }
 }
 
-/** What is amiss now with who leads, counts and lives. */
+/** Current disagreements about the leader, the configuration and liveness. */
 export async function amissInMembership({ members, draining }: Membership): Promise<string[]> {
   const views = await Promise.all(members.map(viewOf))
   return [...views.flatMap((view) => amissAt(view, { members, draining })), ...amissBetween(views)]
 }
 
-/** What is amiss now with what was applied, when nothing is written any more. */
+/** Current disagreements about the applied state. Call it after writes have stopped. */
 export async function amissInState(members: readonly NodeTarget[]): Promise<string[]> {
   const views = await Promise.all(members.map(viewOf))
   const indexOf = (status: View['status'], name: string): number => Number(status?.[name] ?? 0)

@@ -27,7 +27,7 @@ export const weakening = {
   expectations: 'all-unknown',
 } as const satisfies Record<string, Weakening>
 
-/** So many of each kind must have gone well, or the other checks looked at nothing. */
+/** The minimum number of successes of each kind. With fewer, the other checks prove nothing. */
 const okMin = 10
 
 export const checkRun: Check = (recorded) => {
@@ -81,7 +81,7 @@ function converged({ convergence: { isReached, tookMs, amiss } }: Run): CheckRes
   return verdict('converged', problems, `${seconds(tookMs)} s after the cluster was healed`)
 }
 
-/** In the end every member answers, and all say the same of everyone: gossip of who lives, Raft of who counts. */
+/** At the end every member responds, and all agree on gossip liveness and the Raft configuration. */
 function membersAgree(members: readonly FinalNode[]): CheckResult {
   const ids = members.map(({ id }) => id).toSorted()
   const problems: string[] = []
@@ -113,7 +113,7 @@ function namesIn(value: unknown): string[] {
   return Array.isArray(value) ? value.map(String).toSorted() : []
 }
 
-/** The keys of the workload, and the sum over everything that the nodes have agreed to. */
+/** Compares the workload's keys and the digest of the whole replicated state. */
 function statesEqual(members: readonly FinalNode[]): CheckResult {
   const problems: string[] = []
   const [first] = members
@@ -164,7 +164,7 @@ function loadIsReal(deeds: readonly Deed[]): CheckResult {
   return verdict('load-is-real', problems, counts.map(([kind, count]) => `${count} ${kind}`).join(', '))
 }
 
-/** The scenario's own lines. */
+/** Checks the scenario's `expect` lines. */
 function expectations(run: Run, deeds: readonly Deed[]): CheckResult {
   const lines = run.expectations.map(({ line, text, subject, comparison, value }) => {
     const actual = measure(subject, run, deeds)

@@ -1,6 +1,6 @@
 /**
- * The clients of the workload. Each does one thing after the other on its own node, notes every request, pauses after
- * what failed, and sends again only what can not be done twice by it: a write with its Idempotency-Key, a refused call.
+ * The workload's clients. Each runs one operation at a time on its own node, records every request, and pauses after a
+ * failure. It retries only what cannot run twice: a write with its Idempotency-Key, or a refused call.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Random } from '../../src/std/random.ts'
@@ -22,21 +22,21 @@ export type ClientParts = {
   readonly note: (operation: Operation) => void
   /** The newest revision of each key that any client has seen; for all clients together. */
   readonly seen: Map<string, number>
-  /** Aborted when the workload stops: nothing new is begun. */
+  /** Aborted when the workload stops. No new operation starts afterwards. */
   readonly stopped: AbortSignal
 }
 
 type Asked = Omit<Operation, 'client' | 'node' | 'calledUs' | 'answeredUs' | keyof Answer>
 
 const sharedKeys = 5
-/** Between two operations of a client, for each node there is: so the whole load stays the same. */
+/** The pause between a client's operations, multiplied by the number of nodes to keep the total load constant. */
 const paceMs = 40
 const failurePauseMs = 100
 const putAttemptsMax = 5
 const callAttemptsMax = 3
 const percent = { idempotent: 60, conditional: 25, repeated: 10, mistaken: 10 }
 
-/** What a client does once, in all its attempts. */
+/** A client repeats one logical operation, which may take several attempts. */
 abstract class Client {
   protected readonly parts: ClientParts
   #count = 0
@@ -62,7 +62,7 @@ abstract class Client {
     return sleep(ms, undefined, { signal: this.parts.stopped }).catch(() => undefined)
   }
 
-  /** Asks the node and notes what came of it; what was to be written is noted as the value. */
+  /** Sends the request and records its outcome. For a write, the recorded value is the one sent. */
   protected async ask(
     asked: Asked & { readonly value?: string },
     target: NodeTarget,
@@ -95,7 +95,7 @@ abstract class Client {
     return all.length === 0 ? undefined : all[this.parts.random.below(all.length)]
   }
 
-  /** Not that one, where there is a choice. */
+  /** Another node than the given one, if there is any. */
   protected otherTarget({ id }: NodeTarget): NodeTarget | undefined {
     const others = this.parts.targets().filter((target) => target.id !== id)
     return others.length === 0 ? this.anyTarget() : others[this.parts.random.below(others.length)]
@@ -109,7 +109,7 @@ abstract class Client {
   }
 }
 
-/** Writes values that nobody else writes: half of what it does can be sent again, some only over what was seen. */
+/** Writes unique values. Half of its writes can be retried, and some are conditional on a seen revision. */
 export class Writer extends Client {
   protected async perform(value: string): Promise<void> {
     const { parts } = this
@@ -128,7 +128,7 @@ export class Writer extends Client {
     }
   }
 
-  /** What was acknowledged, once more, as a client does that has not heard so. */
+  /** Repeats an acknowledged write, like a client that missed the acknowledgement. */
   async #repeat(attempt: number, write: Write): Promise<void> {
     const target = this.anyTarget()
     if (write.idempotencyKey === null || target === undefined || !this.chance(percent.repeated)) return
@@ -164,7 +164,7 @@ export class Reader extends Client {
   }
 }
 
-/** Reads what its node has, which may be old, and must not become older. */
+/** Reads its node's local state, which may be stale but must never go back. */
 export class StaleReader extends Client {
   protected async perform(): Promise<void> {
     const home = this.home()
@@ -177,7 +177,7 @@ export class StaleReader extends Client {
   }
 }
 
-/** Calls the counting tool in sessions that it keeps, one on each node that it has come to. */
+/** Calls the counting tool, with one session on each node that it has used. */
 export class Caller extends Client {
   readonly #sessions = new Map<string, RawSession>()
 

@@ -1,6 +1,6 @@
 /**
- * What clients wanted to be done once, out of a history of single requests: the attempts of one put or call count as one
- * deed. Reads are never sent again, so each is a deed of its own.
+ * Groups a history of requests into logical operations ("deeds"). All attempts of one put or call form one. Reads are
+ * never retried, so each is its own.
  */
 import type { History, Operation } from './types.ts'
 
@@ -10,7 +10,7 @@ export type Deed = Pick<Operation, 'client' | 'kind' | 'key' | 'value' | 'expect
   readonly calledUs: number
   /** When the first attempt was answered `ok`; null when none was. */
   readonly okUs: number | null
-  /** As the first `ok` said. */
+  /** From the first `ok` response. */
   readonly revision: number | null
 }
 
@@ -38,7 +38,7 @@ function deedOf(attempts: readonly Operation[]): Deed {
   const [first] = attempts
   if (first === undefined) throw new Error('a deed has an attempt')
   const done = attempts.find(({ outcome }) => outcome === 'ok')
-  // One that nobody knows of may be done after any that was refused.
+  // An attempt with an unknown outcome may take effect after any refused one.
   const last = done ?? attempts.find(({ outcome }) => outcome === 'unknown') ?? attempts.at(-1) ?? first
   const { client, kind, key, expects, calledUs } = first
   const { value, outcome, why } = last

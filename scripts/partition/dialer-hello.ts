@@ -8,7 +8,7 @@ import { decodeHandshakeMessage } from '../../src/net/wire/handshake-codec.ts'
 import { decodeJoinBody } from '../../src/net/wire/join-codec.ts'
 
 export type Opening =
-  /** `answer`: the acceptance of the upgrade, without which the dialer says no more; null while none is due. */
+  /** `answer` accepts the upgrade, which the dialer waits for. Null while none is due. */
   | { readonly kind: 'waiting'; readonly answer: string | null }
   | { readonly kind: 'known'; readonly node: string; readonly isUpgrade: boolean }
   | { readonly kind: 'foreign'; readonly why: string }
@@ -18,10 +18,10 @@ const bodyBytesMax = 64 * 1024
 const headEnd = '\r\n\r\n'
 const tlsHandshake = 22
 const tlsHeaderBytes = 5
-/** Of RFC 6455. */
+/** From RFC 6455. */
 const acceptGuid = '258EAFA5-E914-47DA-95CA-C5AB0DC85B11'
 
-/** What can be told from all that has come so far. */
+/** Classifies the bytes received so far. */
 export function readOpening(bytes: Buffer): Opening {
   if (bytes[0] === tlsHandshake) return readClientHello(bytes)
   const end = bytes.indexOf(headEnd)
@@ -60,7 +60,7 @@ function readRequest(head: string, body: Buffer): Opening {
   return { kind: 'known', node: sent.request.node, isUpgrade: false }
 }
 
-/** The payload of the first WebSocket frame, unmasked; null while it is not whole. */
+/** The unmasked payload of the first WebSocket frame. Null while it is incomplete. */
 function firstFrame(bytes: Buffer): Buffer | null {
   if (bytes.length < 2) return null
   const isMasked = (bytes.readUInt8(1) & 0x80) !== 0

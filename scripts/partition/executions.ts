@@ -1,6 +1,6 @@
 /**
- * The counting server of the workload: what nodes have as `mcpServers`, and what it has executed, read from the file
- * that all its processes append to.
+ * The workload's counting server: its `mcpServers` entry, and its executions as read from the file that its processes
+ * share.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** All that a node has agreed to, as one sum: its snapshot, which holds the keys, the members, the offers, the sessions. */
+/** A digest of a node's whole replicated state, computed from its snapshot: keys, members, listings and sessions. */
 import { createHash } from 'node:crypto'
 import { request } from 'undici'
 import { getJson } from '../lib/node-process.ts'
@@ -6,7 +6,7 @@ import type { FinalNode } from './types.ts'
 
 const snapshotMs = 10_000
 
-/** Null when the node does not answer. The index is that of the log's entry after which the state is so. */
+/** Null if the node does not answer. The index is the last entry applied to that state. */
 export async function readState(url: string): Promise<FinalNode['state']> {
   try {
     const response = await request(`${url}/v1/snapshot?consistency=stale`, { signal: AbortSignal.timeout(snapshotMs) })

@@ -1,4 +1,4 @@
-/** What every member says in the end, and what processes are left when all of them have ended. */
+/** Collects each member's final state, and the processes that remain after all nodes have exited. */
 import { readFileSync, readdirSync } from 'node:fs'
 import { getJson } from '../lib/node-process.ts'
 import { findProcess, signalProcess } from '../lib/processes.ts'
@@ -8,7 +8,7 @@ import { keyPrefix, type FinalNode, type NodeTarget, type Run } from './types.ts
 
 const sameIndexMs = 5000
 
-/** Asked again, for a while, until all members have stood at the same place of the log while they were read. */
+/** Retries for a while, until all members were read at the same log index. */
 export async function readFinals(nodes: readonly NodeTarget[]): Promise<FinalNode[]> {
   const deadline = performance.now() + sameIndexMs
   return waitFor(
@@ -49,7 +49,7 @@ async function readEntries(url: string): Promise<FinalNode['entries']> {
   }
 }
 
-/** Processes whose command line names the folder of the run; ends them. Where there is no /proc nothing is found. */
+/** Ends and returns the processes whose command line names the run's folder. Finds none without /proc. */
 export function endLeftovers(dir: string): Run['leftovers'] {
   return pids().flatMap((pid) => {
     const words = commandOf(pid)

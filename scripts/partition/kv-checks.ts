@@ -1,13 +1,13 @@
 /**
- * What must be true of the key-value operations of a run, whatever happened to nodes and links. Pure functions of the run;
- * every check names what it looked at, or the first thing that is wrong.
+ * The properties that a run's key-value operations must have under any faults. Each check is a pure function of the
+ * run, and reports what it examined or the first violation.
  */
 import { checkHistory, type Operation as LinearOperation } from '../../test/simulation/linearizability.ts'
 import { groupBy, type Deed } from './deeds.ts'
 import { ofKind } from './measures.ts'
 import type { CheckResult, FinalNode, Operation, Run, Timeline } from './types.ts'
 
-/** A value under a key at a revision, as somebody was told. */
+/** A key's value and revision, as one response reported them. */
 type Sighting = {
   readonly key: string
   readonly value: string
@@ -49,7 +49,7 @@ function linearizable(deeds: readonly Deed[]): CheckResult {
   return verdict('linearizable', wrong === null ? [] : [wrong], `${operations.length} writes and reads`)
 }
 
-/** An acknowledged write is there in the end, on every node, or a later one of its key is. */
+/** At the end, every node has each acknowledged write or a later write of the same key. */
 function noLostWrite(puts: readonly Deed[], finals: readonly FinalNode[]): CheckResult {
   const acknowledged = puts.filter(({ outcome }) => outcome === 'ok')
   const tellers = finals.filter(({ entries }) => entries !== null)
@@ -67,7 +67,7 @@ function noLostWrite(puts: readonly Deed[], finals: readonly FinalNode[]): Check
   return verdict('no-lost-write', problems, `${acknowledged.length} acknowledged writes on ${tellers.length} nodes`)
 }
 
-/** Nobody ever sees what was refused, nor what nobody wrote. */
+/** No response contains a refused write or a value that was never written. */
 function noRefusedWrite(puts: readonly Deed[], sightings: readonly Sighting[]): CheckResult {
   const outcomes = new Map(puts.map(({ key, value, outcome }) => [`${key} ${value}`, outcome]))
   const problems = sightings.flatMap(({ key, value, by }) => {
@@ -79,7 +79,7 @@ function noRefusedWrite(puts: readonly Deed[], sightings: readonly Sighting[]): 
   return verdict('no-refused-write', [...new Set(problems)], `${refused.length} refused writes, never seen`)
 }
 
-/** However often a write was sent: it has one revision, and a revision has one write. */
+/** Each write has one revision and each revision one write, however often the write was sent. */
 function writtenOnce(puts: readonly Deed[], sightings: readonly Sighting[]): CheckResult {
   const problems = new Set<string>()
   const revisions = new Map<string, Sighting>()
@@ -100,7 +100,7 @@ function writtenOnce(puts: readonly Deed[], sightings: readonly Sighting[]): Che
   return verdict('written-once', [...problems], `${repeated.length} writes that were sent more than once`)
 }
 
-/** Between the revision that a write asked for and its own no other write of the key is known. */
+/** No other write of the key lies between a conditional write's expected revision and its own. */
 function ifMatchHolds(puts: readonly Deed[], sightings: readonly Sighting[]): CheckResult {
   const byKey = groupBy(sightings, ({ key }) => key)
   const conditional = puts.filter(({ expects, outcome }) => expects !== null && outcome === 'ok')
@@ -112,7 +112,7 @@ function ifMatchHolds(puts: readonly Deed[], sightings: readonly Sighting[]): Ch
   return verdict('if-match-holds', problems, `${conditional.length} writes that asked for a revision and got it`)
 }
 
-/** On one node, in one life of its process, a stale read never sees an older revision than one that ended before it. */
+/** Within one process of a node, a stale read never sees an older revision than an earlier read. */
 function staleNeverBack({ history, timeline }: Run): CheckResult {
   const reads = history.filter(({ kind, outcome }) => kind === 'kv-stale-get' && outcome === 'ok')
   const lives = groupBy(reads, (read) => `${read.node} ${lifeOf(read, timeline)} ${read.key}`)
@@ -130,7 +130,7 @@ function staleNeverBack({ history, timeline }: Run): CheckResult {
   return verdict('stale-never-back', problems, `${reads.length} stale reads`)
 }
 
-/** Which start of its node answered a read; `between` where it may have been either of two. */
+/** Which process of its node answered a read. `between` if it could have been either of two. */
 function lifeOf(read: Operation, timeline: Timeline): string {
   const starts = timeline.filter(
     (entry) => entry.kind === 'process' && entry.node === read.node && entry.what === 'started',
@@ -152,7 +152,7 @@ function seconds(us: number): string {
   return `${(us / 1_000_000).toFixed(2)} s`
 }
 
-/** Every value that somebody was told together with its revision: writers, readers, and the nodes in the end. */
+/** Every reported value with its revision, from writers, readers and the nodes' final states. */
 function sightingsOf({ history, finals }: Run): Sighting[] {
   const told = history.flatMap(({ kind, key, value, revision, outcome, client, calledUs }): Sighting[] => {
     if (kind === 'call' || outcome !== 'ok' || value === null || revision === null) return []

@@ -1,33 +1,33 @@
 /**
- * One direction of one connection on a link with faults. What TCP makes of a bad network is modelled, as nodes see it:
+ * One direction of one connection on a faulty link. It models how TCP presents a bad network to the nodes:
  *
- * - cut: nothing arrives, neither bytes nor the end of a connection; the sender's buffer fills up to a limit, behind which
- *   the sender is not read. What waits arrives when the link is whole again, as retransmitted segments do, unless the
- *   connection was given up. The other direction goes on: real TCP would stall it after a window for want of
- *   acknowledgements, so a one-way cut is harder here than there.
- * - delay: each chunk arrives after delay and jitter, never before an earlier one.
- * - loss: a lost chunk arrives a retransmission timeout later, twice that when the retransmission is lost too, and so on,
- *   and everything behind it waits; after too many in a row the connection breaks.
- * - bandwidth: all connections of the link share it, a piece in turn.
+ * - cut: neither bytes nor the end of the connection arrive. The sender's buffer fills to a limit, and the sender is
+ *   then no longer read. Buffered data arrives when the link heals, like retransmitted segments, unless the connection
+ *   was abandoned. The other direction continues. Real TCP would stall it for lack of acknowledgements, so a one-way
+ *   cut is harsher here.
+ * - delay: each chunk arrives after the delay and jitter, and never before an earlier one.
+ * - loss: a lost chunk arrives one retransmission timeout later, which doubles with each further loss, and later chunks
+ *   wait. Too many losses in a row break the connection.
+ * - bandwidth: the link's connections share it, sending one piece each in turn.
  */
 import type { Random } from '../../src/std/random.ts'
 
 export type Faults = {
   readonly isCut: boolean
   readonly delayMs: number
-  /** Up to this much more or less. */
+  /** The maximum deviation from the delay. */
   readonly jitterMs: number
-  /** Of each chunk, 0 to 1. */
+  /** The probability of losing a chunk, from 0 to 1. */
   readonly loss: number
   readonly bytesPerSecond: number | null
 }
 
 export const noFaults: Faults = { isCut: false, delayMs: 0, jitterMs: 0, loss: 0, bytesPerSecond: null }
 
-/** Where a sender's buffer is full, and where it takes more again. */
+/** The high and low water marks of a sender's buffer. */
 const bufferBytesMax = 256 * 1024
 const bufferBytesLow = 64 * 1024
-/** Sent at once where bandwidth is scarce; a chunk is what one read gives otherwise. */
+/** The unit of sending when bandwidth is limited. Otherwise a chunk is the result of one read. */
 const pieceBytes = 4 * 1024
 const retransmitMs = 200
 const retransmitsMax = 6
@@ -37,7 +37,7 @@ export class Link {
   readonly channels = new Set<Channel>()
   readonly random: Random
   #faults: Faults = noFaults
-  /** When the last piece is out, monotonic ms. */
+  /** When the last piece has been sent, in monotonic ms. */
   freeAtMs = 0
 
   constructor(random: Random) {
@@ -60,12 +60,12 @@ type Ending = 'end' | 'reset'
 type Chunk = Buffer | Ending
 
 export type ChannelEnds = {
-  /** False: no more until `drained`. */
+  /** Returns false if nothing more may be delivered until `drained`. */
   deliver(bytes: Buffer): boolean
   deliverEnding(how: Ending): void
   pauseSource(): void
   resumeSource(): void
-  /** Too much was lost. */
+  /** Too many chunks were lost in a row. */
   broke(): void
 }
 
@@ -73,7 +73,7 @@ export class Channel {
   readonly #link: Link
   readonly #ends: ChannelEnds
   readonly #waiting: Chunk[] = []
-  /** In the order of sending: what is due earlier waits for what was sent before it. */
+  /** In sending order. A chunk that is due earlier still waits for those sent before it. */
   readonly #flying: { readonly chunk: Chunk; readonly dueMs: number }[] = []
   #bytes = 0
   #isSourcePaused = false
@@ -100,7 +100,7 @@ export class Channel {
     }
   }
 
-  /** Nothing follows. */
+  /** No data follows. */
   end(how: Ending): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
@@ -138,7 +138,7 @@ export class Channel {
     if (next !== Infinity) this.#setTimer(next - now)
   }
 
-  /** Puts the next piece on its way; false when it never arrives. */
+  /** Sends the next piece. Returns false if it will never arrive. */
   #send(now: number): boolean {
     const { bytesPerSecond, delayMs, jitterMs } = this.#link.faults
     const chunk = this.#takePiece(bytesPerSecond !== null)
@@ -162,7 +162,7 @@ export class Channel {
     return chunk.subarray(0, pieceBytes)
   }
 
-  /** How much later a chunk arrives because it, and its retransmissions, were lost; null: given up. */
+  /** The delay that losses add to a chunk. Null if the connection gives up. */
   #lostMs(): number | null {
     let lostMs = 0
     for (let times = 0; this.#draw(0, 1) < this.#link.faults.loss; times += 1) {

@@ -1,9 +1,10 @@
 /**
- * A fault proxy before each peer and raft listener of each node: nodes advertise the proxy's address. The dialer's first
- * bytes tell who it is, so each direction between two nodes has faults of its own, for connections that are there and for
- * those to come. The upgrade is accepted in the listener's name, and the listener is dialled only when the hello gets
- * through: of a dialer that is cut off it hears nothing. Who dials a node that does not run is refused, as its machine
- * would, unless a cut touches the node: then the attempt hangs, as it does when nothing answers.
+ * A fault proxy in front of each node's peer and Raft listeners; nodes advertise the proxy's address. The dialer's
+ * first bytes identify it, so each direction between two nodes has its own faults, for current and future connections.
+ *
+ * The proxy accepts the upgrade itself, and dials the listener only once the hello gets through, so a listener never
+ * sees a partitioned dialer. Dialing a stopped node is refused, as its machine would. If a cut affects that node, the
+ * attempt hangs instead.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { Random } from '../../src/std/random.ts'
@@ -11,10 +12,10 @@ import { readOpening } from './dialer-hello.ts'
 import { Channel, Link, noFaults, type ChannelEnds, type Faults } from './link-channel.ts'
 
 const host = '127.0.0.1'
-/** Of all nodes together; one more is refused. */
+/** The limit for all nodes together. Further connections are refused. */
 const connectionsMax = 2000
 
-/** Ports of one listener of a node: the proxy's, which others are told, and where the node itself listens. */
+/** One listener's ports: the advertised port of its proxy, and the port that the node binds. */
 export type Front = { readonly port: number; readonly bound: number }
 
 export class Links {
@@ -23,14 +24,14 @@ export class Links {
   readonly #nodes = new Map<string, NodeFronts>()
   readonly #connections = new Set<Connection>()
   readonly #failures = new Set<string>()
-  /** Connections that no node of ours has made. */
+  /** Connections that did not come from a node of this cluster. */
   foreign = 0
 
   constructor(seed: number) {
     this.#random = new Random(seed)
   }
 
-  /** The node is taken for running. */
+  /** The node is assumed to be running. */
   async add(node: string, fronts: readonly Front[]): Promise<void> {
     const listeners = fronts.map(({ port, bound }) => new Listener(port, (socket) => this.#accept(node, bound, socket)))
     this.#nodes.set(node, { listeners, isRunning: true })
@@ -47,7 +48,7 @@ export class Links {
     void this.#adjustListeners()
   }
 
-  /** Ends every connection at both ends, as a proxy does that starts anew; new ones come as ever. */
+  /** Closes every connection at both ends, like a proxy that restarts. New connections are still accepted. */
   reset(): void {
     for (const connection of this.#connections) connection.reset()
   }
@@ -58,12 +59,12 @@ export class Links {
     )
   }
 
-  /** Ports that somebody else had when their node was to be reached there: what a run shows then says nothing. */
+  /** Ports that another process held when their node needed them, which invalidates the run. */
   get failures(): readonly string[] {
     return [...this.#failures]
   }
 
-  /** To be told before the node starts and when it has ended. */
+  /** Call before the node starts and after it has exited. */
   async setRunning(node: string, isRunning: boolean): Promise<void> {
     const fronts = this.#nodes.get(node)
     if (fronts === undefined) throw new Error(`links: there is no node ${node}`)
@@ -76,7 +77,7 @@ export class Links {
     for (const connection of this.#connections) connection.close()
   }
 
-  /** Never rejects: what can not be done is among the failures, and tried again with the next change. */
+  /** Never rejects. A failure is recorded, and retried at the next change. */
   async #adjustListeners(): Promise<void> {
     const all = [...this.#nodes].flatMap(([node, { listeners, isRunning }]) =>
       listeners.map((listener) =>
@@ -113,7 +114,7 @@ export class Links {
 
 type NodeFronts = { readonly listeners: readonly Listener[]; isRunning: boolean }
 
-/** Listens or does not, as was last asked for. */
+/** A listener that can be switched on and off. */
 class Listener {
   readonly #port: number
   readonly #accept: (socket: Socket) => void
@@ -127,7 +128,7 @@ class Listener {
     this.#accept = accept
   }
 
-  /** Rejects when the port can not be had. */
+  /** Rejects if the port cannot be bound. */
   set(isWanted: boolean): Promise<void> {
     if (this.#isWanted === isWanted && !this.#hasFailed) return this.#settled
     this.#isWanted = isWanted
@@ -169,10 +170,10 @@ class Connection {
   readonly #options: ConnectionOptions
   readonly #dialer: Socket
   #listener: Socket | null = null
-  /** What came before the dialer was known. */
+  /** The bytes received before the dialer was identified. */
   #opening: Buffer | null = Buffer.alloc(0)
   #hasAnswered = false
-  /** The listener's own answer to an upgrade, until it is whole: the dialer has had one. */
+  /** Buffers the listener's upgrade response, which is dropped because the dialer already has one. */
   #answer: Buffer | null = null
   #there: Channel | null = null
   #back: Channel | null = null
@@ -242,7 +243,7 @@ class Connection {
     return {
       deliver: (bytes) => {
         const socket = to()
-        // To whom has hung up it is delivered in vain, not held.
+        // Data for a closed socket is discarded, not held.
         return socket.destroyed || socket.writableEnded || socket.write(bytes)
       },
       deliverEnding(how) {
@@ -279,7 +280,7 @@ class Connection {
     const rest = this.#answer.subarray(end + 4)
     const isAccepted = this.#answer.toString('latin1', 0, 12) === 'HTTP/1.1 101'
     this.#answer = null
-    // The dialer believes that it was accepted; it learns better by a reset.
+    // The dialer already saw an acceptance, so signal the refusal with a reset.
     if (!isAccepted) this.#back?.end('reset')
     else if (rest.length > 0) this.#back?.push(rest)
   }

@@ -1,4 +1,6 @@
-/** What clients felt, as numbers: of a run's history and timeline only, so that any recorded run can be measured again. */
+/**
+ * Client-visible figures, computed only from a run's history and timeline so that a recorded run can be measured again.
+ */
 import { isMismatch, type Deed } from './deeds.ts'
 import type { Availability, Expectation, Operation, Phase, Run, Timeline } from './types.ts'
 
@@ -7,15 +9,15 @@ export const operationKinds = ['kv-put', 'kv-get', 'kv-stale-get', 'call'] as co
 type Window = { readonly fromUs: number; readonly toUs: number }
 
 const slotUs = 250_000
-/** What a node does again when it has recovered. */
+/** The operations that a recovered node must serve. */
 const recoveredKinds = ['kv-put', 'kv-get', 'call'] as const
 
-/** When it was told last: a cluster may be whole more than once. */
+/** The last occurrence, because a cluster may heal more than once. */
 function phaseUs(timeline: Timeline, phase: Phase): number | null {
   return timeline.findLast((entry) => entry.kind === 'phase' && entry.phase === phase)?.atUs ?? null
 }
 
-/** While clients began something new. */
+/** The period in which clients started operations. */
 export function windowOf({ timeline, history }: Pick<Run, 'timeline' | 'history'>): Window {
   const fromUs = phaseUs(timeline, 'workload-started') ?? 0
   return { fromUs, toUs: Math.max(fromUs, history.at(-1)?.calledUs ?? 0) }
@@ -36,7 +38,7 @@ export function availabilityOf(deeds: readonly Deed[], window: Window): Availabi
   }
 }
 
-/** The times without an ok answer, in their order: between every two, before the first and after the last. */
+/** The periods without a success, in order: before the first, between each two, and after the last. */
 export function gapsOf(okUs: readonly number[], { fromUs, toUs }: Window): Window[] {
   const inside = okUs.filter((atUs) => atUs > fromUs && atUs < toUs).toSorted((a, b) => a - b)
   const ends = [...inside, toUs]
@@ -73,7 +75,7 @@ export function leaderCount(timeline: Timeline): number {
   return new Set(pairs).size
 }
 
-/** Null: there is no such number, and whatever was expected of it did not happen. */
+/** Null if the figure does not exist, which fails any expectation about it. */
 export function measure(subject: Expectation['subject'], run: Run, deeds: readonly Deed[]): number | null {
   switch (subject) {
     case 'gap':

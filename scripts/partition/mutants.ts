@@ -1,6 +1,6 @@
 /**
- * Builds of the product with one bug in it, to see that a scenario fails with it: the mutants of the simulations, and a few
- * that show in whole processes only.
+ * Builds of the product with one bug each, to verify that a scenario catches it: the simulations' mutants, and a few
+ * that show only in whole processes.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -22,7 +22,7 @@ const ownMutants: readonly Mutant[] = [
     replace: 'if (seq < 20) await writing.write({ sync })',
   },
   {
-    // Who joins is welcome, and counts for nothing.
+    // A joining node is accepted but never added to the configuration.
     name: 'joiner-is-not-added',
     file: 'features/cluster/membership/joins.ts',
     search: "await cluster.change({ kind: 'add-learner', node, promote: false }, stepMs)",
@@ -51,7 +51,7 @@ export function isMutant(name: string): boolean {
   return mutants.some((mutant) => mutant.name === name)
 }
 
-/** The command line of the build with this bug; `remove` it when its last node has ended. */
+/** The CLI of a build with this bug. Call `remove` after its last node has exited. */
 export async function buildMutant(name: string): Promise<{ cli: string; remove: () => Promise<void> }> {
   const mutant = mutants.find((each) => each.name === name)
   if (mutant === undefined) throw new Error(`there is no mutant ${name}`)

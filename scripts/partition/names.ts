@@ -1,4 +1,4 @@
-/** Who is meant by `leader`, `follower1` and `others` at the moment when a step runs. */
+/** Resolves `leader`, `follower1` and `others` to nodes at the moment when a step runs. */
 import { getJson } from '../lib/node-process.ts'
 import { waitFor } from '../../test/wait.ts'
 import type { Action, NodeName, Ways } from './scenario.ts'
@@ -9,7 +9,7 @@ const leaderMs = 10_000
 export type Named = {
   /** All members, in order. */
   readonly members: readonly NodeTarget[]
-  /** Of these, who runs and is not paused. */
+  /** The members that are running and not paused. */
   readonly running: readonly NodeTarget[]
 }
 
@@ -40,7 +40,7 @@ export async function resolveNames(action: Action, named: Named): Promise<Action
   return 'node' in action && action.node !== null ? { ...action, node: one(action.node) } : action
 }
 
-/** Whoever says that it leads, in the newest term. */
+/** The node that claims leadership in the newest term. */
 async function findLeader({ running }: Named): Promise<string> {
   return waitFor(
     'a leader for the step',

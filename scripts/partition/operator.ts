@@ -1,4 +1,4 @@
-/** What an operator asks of the cluster in a scenario, of any node that answers. */
+/** The operator requests of a scenario, sent to any node that answers. */
 import { waitFor } from '../../test/wait.ts'
 import type { NodeTarget } from './types.ts'
 
@@ -24,7 +24,7 @@ export async function askToServeAgain(nodes: readonly NodeTarget[], id: string):
 
 type Asked = { readonly method: string; readonly path: string; readonly body: object | null }
 
-/** One node after the other, until one says that it is done. */
+/** Tries each node until one succeeds. */
 async function ask(nodes: readonly NodeTarget[], { method, path, body }: Asked): Promise<Record<string, unknown>> {
   let last = 'nobody was asked'
   let turn = 0

@@ -1,7 +1,7 @@
 /**
- * Plays a scenario's steps at their times: looks up who is meant, changes links, signals processes, has nodes join, leave
- * and drain. What takes its time (a restart, a join) goes on beside the steps that follow; `settle` ends all of it. Tells
- * when the cluster is whole again.
+ * Plays a scenario's steps on schedule: resolves node names, changes links, signals processes, and makes nodes join,
+ * leave and drain. Slow steps such as restarts and joins run alongside later ones, and `settle` waits for them. It
+ * reports when the cluster is healed.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { waitFor } from '../../test/wait.ts'
@@ -16,7 +16,7 @@ import { drawAction } from './storm.ts'
 import type { Recorder } from './timeline.ts'
 import type { NodeTarget } from './types.ts'
 
-/** A node that was asked to leave has ended by then. */
+/** How long a leaving node may take to exit. */
 const leaveMs = 60_000
 
 type Life = 'planned' | 'up' | 'paused' | 'down' | 'leaving' | 'left'
@@ -25,7 +25,7 @@ type Due = {
   readonly line: number
   readonly text: string
   readonly run: () => Promise<void> | void
-  /** What follows is as much later as it takes. */
+  /** Delays all later steps by the time that it takes. */
   readonly isWait?: boolean
 }
 
@@ -36,7 +36,7 @@ export class Player {
   /** Ended by a step, and not started since. */
   readonly #killed = new Set<string>()
   readonly #ready = new Set<string>()
-  /** Steps that still go on. */
+  /** Steps in progress. */
   readonly #under = new Set<Promise<void>>()
   readonly #failures: string[] = []
   #agenda: Due[] = []
@@ -56,17 +56,17 @@ export class Player {
     for (const node of this.#nodes()) node.onEnded((how) => this.#ended(node.id, how))
   }
 
-  /** What steps did not do. */
+  /** The steps that failed. */
   get failures(): readonly string[] {
     return this.#failures
   }
 
-  /** Whom clients know. */
+  /** The nodes that clients use. */
   targets(): NodeTarget[] {
     return this.#nodes().filter(({ id }) => this.#ready.has(id) && this.#lives.get(id) !== 'left')
   }
 
-  /** Who should be a member now. */
+  /** The nodes that should be members now. */
   members(): NodeTarget[] {
     return this.#in('up', 'paused', 'down', 'leaving')
   }
@@ -100,7 +100,7 @@ export class Player {
     await sleep(Math.max(0, scenario.endMs - now()))
   }
 
-  /** Heals, resumes, restarts and undrains what no step has, then waits for what is under way. */
+  /** Heals, resumes, restarts and undrains whatever the steps left, then waits for the steps in progress. */
   async settle(): Promise<void> {
     if (!this.#options.isHealing) return
     this.#options.links.heal()
@@ -115,14 +115,14 @@ export class Player {
     while (this.#under.size > 0) await Promise.all(this.#under)
   }
 
-  /** Ends the node though no step asked for that. */
+  /** Kills the node outside of any step. */
   async lose(id: string): Promise<void> {
     await this.#node(id).kill('SIGKILL')
     this.#lives.set(id, 'down')
     this.#check()
   }
 
-  /** Ends are expected from now on. */
+  /** From now on, exits are expected. */
   stopping(): void {
     for (const node of this.#nodes()) node.onEnded((how) => this.#tellProcess(node.id, 'ended', { how }))
   }
@@ -215,7 +215,7 @@ export class Player {
     try {
       await start()
     } catch (error) {
-      // A step has ended it before it was ready, and another starts it again.
+      // A step killed it before it was ready, and another will restart it.
       if (this.#killed.has(id)) return
       throw error
     }
@@ -307,7 +307,7 @@ export class Player {
     this.#options.recorder.tell({ kind: 'process', node, what, how, isExpected })
   }
 
-  /** Whether everything is in order again, or no longer. */
+  /** Reports whether the cluster has become healed or faulty. */
   #check(): void {
     const isWhole =
       this.#options.links.isWhole &&
@@ -340,9 +340,9 @@ export type PlayerOptions = {
   readonly links: Links
   readonly recorder: Recorder
   readonly random: Random
-  /** False: whatever is broken stays so. */
+  /** If false, faults are never healed. */
   readonly isHealing: boolean
-  /** Told when the cluster is whole again, or no longer. */
+  /** Called when the cluster becomes healed or faulty. */
   readonly whole: (isWhole: boolean) => void
 }
 
@@ -351,7 +351,7 @@ function failure({ line, text }: Pick<Step, 'line' | 'text'>, error: unknown): s
   return `${where}: ${error instanceof Error ? error.message : String(error)}`
 }
 
-/** An action as a line of a scenario would say it. */
+/** Formats an action as a scenario line. */
 function describe(action: Action): string {
   const { verb } = action
   if ('ways' in action) {

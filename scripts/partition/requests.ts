@@ -1,6 +1,6 @@
 /**
- * One request of the workload each, straight to a node, and what its answer proves: `ok`, `refused` (it has provably not
- * happened) or `unknown`. Nothing is sent twice here, and every request ends within its time.
+ * The workload's single requests, each sent directly to a node and classified as `ok`, `refused` (provably not
+ * executed) or `unknown`. Nothing is retried here, and every request has a timeout.
  */
 import { Agent, request } from 'undici'
 import { openSession, post, type RawSession } from '../lib/raw-mcp.ts'
@@ -9,7 +9,7 @@ import type { NodeTarget, Operation } from './types.ts'
 
 export type Answer = Pick<Operation, 'outcome' | 'why' | 'value' | 'revision'>
 
-/** What a node is told to end within, and when it is given up: a node that is paused ends nothing. */
+/** The timeout sent to the node, and the client's own, which a paused node makes necessary. */
 const kvRequestMs = 1500
 const kvGiveUpMs = 2500
 const callGiveUpMs = 3000
@@ -48,7 +48,7 @@ export class Requests {
     return this.#kv(`${target.url}/v1/kv/${key}?consistency=${consistency}`, { method: 'GET', headers: {}, body: null })
   }
 
-  /** Rejects when there is none: what was to be done in it has not begun. */
+  /** Rejects if no session opens, in which case the call has not started. */
   openSession(target: NodeTarget): Promise<RawSession> {
     return openSession(target.mcpUrl, this.agent, AbortSignal.timeout(callGiveUpMs))
   }
@@ -107,7 +107,7 @@ export class Requests {
   }
 }
 
-/** Of what a node refuses with a status below 500 it has done nothing; 503 promises the same. */
+/** A node has executed nothing if it refuses with a status below 500, or with 503. */
 function failed(status: number, text: string): Answer {
   const { error } = parse(text)
   const code = isJson(error) ? error['code'] : ''

@@ -1,6 +1,6 @@
 /**
- * One run of one scenario: real nodes whose links go through proxies, the workload, the steps at their times; then healed,
- * waited until all agree, stopped. What happened is handed back for the checks; nothing of it is judged here.
+ * One run of a scenario. It starts real nodes behind fault proxies, runs the workload and the steps, heals the cluster,
+ * waits for agreement, and stops. It returns a record for the checks and judges nothing itself.
  */
 import { spawn } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -23,7 +23,7 @@ import { createWorkload } from './workload.ts'
 const agreeMs = 45_000
 const sameStateMs = 15_000
 const recoverMs = 10_000
-/** Fast enough that a member is called dead, and a node that clients do not spare is drained, within a scenario. */
+/** Fast enough that failure detection, and a drain under continuing load, finish within a scenario. */
 const config = { gossip: { probeIntervalMs: 500, probeTimeoutMs: 250 }, node: { drainTimeoutMs: 3000 } }
 
 export type RunOptions = {
@@ -33,9 +33,9 @@ export type RunOptions = {
   readonly weaken: Weakening | null
   /** The main.js of another build than this one. */
   readonly cli?: string
-  /** The folder stays, with logs and data. */
+  /** Keeps the folder with its logs and data. */
   readonly isKept: boolean
-  /** Told where it is. */
+  /** Called with the run's folder. */
   readonly began: (dir: string) => void
 }
 
@@ -124,13 +124,13 @@ async function play({ scenario, seed, weaken, cluster, links, recorder, random }
   } finally {
     watch.stop()
     player.stopping()
-    // What nodes tell while they are stopped is of no scenario.
+    // Events during shutdown are not part of the scenario.
     await recorder.stop()
     if (history === null) await workload.stop()
   }
 }
 
-/** Until clients have got everything from every member, so that the time it takes is known; the checks say if it never was. */
+/** Waits until every member has served each operation, to measure recovery. The checks report if that never happens. */
 async function waitForRecovery(parts: { workload: Workload; player: Player; recorder: Recorder }): Promise<void> {
   const { workload, player, recorder } = parts
   const serving = player.members().flatMap(({ id }) => (player.draining.has(id) ? [] : [id]))
@@ -142,18 +142,18 @@ async function waitForRecovery(parts: { workload: Workload; player: Player; reco
   await waitForAgreement(check, { deadlineMs: recoverMs, signal: null })
 }
 
-/** In the middle of the scenario. */
+/** Kills a node in the middle of the scenario. */
 async function loseOne(player: Player, { endMs, nodes }: Scenario): Promise<void> {
   await sleep(endMs / 2)
   await player.lose(`n${nodes}`)
 }
 
-/** Outlives everybody, and looks as if it were of the run. */
+/** Starts a process that outlives the nodes and appears to belong to the run. */
 function leaveProcess(dir: string): void {
   spawn(process.execPath, ['-e', 'setTimeout(() => {}, 600_000)', path.join(dir, 'left')], { stdio: 'ignore' }).unref()
 }
 
-/** Waits for the members to agree whenever the cluster is whole again, so that the time it takes is known. */
+/** Measures how long the members take to agree each time that the cluster heals. */
 class AgreementWatch {
   readonly #recorder: Recorder
   readonly #player: () => Player
@@ -171,7 +171,7 @@ class AgreementWatch {
     this.#start()
   }
 
-  /** Of the last time. */
+  /** The result for the latest healing. */
   async agreed(): Promise<Agreed> {
     return (await (this.#current ?? this.#start()).outcome) ?? { amiss: ['it was not whole'], tookMs: 0 }
   }

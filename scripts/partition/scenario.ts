@@ -1,25 +1,26 @@
 /**
- * Scenarios as text: a comment that says what it is about, then one directive a line.
+ * Parses scenario files: a comment that describes the scenario, then one directive per line.
  *
- *   nodes 3                         form the cluster (3 to 7)
- *   replicas 1                      place the counting server on so many nodes, instead of on all
- *   at 2s isolate leader            a step, its time counted from where the workload starts
- *   end 14s                         all is healed then, if no step has, and has to recover
- *   expect gap <= 5s                further claims; the checks run in any case
- *   fails with leaver-stays-a-voter the switch, or the build with a bug, with which a check has to fail (`--prove`)
+ *   nodes 3                         the initial cluster size (3 to 7)
+ *   replicas 1                      places the counting server on this many nodes instead of all
+ *   at 2s isolate leader            a step, timed from the start of the workload
+ *   end 14s                         remaining faults are healed then, and the cluster must recover
+ *   expect gap <= 5s                an assertion in addition to the standard checks
+ *   fails with leaver-stays-a-voter the weakening or mutant with which a check must fail (`--prove`)
  *
  * Steps: `isolate NODE`, `split A B | C`, `cut A -> B`, `cut A - B`, `bridge NODE`, `ring`,
  * `flap A - B every 500ms for 5s`, `delay A - B 200ms +-100ms`, `loss A - B 20%`, `bandwidth A - B 64KiB/s`, `pause NODE`,
  * `resume [NODE]`, `kill NODE`, `restart [NODE]`, `join NODE`, `leave NODE`, `drain NODE`, `undrain [NODE]`, `heal`,
- * `storm every 2s for 20s`, and `wait`, until what steps have begun is done, restarted nodes ready among it: all that follows is so much later.
- * A NODE is an id (`n3`), `leader`, or `follower1`, the first of the others that run: looked up when the step runs. Where
- * several nodes may stand, `others` are all that the step does not name. Parsing is strict; errors name the line.
+ * `storm every 2s for 20s`, and `wait`, which delays later steps until earlier ones finish and restarted nodes are ready.
+ *
+ * A NODE is an id (`n3`), `leader`, or `follower1` (the first other running node), resolved when the step runs. Where several
+ * nodes are allowed, `others` means all that the step does not name. Parsing is strict, and errors name the line.
  */
 import type { Expectation } from './types.ts'
 
 export type NodeName = string
 
-/** From every node of `from` to every node of `to`; with `isBothWays` back as well. */
+/** From every node of `from` to every node of `to`, and back if `isBothWays` is set. */
 export type Ways = {
   readonly from: readonly NodeName[]
   readonly to: readonly NodeName[]
@@ -40,9 +41,9 @@ export type Action =
   /** Null: all that were paused, killed or drained. */
   | { readonly verb: 'resume' | 'restart' | 'undrain'; readonly node: NodeName | null }
   | { readonly verb: 'heal' }
-  /** Until what steps have begun is done. */
+  /** Waits for the steps in progress. */
   | { readonly verb: 'wait' }
-  /** Draws a step of its own every so often, from the seed of the run. */
+  /** Runs a random step at each interval, drawn from the run's seed. */
   | { readonly verb: 'storm'; readonly everyMs: number; readonly forMs: number }
 
 export type Step = { readonly line: number; readonly atMs: number; readonly text: string; readonly action: Action }
@@ -123,7 +124,7 @@ function once<T>(line: Line, before: T | null, read: () => T): T {
   return read()
 }
 
-/** What can be told before anything runs; answers who joins. */
+/** Validates the steps before anything runs. Returns the nodes that join. */
 function checkSteps(steps: readonly Step[], { nodes, endMs }: { nodes: number; endMs: number }): string[] {
   const known = new Set(Array.from({ length: nodes }, (_, index) => `n${index + 1}`))
   const joining: string[] = []
@@ -305,7 +306,7 @@ class Line {
     return word
   }
 
-  /** One or more, up to a word that is none. */
+  /** One or more node names, up to the first other word. */
   nodes(): NodeName[] {
     const names: NodeName[] = []
     const isName = (word: string | undefined): boolean => word !== undefined && /^[a-z]+\d*$/.test(word)

@@ -1,4 +1,4 @@
-/** What comes next in a storm: any fault that the other verbs know, by chance, and now and then its end. */
+/** Chooses a storm's next step: a random fault, or occasionally a repair. */
 import type { Random } from '../../src/std/random.ts'
 import type { Action, Ways } from './scenario.ts'
 
@@ -27,7 +27,7 @@ export function drawAction(random: Random, { up, paused, down, isWhole }: Weathe
     () => ({ verb: 'bandwidth', ways: ways(), bytesPerSecond: 1024 * (16 + random.below(240)) }),
   ]
   if (!isWhole) choices.push(...[1, 2, 3].map(() => (): Action => ({ verb: 'heal' })))
-  // One at a time, so that a majority is there to be had.
+  // Only one node at a time, so that a majority remains possible.
   if (paused.length + down.length === 0 && up.length > 1) {
     choices.push(() => ({ verb: 'pause', node: pick(up) }))
     choices.push(() => ({ verb: 'kill', node: pick(up) }))

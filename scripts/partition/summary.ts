@@ -1,4 +1,4 @@
-/** What a run was, for people (a timeline, a table, the verdicts) and as JSON. Functions of the run and its checks only. */
+/** Summarizes a run as text (timeline, table and verdicts) and as JSON. Pure functions of the run and its checks. */
 import { tableLines } from '../lib/table.ts'
 import { deedsOf, isMismatch, type Deed } from './deeds.ts'
 import {
@@ -13,9 +13,9 @@ import {
 } from './measures.ts'
 import type { Availability, Operation, Run, Summarize, Summary, Timeline, TimelineEntry } from './types.ts'
 
-/** Gaps between acknowledged writes that the timeline tells. */
+/** The shortest gap between acknowledged writes that the timeline shows. */
 const toldGapUs = 500_000
-/** Of what did not go well so many reasons are told, the most frequent first. */
+/** How many failure reasons are shown, most frequent first. */
 const reasonsShown = 8
 
 const names: Readonly<Record<Operation['kind'], string>> = {
@@ -76,7 +76,10 @@ function timelineLines(run: Run, deeds: readonly Deed[]): string[] {
   return rows.map(({ atUs, text }) => `${seconds(atUs).padStart(9)}  ${text}`)
 }
 
-/** What several nodes see is told once, when the first does; a member's events again only after another one of it. */
+/**
+ * An event seen by several nodes is shown once, at its first sighting. A member's event repeats only after a different
+ * one.
+ */
 function entriesTold(timeline: Timeline): { atUs: number; text: string }[] {
   const seen = new Set<string>()
   const lastOfMember = new Map<string, string>()

@@ -1,4 +1,4 @@
-/** What happens in a run, in the order in which it was heard of: steps, processes, and what each node tells of the cluster. */
+/** Records a run's events in the order received: steps, process changes and each node's cluster events. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readEvents } from '../../src/api/client/event-stream.ts'
 import { getJson } from '../lib/node-process.ts'
@@ -7,7 +7,7 @@ import type { NodeTarget, Phase, Timeline, TimelineEntry } from './types.ts'
 /** An entry without its time. */
 type Told<T = TimelineEntry> = T extends TimelineEntry ? Omit<T, 'atUs'> : never
 
-/** Until a node is asked again that did not answer or ended its stream. */
+/** The delay before reconnecting to a node that did not answer or ended its stream. */
 const againMs = 250
 const memberEvents: ReadonlySet<string> = new Set([
   'joined',
@@ -48,7 +48,7 @@ export class Recorder {
     this.tell({ kind: 'phase', phase })
   }
 
-  /** Listens to the node's /v1/events from now on, through all its lives. */
+  /** Follows the node's /v1/events from now on, across restarts. */
   follow(node: NodeTarget): void {
     this.#following.push(this.#followForever(node))
   }
@@ -76,7 +76,7 @@ export class Recorder {
     }
   }
 
-  /** Who led before the node was listened to; what changes from now on it tells itself. */
+  /** Fetches the leader from before the subscription. Later changes arrive as events. */
   async #askLeader({ id, url }: Pick<NodeTarget, 'id' | 'url'>): Promise<void> {
     const raft = await getJson(`${url}/v1/raft`)
     if (typeof raft?.['leader'] === 'string') this.#heard(id, 'leader-changed', raft)

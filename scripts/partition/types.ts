@@ -1,22 +1,22 @@
 /**
- * What the parts of `scripts/partition` tell each other: the runner plays a scenario against real nodes while a workload
- * runs, and hands what happened to the checks. All times are microseconds of one monotonic clock, from 0 where the
- * workload started.
+ * The types shared by the parts of `scripts/partition`. The runner plays a scenario against real nodes under a
+ * workload, and passes the record to the checks. All times are microseconds on one monotonic clock, from the workload's
+ * start.
  */
 import type { ServerPlan } from '../lib/cluster-plan.ts'
 
-/** A node as clients see it; they talk to it directly, no fault stands between. */
+/** A node as clients see it. They connect directly, without faults. */
 export type NodeTarget = {
   readonly id: string
-  /** Of the HTTP listener, without a slash at the end. */
+  /** The HTTP listener's URL, without a trailing slash. */
   readonly url: string
   readonly mcpUrl: string
 }
 
-/** The keys of the workload begin so; the final state of each node is read under it. */
+/** The prefix of the workload's keys, under which each node's final state is read. */
 export const keyPrefix = 'partition/'
 
-/** Makes the subject of a check weak, to see that the check fails. */
+/** Switches that break what a check examines, to verify that the check fails. */
 export const weakenings = {
   'stale-reads': 'the workload reads what the asked node has, and takes it for the newest',
   'mixed-nodes': 'the workload asks any node for a stale read, and notes it as of one',
@@ -44,17 +44,21 @@ export type CreateWorkload = (options: WorkloadOptions) => Workload
 
 export interface Workload {
   /**
-   * `targets` is asked again before each operation: every node that has once been ready and has not ended by leaving.
-   * A killed, paused or cut off one is listed too: that is for the client to find out.
+   * `targets` is called before each operation. It returns every node that has been ready and has not left, including
+   * killed, paused and partitioned ones, which the client must discover itself.
    */
   start(targets: () => readonly NodeTarget[]): void
-  /** So far; what is under way is not in it. */
+  /** The operations completed so far. */
   history(): History
-  /** Starts nothing new, waits for what is under way or gives it up as unknown, leaves no timer and no socket. */
+  /**
+   * Starts no new operation, waits for those in flight or records them as unknown, and closes all timers and sockets.
+   */
   stop(): Promise<History>
 }
 
-/** executions.ts exports `serversFor`: what all nodes have as `mcpServers`, a joining one too. `dir`: where they may write. */
+/**
+ * executions.ts exports `serversFor`: the `mcpServers` of all nodes, including joiners. The servers may write to `dir`.
+ */
 export type ServersFor = (options: {
   dir: string
   nodes: readonly string[]
@@ -62,42 +66,42 @@ export type ServersFor = (options: {
   weaken: Weakening | null
 }) => Readonly<Record<string, ServerPlan>>
 
-/** executions.ts exports `readExecutions`: asked when all nodes have ended. */
+/** executions.ts exports `readExecutions`, which is called after all nodes have exited. */
 export type ReadExecutions = (dir: string) => Promise<readonly Execution[]>
 
 /** A side effect that the server has counted, once for each time that it happened. */
 export type Execution = {
-  /** Of the call, as in `Operation.key`. */
+  /** The call's `Operation.key`. */
   readonly key: string
   /** As in `Operation.attempt`. */
   readonly attempt: number
 }
 
 /**
- * One request. What is sent again is an operation again: puts of one key and value, and calls of one key, are attempts of
- * one. A put is sent again after an unknown outcome only with its Idempotency-Key, a call only after a refusal.
+ * One request. A retry is a new operation: puts of the same key and value, and calls with the same key, are attempts of
+ * one. After an unknown outcome a put is retried only with its Idempotency-Key, and a call only after a refusal.
  */
 export type Operation = {
   readonly client: string
-  /** That was asked. */
+  /** The node that received the request. */
   readonly node: string
   readonly kind: 'kv-put' | 'kv-get' | 'kv-stale-get' | 'call'
-  /** The key; of a call, an id of its own that the server counts by. */
+  /** The key or, for a call, a unique id by which the server counts executions. */
   readonly key: string
   /** From 1. */
   readonly attempt: number
-  /** Written (no other put writes it), or read; null: nothing was there, or nothing is known. */
+  /** The value read, or written (unique per put). Null if the key was absent or the value is unknown. */
   readonly value: string | null
-  /** Of the value, as answered: 0 where nothing was there; null when it is not known. */
+  /** The value's revision in the response. 0 if the key was absent, and null if unknown. */
   readonly revision: number | null
-  /** If-Match of a put; null: without. */
+  /** The If-Match of a put, or null. */
   readonly expects: number | null
   readonly calledUs: number
   /** When the outcome was known; null when it never was. */
   readonly answeredUs: number | null
-  /** `refused`: it has provably not happened. */
+  /** `refused` means provably not executed. */
   readonly outcome: 'ok' | 'refused' | 'unknown'
-  /** Why not `ok`, short: a status and code. */
+  /** The status and code of a failure. */
   readonly why: string | null
 }
 
@@ -107,9 +111,9 @@ export type Timeline = readonly TimelineEntry[]
 
 export type TimelineEntry = { readonly atUs: number } & (
   | { readonly kind: 'phase'; readonly phase: Phase }
-  /** `text` as in the scenario, `resolved` with the ids that its names stood for then. */
+  /** `text` is as in the scenario, and `resolved` has node ids in place of names. */
   | { readonly kind: 'step'; readonly line: number; readonly text: string; readonly resolved: string }
-  /** As a node tells it in /v1/events. */
+  /** As reported by a node's /v1/events. */
   | { readonly kind: 'leader'; readonly seenBy: string; readonly leader: string | null; readonly term: number }
   | {
       readonly kind: 'configuration'
@@ -124,15 +128,15 @@ export type TimelineEntry = { readonly atUs: number } & (
       readonly what: 'started' | 'ready' | 'paused' | 'resumed' | 'ended'
       /** Exit code or signal of `ended`. */
       readonly how: string | null
-      /** False of an end that no step has asked for. */
+      /** False for an exit that no step requested. */
       readonly isExpected: boolean
     }
 )
 
-/** `healed`: every link is whole and every node runs again, from here on the cluster has to recover. */
+/** After `healed`, every link works and every node runs, and the cluster must recover. */
 export type Phase = 'workload-started' | 'healed' | 'workload-stopped' | 'converged' | 'not-converged' | 'stopped'
 
-/** What a member says at the end, after all have agreed or the deadline passed; null when it did not answer. */
+/** A member's final report, after agreement or the deadline. Fields are null if it did not answer. */
 export type FinalNode = {
   readonly id: string
   readonly status: Readonly<Record<string, unknown>> | null
@@ -140,9 +144,9 @@ export type FinalNode = {
   readonly raft: Readonly<Record<string, unknown>> | null
   /** Of /v1/members, each with id, status, raft, disagrees. */
   readonly members: readonly Readonly<Record<string, unknown>>[] | null
-  /** What the node itself has under `keyPrefix` (read stale). */
+  /** The node's local entries under `keyPrefix`, from a stale read. */
   readonly entries: Readonly<Record<string, { readonly value: unknown; readonly revision: number }>> | null
-  /** All that the node has agreed to, keys and everything else, in one sum (`readState` of final-state.ts). */
+  /** The digest of the node's whole replicated state (`readState` in final-state.ts). */
   readonly state: { readonly index: number; readonly sum: string } | null
 }
 
@@ -161,11 +165,11 @@ export type Convergence = {
   readonly isReached: boolean
   /** From `healed`. */
   readonly tookMs: number
-  /** What was still amiss, one sentence each. */
+  /** The problems that remained. */
   readonly amiss: readonly string[]
 }
 
-/** All that happened. */
+/** The complete record of a run. */
 export type Run = {
   readonly scenario: string
   /** The comment at the top of the scenario. */
@@ -178,7 +182,7 @@ export type Run = {
   readonly convergence: Convergence
   readonly finals: readonly FinalNode[]
   readonly expectations: readonly Expectation[]
-  /** Processes that were there after all nodes had ended, and were ended then. */
+  /** Processes that remained after all nodes had exited, and were then ended. */
   readonly leftovers: readonly { readonly pid: number; readonly of: string }[]
 }
 
@@ -186,7 +190,7 @@ export type CheckResult = {
   /** Kebab-case: `linearizable`, `no-lost-write`, `no-call-twice`, ... */
   readonly check: string
   readonly isOk: boolean
-  /** What was looked at, or what is wrong, a few lines at most. */
+  /** What was examined or what is wrong, in a few lines at most. */
   readonly detail: string
 }
 
@@ -211,9 +215,9 @@ export type Summary = {
   readonly durationMs: number
 }
 
-/** What clients got of one kind. Attempts of one count as one, by how it ended. */
+/** The clients' results for one kind of operation. Attempts of one operation count once, by its final outcome. */
 export type Availability = Readonly<Record<Operation['outcome'], number>> & {
-  /** Refused only because of their If-Match; not among the refused ones. */
+  /** Refused only because of If-Match, and not counted as refused. */
   readonly mismatched: number
   /** Of the quarter seconds of the workload, the share with an ok answer; 0 to 1. */
   readonly availability: number

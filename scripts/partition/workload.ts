@@ -1,6 +1,6 @@
 /**
- * The load while a scenario runs: on every node clients that write, read, read stale and call, for as long as it is
- * there. What each request asked and heard is the history that the checks judge; how fast it was is nobody's concern.
+ * The load during a scenario. Each node has clients that write, read, read stale and call for as long as it is a
+ * member. Their requests and responses form the history that the checks examine. Speed is not measured.
  */
 import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -15,7 +15,7 @@ const kinds = [
   { prefix: 's', clients: 1, make: (parts: ClientParts) => new StaleReader(parts) },
   { prefix: 'c', clients: 2, make: (parts: ClientParts) => new Caller(parts) },
 ]
-/** How soon a node that is new gets its clients. */
+/** How soon a new node gets its clients. */
 const checkIntervalMs = 50
 
 export const createWorkload: CreateWorkload = (options) => new Load(options)
@@ -53,7 +53,7 @@ class Load implements Workload {
     return this.#history.toSorted((a, b) => a.calledUs - b.calledUs)
   }
 
-  /** Gives every node that comes its clients, once at a time. */
+  /** Starts clients for each node that appears, one set at a time. */
   async #run(): Promise<void> {
     const busy = new Map<string, Promise<void>>()
     let started = 0
@@ -72,7 +72,7 @@ class Load implements Workload {
     await Promise.all(busy.values())
   }
 
-  /** `number` keeps the names, and so the values, of a node's earlier clients apart. */
+  /** `number` keeps client names, and so their values, distinct from those of the node's earlier clients. */
   #clientsOf(home: string, number: number): { run(): Promise<void> }[] {
     const { now, weaken } = this.#options
     return kinds.flatMap(({ prefix, clients, make }) =>

@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net'
 import { runProgram } from '../../src/cli/program.ts'
 import type { StartNode } from '../../src/cli/commands/start.ts'
 
-/** `stream`: parts of an event stream, written one by one; then it ends, is cut, or is held open. */
+/** `stream` holds the parts of an event stream, written one by one. The stream then ends, breaks or stays open. */
 export type Answer = {
   status?: number
   body?: unknown
@@ -14,7 +14,7 @@ export type Answer = {
 }
 export type Seen = { method: string; url: string; headers: IncomingMessage['headers']; body: string }
 
-/** A node's HTTP face with the answers that a test sets, by method and path. */
+/** A fake HTTP API with the responses that a test sets, by method and path. */
 export class FakeNode {
   readonly seen: Seen[] = []
   readonly answers = new Map<string, Answer | Answer[]>()
@@ -39,7 +39,7 @@ export class FakeNode {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`
   }
 
-  /** Breaks every connection off, and serves on. */
+  /** Closes every connection and keeps serving. */
   cutAll(): void {
     this.#server.closeAllConnections()
   }
@@ -70,9 +70,9 @@ export type RunOptions = {
   isTTY?: boolean
   startNode?: StartNode
   interrupt?: AbortSignal
-  /** A second one. */
+  /** A second interrupt. */
   insist?: AbortSignal
-  /** What is written is seen here at once. */
+  /** Receives the output as it is written. */
   out?: { stdout: string; stderr: string }
 }
 

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
-// The node that is asked, and another that outlives it.
+// The connected node, and another that outlives it.
 const node = new FakeNode()
 const other = new FakeNode()
 let url = ''
@@ -83,7 +83,7 @@ describe('node drain', () => {
     node.answers.set('GET /v1/status', { body: { node: 'n1' } })
     node.answers.set(`POST /v1/nodes/n2/${what}`, { body: {} })
     const serving = members(n1, { ...n2, draining: 'no' })
-    // Leave looks once before it asks.
+    // Leave reads the members once before it sends the request.
     const before = what === 'leave' ? [serving] : []
     node.answers.set('GET /v1/members', [...before, serving, members(n1, n2), serving])
     const { code, stderr } = await runAgainst(url, ['node', what, 'n2'])

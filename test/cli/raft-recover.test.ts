@@ -35,7 +35,7 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-/** A port that accepts and says nothing. */
+/** A port that accepts connections and stays silent. */
 async function listener(): Promise<string> {
   const server = createServer((socket) => socket.destroy())
   open.push(server)

@@ -2,14 +2,14 @@ import type { IncomingHttpHeaders, ServerResponse } from 'node:http'
 import { onTestFinished } from 'vitest'
 import { listen } from '../mcp/upstream/raw-http-server.ts'
 
-/** One HTTP request to a node whose answers a test writes itself. */
+/** One HTTP request to a scripted node. */
 export type Asked = {
   readonly method: string
   readonly path: string
   readonly headers: IncomingHttpHeaders
   /** The body as text. */
   readonly text: string
-  /** The MCP method in it; `HTTP method` where there is none. */
+  /** The MCP method in the body, or `HTTP method` if there is none. */
   readonly name: string
   readonly id: unknown
   readonly response: ServerResponse
@@ -21,7 +21,7 @@ export type ScriptedNode = {
   close(): Promise<void>
 }
 
-/** `answer` false: the usual: a session, 202 for what is no request, 405 for a GET. */
+/** If `answer` returns false, the defaults apply: a session, 202 for a non-request, and 405 for a GET. */
 export async function startNode(answer: (asked: Asked) => boolean = () => false): Promise<ScriptedNode> {
   const asked: Asked[] = []
   const { url, close } = await listen((request, response) => {
@@ -61,7 +61,7 @@ export function answerJson(response: ServerResponse, message: object, status = 2
   response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ jsonrpc: '2.0', ...message }))
 }
 
-/** Begins an event stream, or goes on with it; without a message an event that only has its id. */
+/** Starts or continues an event stream. Without a message, the event has only an id. */
 export function sendEvent(response: ServerResponse, id: string | null, message?: object): void {
   if (!response.headersSent) response.writeHead(200, { 'content-type': 'text/event-stream' })
   const data = message === undefined ? '' : JSON.stringify({ jsonrpc: '2.0', ...message })

@@ -17,7 +17,7 @@ afterEach(() => rm(dir, { recursive: true, force: true }))
 
 const run = (...args: string[]): ReturnType<typeof runAgainst> => runAgainst(url, ['snapshot', ...args])
 
-/** A node that has a snapshot; `cutAt`: where its answer breaks off. */
+/** A node that serves a snapshot. `cutAt` is where its response breaks off. */
 let url = 'http://127.0.0.1:1'
 let server: Server | undefined
 const asked: string[] = []
@@ -254,7 +254,7 @@ describe('snapshot restore', () => {
   })
 })
 
-/** One bit of the byte, another one in each. */
+/** Flips one bit of the byte, a different one at each position. */
 function flip(bytes: Uint8Array, at: number): void {
   bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8))
 }

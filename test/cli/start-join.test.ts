@@ -4,10 +4,10 @@ import { OperatingError } from '../../src/model/operating-error.ts'
 import { waitFor } from '../wait.ts'
 import { runAgainst } from './fake-node.ts'
 
-// `quorate start` of a node that joins by a token: what it hands on, and how it ends before there is a node.
+// `quorate start` with a join token: the options that it passes on, and how it exits before the node has started.
 const joins = ['start', '--join', '127.0.0.1:1,127.0.0.1:2', '--token-file', 'token', '--data-dir', '/nowhere']
 
-/** As a node that waits to be let in: it ends when it is asked to. */
+/** Acts like a node that waits to join, and ends when it is stopped. */
 function waiting(): { start: StartNode; given: () => Parameters<StartNode> | null } {
   let given: Parameters<StartNode> | null = null
   return {

@@ -129,7 +129,7 @@ describe('lines', () => {
 })
 
 describe('a batch', () => {
-  /** A node whose sessions speak the revision that has them. */
+  /** A node whose sessions use the revision that has batches. */
   const startOld = (answer: (asked: Asked) => boolean = () => false): Promise<ScriptedNode> =>
     startNode((asked) => {
       if (asked.name !== 'initialize') return answer(asked)
@@ -230,7 +230,7 @@ describe('server-initiated requests and cancellations', () => {
     await waitFor('both', () => streams.size === 2)
     await under.bridge.take('{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":"1"}}')
     await waitFor('the end of the one that was meant', () => streams.get('1')?.closed)
-    // Of one that was cancelled nobody would hear.
+    // A cancelled request would report nothing.
     streams.get(1)?.destroy()
     expect(await answered(under)).toMatchObject([{ id: 1, error: { code: rpcCodes.outcomeUnknown } }])
   })
@@ -269,7 +269,7 @@ describe('failover', () => {
     const under = await open([first, second])
     await waitFor('the GET', () => named(first, 'HTTP GET')[0])
     await first.close()
-    // A connection whose end has not been seen yet may take it: it is asked again.
+    // The request may go to a connection whose close has not been seen yet, and is then retried.
     await under.bridge.take('{"jsonrpc":"2.0","id":0,"method":"ping"}')
     await answered(under)
     await under.bridge.take(call('1'))
@@ -352,7 +352,7 @@ describe('failover', () => {
   it('treats a silent node as dead: streams resume elsewhere, and other calls have an unknown outcome', async () => {
     const first = await startNode(({ name, text, response }) => {
       if (name !== 'tools/call') return false
-      // One has an id to come back with; of the other nothing is heard.
+      // One stream has an event id to resume from, and the other stays silent.
       if (text.includes('"streams"')) sendEvent(response, 'e1', { method: 'notifications/progress', params: {} })
       return true
     })
@@ -535,7 +535,7 @@ describe('a session that the cluster has forgotten', () => {
     }
     const under = await open([await startNode(answer), await startNode(answer)], 50)
     expect(await answered(under)).toMatchObject([{ method: 'notifications/message' }])
-    // Who says that serves.
+    // A node that gives this response is serving.
     expect(under.said.filter((text) => text.includes('status 404'))).toEqual([])
   })
 

@@ -208,7 +208,7 @@ describe('the files server', () => {
     const params = { name: 'search', arguments: { text: 'needle', path: 'many' } }
     const cancelled = demo.client.callTool(params, undefined, { onprogress, signal: abort.signal })
     await expect(cancelled).rejects.toThrow('enough')
-    // A second search reads everything once. Had the first gone on, it would have read the same beside it.
+    // A second search reads everything once. If the first had continued, it would have added the same amount.
     const before = await bytesRead(demo.transport.pid)
     await call('search', { text: 'needle', path: 'many' })
     const once = 1500 * 4000

@@ -153,7 +153,8 @@ describe('the sql server', () => {
     const params = { name: 'sales_report', arguments: { months: 24, delay_ms_per_step: 20 } }
     await expect(demo.client.callTool(params, undefined, options)).rejects.toThrow('enough')
     const afterCancel = seen.length
-    // Another whole report of more time than the first had left: had it gone on, its progress would be here.
+    // Run a second report that outlasts the rest of the first. If the first had continued, its progress would have
+    // arrived.
     await call('sales_report', { months: 24, delay_ms_per_step: 20 })
     expect(seen.length - afterCancel).toBeLessThanOrEqual(1)
   })

@@ -3,13 +3,14 @@ import type { LocalNode } from '../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../wait.ts'
 
 /**
- * Clients of MCP that hold a session and call without a pause, as those behind a balancer do: half of them leave a node when
- * it is not ready, the others when it refuses. What a node provably did not begin is tried elsewhere; any other failure is one.
+ * MCP clients that hold a session and call continuously, as if behind a balancer. Half leave a node when it is not
+ * ready, and the others when it refuses. A call that provably did not start is retried elsewhere; any other error is a
+ * failure.
  */
 export type DrainLoad = {
   /** Waits until so many more calls have succeeded at each client. */
   more(calls: number): Promise<void>
-  /** Ends all clients; answers what failed. */
+  /** Stops all clients and returns the failures. */
   stop(): Promise<readonly string[]>
 }
 
@@ -135,7 +136,7 @@ export async function openSession(mcpUrl: string): Promise<Opened> {
   return { status, session: headers.get('mcp-session-id') ?? '', code, headers }
 }
 
-/** 400 ms of work, or what never ends. */
+/** A call that takes 400 ms, or one that never ends. */
 export async function callTool(
   mcpUrl: string,
   session: string,
@@ -148,7 +149,7 @@ export async function callTool(
 
 type Message = { readonly error?: { readonly code: number; readonly data?: unknown } }
 
-/** On connections that are kept, as clients do. */
+/** Uses keep-alive connections, as real clients do. */
 function post(
   mcpUrl: string,
   session: string,
@@ -165,7 +166,7 @@ function post(
       response.on('data', (chunk: Buffer) => (text += chunk.toString()))
       response.on('error', reject)
       response.on('end', () => {
-        // Of a stream, what the last event says.
+        // For a stream, use the last event.
         const data = [...text.matchAll(/^data: (.*)$/gm)].at(-1)?.[1] ?? text
         const headers = new Headers(response.headers as Record<string, string>)
         resolve({ status: response.statusCode ?? 0, headers, body: data === '' ? {} : (JSON.parse(data) as Message) })

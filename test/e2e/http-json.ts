@@ -24,8 +24,8 @@ export function errorCode(answer: Answer): string {
 }
 
 /**
- * A write that is tried until it is acknowledged: only after answers that say it never entered a log. Anything else is
- * the caller's to judge.
+ * Retries a write until it is acknowledged, but only after responses that prove that it never entered a log. The caller
+ * handles any other response.
  */
 export async function putUntilDone(url: string, value: unknown, deadlineMs = 15_000): Promise<Answer> {
   const deadline = performance.now() + deadlineMs

@@ -5,11 +5,11 @@ import { freePorts } from '../../scripts/lib/free-ports.ts'
 import { builtCli } from '../../scripts/lib/node-process.ts'
 import { waitFor } from '../wait.ts'
 
-/** One `quorate start` as a process whose words and exit the test reads. Ended by `end`, whatever happened. */
+/** One `quorate start` process whose output and exit the test reads. `end` always stops it. */
 export type OneProcess = {
   readonly url: string
   readonly pid: number
-  /** Everything that it has said on stdout and stderr. */
+  /** All its output on stdout and stderr. */
   said(): string
   exitCode(): number | null
   waitExit(): Promise<number | null>

@@ -4,10 +4,10 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
 
-/** Text in a file of src/ and what stands in its place in the other build. */
+/** Text in a file of src/, and its replacement in the other build. */
 export type SourcePatch = { readonly file: string; readonly search: string; readonly replace: string }
 
-/** Builds a copy of the sources with the patches, in `dir`; answers its main.js. A patch whose text is not there once fails. */
+/** Builds a patched copy of the source in `dir`, and returns its main.js. Each patch's text must occur exactly once. */
 export async function buildPatched(dir: string, patches: readonly SourcePatch[]): Promise<string> {
   for (const name of ['src', 'examples', 'package.json', 'tsconfig.json'])
     await cp(path.join(repositoryRoot, name), path.join(dir, name), { recursive: true })

@@ -2,12 +2,12 @@ import { connect, createServer } from 'node:net'
 import type { AddressInfo, Socket } from 'node:net'
 
 /**
- * A TCP balancer as a user would put before nodes: each new connection goes to the next backend that takes it, in turn.
- * Knows nothing of HTTP, but for telling which backend has carried a text last.
+ * A TCP load balancer in front of nodes. Each new connection goes to the next backend that accepts it. It does not
+ * parse HTTP, but can report which backend last received a given text.
  */
 export type TcpBalancer = {
   readonly port: number
-  /** The backend over whose connection a client has sent the text last. */
+  /** The backend that last received this text from a client. */
   carrierOf(text: string): number | undefined
   close(): Promise<void>
 }
@@ -19,7 +19,7 @@ export async function startTcpBalancer(backends: readonly number[]): Promise<Tcp
   const keep = (socket: Socket): void => {
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
-    // A reset is told by `close` too.
+    // `close` also reports a reset.
     socket.on('error', () => undefined)
   }
   const join = (client: Socket, triesLeft: number): void => {

@@ -2,8 +2,8 @@ import type { LocalNode } from '../../scripts/lib/local-cluster.ts'
 import { request } from './http-json.ts'
 
 /**
- * Four writers over all nodes in turn, each write under its key as the idempotency key and tried at the next node until it
- * is acknowledged: so what is acknowledged is known, and so is how long none was.
+ * Four writers that use all nodes in turn. Each write uses its key as the idempotency key, and is retried on the next
+ * node until it is acknowledged. This gives the set of acknowledged writes and the gaps between them.
  */
 export class WriteLoad {
   /** Revision by key. */
@@ -28,7 +28,7 @@ export class WriteLoad {
     this.#writers = Array.from({ length: 4 }, (_, writer) => this.#write(writer))
   }
 
-  /** Nothing is written through the node during the work; what was under way may be tried elsewhere. */
+  /** Sends no write to the node during the work. Writes in flight may be retried elsewhere. */
   async without(node: LocalNode, work: () => Promise<void>): Promise<void> {
     this.#away = node
     await work()
@@ -56,7 +56,7 @@ export class WriteLoad {
     const init = { method: 'PUT', body: JSON.stringify(key) }
     const headers = { 'idempotency-key': key, 'x-request-timeout-ms': '2000' }
     const answer = await request(`${node.url}/v1/kv/${key}`, { ...init, headers }).catch(() => null)
-    // No answer at all, one that says that it did not happen, or that nobody knows: the same write again is the same write.
+    // Retry after no response, a refusal or an unknown outcome. The idempotency key makes that safe.
     if (answer === null || answer.status === 503 || answer.status === 504) {
       await new Promise((resolve) => setTimeout(resolve, 5))
       return

@@ -27,7 +27,7 @@ const thread: Consensus = {
   stop: () => Promise.resolve(),
 }
 
-/** Over a consensus that says what the test has it say, and first what its log had committed; null: it has none. */
+/** Starts over a scripted consensus that first reports this commit index. Null means that it has no log. */
 async function start(commitIndex: number | null): Promise<{ consensus: ConsensusHandle; events: ConsensusEvents }> {
   const env = { QUORATE_NODE_DATA_DIR: folder, QUORATE_CLUSTER_SECRET: 'a secret of at least thirty-two bytes' }
   const { config } = loadConfig({ file: null, env, flags: [] })

@@ -40,7 +40,7 @@ type Node = {
   stop(): Promise<void>
 }
 
-/** Whole nodes' consensus, as the product puts it together, over consensus in this thread: disks and network in memory. */
+/** The nodes' consensus wiring as in the product, but in this thread, with disks and network in memory. */
 class Nodes {
   readonly #hub = new Hub()
   readonly #disks = new Map(ids.map((id) => [id, { log: new MemoryDisk(), snapshots: new MemorySnapshots() }]))
@@ -111,7 +111,7 @@ async function write(node: Node, command: Command): Promise<void> {
   })
 }
 
-/** Until the check index of that number lies behind. */
+/** Writes until the given digest check has passed. */
 async function writeUpTo(node: Node, check: number): Promise<void> {
   const { cluster } = node.consensus
   for (let n = 0; cluster.state.appliedIndex < check * checkInterval; n += 512) {
@@ -171,7 +171,7 @@ describe('three nodes', () => {
     expect(() => n3.consensus.cluster.known).toThrow(/the state of node n3 at entry 4096 \(\w+\) differs/)
     await n3.stop()
 
-    // What it has of log and snapshots led it there: it takes both from the others.
+    // Its own log and snapshots produced the divergence, so it replaces both from the others.
     const again = await nodes.start('n3' as NodeId)
     await writeUpTo(n1, 2)
     for (const node of nodes.all.values()) {
@@ -180,7 +180,7 @@ describe('three nodes', () => {
     expect([again.failures, again.lost]).toEqual([[], []])
     await waitFor('the end of the quarantine', () => again.consensus.status().quarantine?.isOver === true)
     expect(again.consensus.cluster.state.kvGet('astray')).toBeUndefined()
-    // Each voter tells of each check once, and n3 of the first once more when it knows better.
+    // Each voter reports each check once, and n3 reports the first again after its repair.
     const expected = [1, 2].flatMap((check) => ids.map((id) => `${id} at ${check * checkInterval}`))
     expect([...new Set(reported)].sort()).toEqual(expected.sort())
     expect(reported.length).toBeLessThanOrEqual(expected.length + 1)

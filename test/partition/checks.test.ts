@@ -7,7 +7,7 @@ import { call, ended, finalNode, get, madeRun, phase, put, refused, staleGet, st
 const key = 'partition/k0'
 const ids = ['n1', 'n2', 'n3']
 
-/** Null: the check passed; else why not. */
+/** Null if the check passed, or else the reason. */
 function failure(check: keyof typeof weakening, part: Partial<Run>): string | null {
   const result = checkRun(madeRun(part)).find((each) => each.check === check)
   expect(result, check).toBeDefined()

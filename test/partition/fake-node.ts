@@ -10,10 +10,10 @@ export type Asked = {
   readonly body: Readonly<Record<string, unknown>> | string | null
 }
 
-/** `cut`: the connection is closed without an answer. */
+/** `cut` closes the connection without a response. */
 export type FakeAnswer = { readonly status: number; readonly body: unknown; readonly type?: string } | 'cut'
 
-/** A node that answers key-value requests and tool calls as it is told, and opens sessions by itself. */
+/** A node with scripted responses to key-value requests and tool calls. It opens sessions automatically. */
 export class FakeNode {
   readonly asked: Asked[] = []
   answer: (asked: Asked) => FakeAnswer = () => ({ status: 200, body: {} })

@@ -4,7 +4,7 @@ import type * as freePortsModule from '../../scripts/lib/free-ports.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
-/** As a process of its own has it: what it has given out before is not remembered. */
+/** A fresh copy of the module, as in another process, with no memory of earlier ports. */
 async function another(): Promise<typeof freePortsModule> {
   vi.resetModules()
   return import('../../scripts/lib/free-ports.ts')

@@ -73,7 +73,7 @@ async function connected(node = 'a'): Promise<{ dialer: Dialled; listener: Accep
   return { dialer, listener }
 }
 
-/** Settles when whatever was sent before on a link that works has arrived there and back. */
+/** Resolves when everything sent earlier on a working link has made a round trip. */
 async function roundTrip(node: string): Promise<void> {
   const { dialer, listener } = await connected(node)
   listener.socket.send('there')
@@ -200,7 +200,7 @@ describe('a link', () => {
     const texts = Array.from({ length: 20 }, (_, at) => String(at))
     for (const text of texts) {
       dialer.socket.send(text)
-      // Each a chunk of its own.
+      // Send each as a separate chunk.
       await new Promise((resolve) => setImmediate(resolve))
     }
     await waitFor('the first', () => listener.texts.length > 0)
@@ -242,7 +242,7 @@ describe('a link', () => {
     small.dialer.socket.send('heartbeat')
     await waitFor('the small one', () => small.listener.texts.length === 1)
     expect(big.listener.texts).toEqual([])
-    // Not behind all of the big one that was read at once.
+    // It does not wait for the whole of the large message that was read at once.
     recordDuration(performance.now() - sentAt, 800)
     await waitFor('the big one', () => big.listener.texts.length === 1)
     const tookMs = performance.now() - sentAt

@@ -1,6 +1,6 @@
 import type { FinalNode, Operation, Run, TimelineEntry } from '../../scripts/partition/types.ts'
 
-/** Runs as the checks of scripts/partition get them, made by hand. Times are given in ms. */
+/** Handwritten runs for the checks of scripts/partition. Times are in ms. */
 type Made = Partial<Omit<Operation, 'calledUs' | 'answeredUs' | 'outcome'>>
 
 function operation(kind: Operation['kind'], times: readonly [number, number | null], made: Made): Operation {

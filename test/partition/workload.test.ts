@@ -16,7 +16,7 @@ afterEach(async () => {
   await node.close()
 })
 
-/** Until the node was asked so often; then stops. */
+/** Runs until the node has received that many requests. */
 async function load(
   answer: (asked: Asked) => FakeAnswer,
   { isDone, weaken = null }: { isDone: () => boolean; weaken?: Weakening | null },
@@ -117,7 +117,7 @@ describe('the workload', () => {
         second.asked.some(({ method }) => method === 'POST'),
       )
       targets = [second.target('n2')]
-      // A client that still asks the first has begun before it left; each asks once at most.
+      // A client that still uses the first node started before it left, and each sends at most one request.
       const before = node.asked.length
       await waitFor('the second node to be asked more', () => second.asked.length > 40)
       expect(node.asked.length - before).toBeLessThanOrEqual(8)

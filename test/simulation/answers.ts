@@ -3,7 +3,7 @@ import type { Term } from '../../src/cluster/raft/entry.ts'
 import type { Message } from '../../src/cluster/raft/messages.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 
-/** With these a member answers who leads its term. */
+/** The messages with which a member responds to the leader of its term. */
 const answers: ReadonlySet<Message['kind']> = new Set<Message['kind']>([
   'append-accepted',
   'append-rejected',
@@ -12,7 +12,9 @@ const answers: ReadonlySet<Message['kind']> = new Set<Message['kind']>([
   'snapshot-installed',
 ])
 
-/** Who answers one process as its leader: read off what its core is given, whatever that makes of it. Times are its own clock's. */
+/**
+ * Tracks which members respond to one process as their leader, from the core's input alone. Times are from its clock.
+ */
 export class Answers {
   readonly #electionTimeoutMs: number
   readonly #last = new Map<NodeId, { readonly term: Term; readonly atMs: number }>()
@@ -22,7 +24,7 @@ export class Answers {
     this.#electionTimeoutMs = electionTimeoutMs
   }
 
-  /** Who had answered in its term so shortly before the last status was made that this had to say so. */
+  /** The members that responded in this term so shortly before the last status that it must list them as active. */
   get atStatus(): ReadonlySet<NodeId> {
     return this.#atStatus
   }
@@ -31,7 +33,7 @@ export class Answers {
     if (answers.has(kind)) this.#last.set(from, { term, atMs })
   }
 
-  /** However late single ticks are, those of an election timeout take half of its time at least. */
+  /** However late single ticks are, the ticks of an election timeout take at least half of its duration. */
   statusMade(status: RaftStatus | null, nowMs: number): void {
     const fresh = [...this.#last].filter(
       ([, { term, atMs }]) => term === status?.term && nowMs - atMs <= this.#electionTimeoutMs / 2,

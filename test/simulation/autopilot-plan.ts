@@ -2,24 +2,24 @@ import { drawPlan } from './plan.ts'
 import type { Fault, Plan } from './plan.ts'
 import { Stream } from './streams.ts'
 
-/** What a plan holds when nodes join meanwhile and autopilot, not the plan, decides who votes. */
+/** The part of a plan in which nodes join and autopilot, rather than the plan, chooses the voters. */
 export type AutopilotPlan = {
   readonly votersMax: number
   readonly deadVoterMs: number
   readonly stabilizationMs: number
-  /** Gossip calls a node dead that it has not heard of for so long. */
+  /** Gossip reports a node as dead after this much silence. */
   readonly silenceMs: number
-  /** How often gossip is wrong for a while, of a thousand looks at a node. */
+  /** How often gossip is temporarily wrong, per thousand checks of a node. */
   readonly liesPerMille: number
-  /** How often whoever leads falls while a change that it was asked for is under way, of a thousand. */
+  /** How often the leader crashes during a requested change, per thousand. */
   readonly fallsPerMille: number
-  /** Machines, by number, that ask to be taken in from then on. */
+  /** The machines, by number, that ask to join from that time on. */
   readonly joins: readonly { readonly atMs: number; readonly node: number }[]
 }
 
 /**
- * The weather and the faults of the seed's plan, but longer, with nodes that join, with voters that stay away for long, and
- * with autopilot in the place of the changes. Its own draws come from streams of their own.
+ * The seed's network conditions and faults over a longer run, with joining nodes, long voter outages, and autopilot
+ * instead of planned changes. Its own draws use separate streams.
  */
 export function drawJoiningPlan(seed: number): Plan {
   const stream = new Stream(seed, 'autopilot')

@@ -12,18 +12,21 @@ import type { Simulation } from './simulation.ts'
 import { Stream } from './streams.ts'
 
 /**
- * Autopilot's core on every node that leads, shown what the node would see: its Raft's status, and a gossip that hears who
- * can be heard, directly or by another, and is wrong now and then. What it decides is proposed; machines that ask to be taken
- * in are proposed as learners. Each decision is held against what is true.
+ * Runs autopilot's core on every leader with that node's view: its Raft status, and a modelled gossip that hears nodes
+ * directly or indirectly and is occasionally wrong. Decisions are proposed, and joining machines are proposed as
+ * learners. Each decision is checked against the true state.
  */
 export class SimAutopilot {
   readonly #simulation: Simulation
   readonly #plan: AutopilotPlan
   readonly #random: Stream
   readonly #cores = new WeakMap<Life, Autopilot>()
-  /** When who leads last had a sign of life from each node, by its own clock; before any, when it was first seen to lead. */
+  /**
+   * When the leader last had a sign of life from each node, by its own clock. Initially, when it was first seen to
+   * lead.
+   */
   readonly #signsMs = new WeakMap<Life, ReadonlyMap<NodeId, number>>()
-  /** When `viewer` last could hear of `other`, and until when its gossip is wrong about it. */
+  /** When `viewer` could last hear from `other`, and until when its gossip is wrong about it. */
   readonly #heardUs = new Map<string, number>()
   readonly #lieUntilUs = new Map<string, number>()
   readonly #waiting: Set<NodeId>
@@ -47,7 +50,10 @@ export class SimAutopilot {
     this.#reconcile()
   }
 
-  /** While all is being healed it decides nothing: what is to be seen then is what is there. Gossip is right from then on. */
+  /**
+   * Suspends decisions while the cluster heals, so that the checks see a fixed configuration. Gossip is correct from
+   * then on.
+   */
   pause(): void {
     this.#isPaused = true
     this.#lieUntilUs.clear()
@@ -57,7 +63,7 @@ export class SimAutopilot {
     this.#isPaused = false
   }
 
-  /** Whether there are as many voters as there should be, and nothing is under way. */
+  /** Whether the target number of voters is reached and no change is in progress. */
   isSettled(): boolean {
     const configuration = this.#simulation.invariants.configuration()
     if (configuration === null || configuration.votersOutgoing.length > 0) return false
@@ -110,7 +116,7 @@ export class SimAutopilot {
     return known
   }
 
-  /** Whoever asked to be taken in is proposed until it is a member, whichever node leads meanwhile. */
+  /** Proposes each joiner until it is a member, across leader changes. */
   #takeIn(leader: SimNode): void {
     const { invariants } = this.#simulation
     const configuration = invariants.configuration()
@@ -146,7 +152,7 @@ export class SimAutopilot {
     this.#propose(node, { kind: decision.kind, node: decision.node })
   }
 
-  /** Nobody knows for a while what became of a change whose leader fell. */
+  /** The outcome of a change is unknown for a while after its leader crashes. */
   #isBusy(): boolean {
     const pending = this.#pending
     if (pending === null) return false
@@ -178,9 +184,8 @@ export class SimAutopilot {
   }
 
   /**
-   * What a leader can know of who lives: what gossip tells it, right or wrong, and who answers its Raft. Who runs and could be
-   * reached may give neither sign, as a voter that comes with an empty disk and is refused while gossip is wrong about it; who
-   * gives one of them is not dead.
+   * A leader has two signs of life: gossip, right or wrong, and Raft responses. A reachable node may give neither, such
+   * as a voter with an empty disk that is refused while gossip is wrong about it. A node that gives either is not dead.
    */
   #noteSigns(life: Life, { nowMs, gossip }: Pick<Observation, 'nowMs' | 'gossip'>): void {
     const before = this.#signsMs.get(life)
@@ -194,8 +199,8 @@ export class SimAutopilot {
   }
 
   /**
-   * It may be wrong about who lives, but not against a sign of life: it removes who was dead to gossip and to Raft at every
-   * look for `deadVoterMs`, so no look of that time had a sign. And a majority of those that would vote is not silent.
+   * Autopilot may be wrong about liveness, but never against a sign of life. It removes only a node that was dead to
+   * both gossip and Raft at every check for `deadVoterMs`. A majority of the resulting voters must not be silent.
    */
   #check({ leader, decision, silentMs }: Decided, configuration: Configuration): void {
     const { world } = this.#simulation
@@ -217,7 +222,7 @@ export class SimAutopilot {
 type Decided = {
   readonly leader: NodeId
   readonly decision: Decision
-  /** For so long the leader has had no sign of the node that it decides about. */
+  /** How long the leader has had no sign of the node that it decides about. */
   readonly silentMs: number
 }
 

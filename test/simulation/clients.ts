@@ -6,14 +6,14 @@ import type { Stream } from './streams.ts'
 import type { World } from './world.ts'
 
 /**
- * A client: one operation after the other, on whichever node answers. A numbered write is repeated until it is
- * acknowledged, as one whose state machine knows it again; a plain one never is, and an answer that does not come leaves
- * it open for ever. What it did and saw is the history that the linearizability check judges.
+ * A client that runs one operation at a time on any node that answers. It repeats a numbered write until it is
+ * acknowledged, because the state machine deduplicates it. It never repeats a plain write, which stays open forever
+ * without a response. Its history is the input of the linearizability check.
  */
 export class Client {
   readonly name: string
   readonly #history: Operation[] = []
-  /** The write that waits for its answer. */
+  /** The write that is waiting for its response. */
   #open: Operation | null = null
   /** Since the cluster was healed. */
   doneSinceHealing = { writes: 0, reads: 0 }
@@ -22,7 +22,7 @@ export class Client {
   #node: NodeId | null = null
   #number = 0
   #isStopped = false
-  /** Rises with every attempt: an answer to an earlier one is nobody's. */
+  /** Increases with every attempt, so that a response to an earlier one is ignored. */
   #attempt = 0
 
   constructor(name: string, parts: ClientParts) {
@@ -122,7 +122,7 @@ export class Client {
     )
   }
 
-  /** Null: no answer came in time. */
+  /** Null means that no response came in time. */
   #ask(ask: (node: SimNode, answer: (answer: Answer) => void) => void, done: (answer: Answer | null) => void): void {
     const { stream, world } = this.#parts
     const attempt = (this.#attempt += 1)
@@ -173,7 +173,7 @@ type Started = { readonly client: string; readonly key: string; readonly calledU
 export type ClientParts = {
   readonly world: World
   readonly stream: Stream
-  /** Whom it may ask. */
+  /** The nodes that it may use. */
   readonly nodes: () => readonly SimNode[]
   readonly keys: number
   readonly thinkUs: number

@@ -11,12 +11,12 @@ import type { Lost } from './loss.ts'
 import { openConfigurations } from './node-view.ts'
 import type { SimNode } from './sim-node.ts'
 
-/** What the fault atlas has to know, read off the cluster as it is; and the operator's changes, which have to ask it too. */
+/** Derives the fault atlas's input from the cluster's state, and checks the operator's changes against the atlas. */
 export class Conditions {
   readonly atlas: FaultAtlas
   readonly #nodes: () => readonly SimNode[]
   readonly #invariants: Invariants
-  /** Asked for and not answered: they may still come to rule. */
+  /** Requested changes without a response, which may still take effect. */
   readonly #asked = new Set<{ readonly configuration: Configuration; readonly isOpen: () => boolean }>()
 
   constructor(nodes: () => readonly SimNode[], invariants: Invariants) {
@@ -25,7 +25,9 @@ export class Conditions {
     this.atlas = new FaultAtlas({ ruling: () => this.ruling(), condition: (node) => this.#condition(node) })
   }
 
-  /** The newest that is committed, all in logs that may still be committed, and what they become by what was asked for. */
+  /**
+   * The newest committed configuration, those in logs that may still commit, and the results of the requested changes.
+   */
   ruling(): readonly Configuration[] {
     const committed = this.#invariants.configuration()
     const open = this.#nodes().flatMap(({ id }) => {
@@ -37,7 +39,7 @@ export class Conditions {
     return committed === null ? open : [committed, ...open, ...due]
   }
 
-  /** Asks whoever leads for the change, unless it would leave too few that are sound. */
+  /** Asks the leader for the change, unless too few intact nodes would remain. */
   change(leader: SimNode, change: ConfigurationChange, answered: (how: string) => void): void {
     const { life } = leader
     const committed = this.#invariants.configuration()
@@ -52,14 +54,14 @@ export class Conditions {
     })
   }
 
-  /** Whether a node from which all was taken may come back as it is. */
+  /** Whether a wiped node may return with its empty disk. */
   mayComeBlank({ id, disk }: SimNode): boolean {
     return this.#invariants.mayComeBlank(id, disk.wipedAt)
   }
 
   /**
-   * Whether a node may lose these entries without knowing it: each is committed, and a sound majority of all that rules has
-   * it besides.
+   * Whether a node may silently lose these entries: each is committed, and an intact majority of every possible
+   * configuration also has it.
    */
   isHarmless(id: NodeId, { from }: Lost): boolean {
     const image = this.#imageOf(id)
@@ -91,7 +93,7 @@ export class Conditions {
     const { disk } = node
     const { hardState, lastIndex } = disk.image
     const configuration = this.#invariants.configuration()
-    // It is back when it has a log and counts.
+    // It has recovered when it has a log and counts toward the quorum.
     const isBack = lastIndex > 0 && !hardState.isRecovering && configuration !== null && isMember(configuration, id)
     if (disk.isWiped && isBack) disk.isWiped = false
     return { damaged: disk.damaged, isRecovering: hardState.isRecovering, isWiped: disk.isWiped }

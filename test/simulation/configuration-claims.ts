@@ -4,16 +4,16 @@ import type { SnapshotMeta } from '../../src/cluster/raft/effects.ts'
 import type { Entry, Index } from '../../src/cluster/raft/entry.ts'
 
 /**
- * What must be true of configurations: the newest of a log rules, also after others were truncated or a snapshot took their
- * place; a snapshot holds the one of its index; and no two are open at a time. Each is null when it holds, else a sentence.
+ * Invariants of configurations: a log's newest is in effect, also after truncation or a snapshot; a snapshot holds the
+ * one at its index; and at most one is uncommitted. Each check returns null or a description of the violation.
  */
 
-/** What these claims need to know of one node's log. */
+/** What these invariants need to know about one node's log. */
 type LogView = {
   readonly firstIndex: Index
   readonly entries: readonly Entry[]
   readonly base: SnapshotMeta | null
-  /** Where the log has configurations; may name places that are compacted. */
+  /** The indexes of the log's configurations. Some may be compacted. */
   readonly configurations: readonly Index[]
 }
 

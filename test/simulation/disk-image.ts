@@ -5,8 +5,8 @@ import type { ClusterId } from '../../src/model/ids.ts'
 import { mixBytes } from './streams.ts'
 
 /**
- * What the platter is meant to hold: the node's durable state as its writes say, whatever became of the bytes. Changed only
- * by whole batches, when they are durable.
+ * What the disk should hold: the node's durable state according to its writes, whatever happened to the bytes. It
+ * changes only by whole durable batches.
  */
 export class DiskImage {
   promise: BootstrapPromise | null = null
@@ -21,13 +21,13 @@ export class DiskImage {
     return this.entries.length === 0 ? Math.max(this.firstIndex - 1, 0) : this.firstIndex + this.entries.length - 1
   }
 
-  /** Undefined for what is not there; a compacted place is known only at the snapshot's own index. */
+  /** Undefined for a missing entry. Among compacted entries, only the term at the snapshot's index is known. */
   term(index: Index): Term | undefined {
     if (this.snapshot?.index === index) return this.snapshot.term
     return this.entries[index - this.firstIndex]?.term
   }
 
-  /** Begins anew from what a start found, or made of it. */
+  /** Resets the image to what a start found or repaired. */
   become({ hardState, snapshot, entries }: QuarantinedLog | StoredNode): void {
     this.hardState = hardState
     this.snapshot = snapshot
@@ -41,7 +41,7 @@ export class DiskImage {
     this.become({ why: '', hardState: nothing, snapshot: null, entries: [] })
   }
 
-  /** What a start found that is not so; null: it found all as it is. */
+  /** How the state that a start found differs from the image. Null if it matches. */
   difference(stored: StoredNode): string | null {
     const { promise, joined, hardState, snapshot, entries } = stored
     const own = JSON.stringify([this.promise, this.joined, this.hardState, this.snapshot])
@@ -50,7 +50,7 @@ export class DiskImage {
     return differentEntries(entries, this.entries)
   }
 
-  /** Whether what a quarantine began with is what was found. */
+  /** Whether the state that was found is the one with which a quarantine began. */
   static isOf({ hardState, snapshot, entries }: QuarantinedLog, stored: StoredNode): boolean {
     return (
       JSON.stringify([hardState, snapshot]) === JSON.stringify([stored.hardState, stored.snapshot]) &&
@@ -79,7 +79,7 @@ function differentEntries(found: readonly Entry[], own: readonly Entry[]): strin
 
 const nothing = { term: 0, vote: null, commit: 0, isRecovering: false }
 
-/** The rules of the log store's contract, written down a second time. */
+/** An independent implementation of the log store's contract. */
 export function applyBatch(image: DiskImage, batch: LogBatch, broken: (what: string) => void): void {
   const before = image.hardState
   const { hardState, entries, install, compact } = batch

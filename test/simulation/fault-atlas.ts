@@ -1,31 +1,31 @@
 import type { Configuration } from '../../src/cluster/raft/configuration.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 
-/** Where a node keeps what it must not forget. Damage of one of the first two is told by the other. */
+/** The stores ("homes") of a node's durable state. Each of the first two reveals damage to the other. */
 export const homes = ['records', 'votes', 'snapshots'] as const
 export type Home = (typeof homes)[number]
 
 /** What is wrong with one node's disk. */
 export type Condition = {
-  /** Homes that hold something else than what was written, found or not. */
+  /** Homes whose contents differ from what was written, whether or not that was detected. */
   readonly damaged: ReadonlySet<Home>
   /** Its durable state says that it neither votes nor counts. */
   readonly isRecovering: boolean
-  /** All was taken from it, and it has not come back yet. */
+  /** The disk was wiped, and the node has not recovered yet. */
   readonly isWiped: boolean
 }
 
 export type AtlasParts = {
-  /** The configuration that is committed last, and all that may still come to be: in logs, or asked for. */
+  /** The last committed configuration, and all that may still take effect because they are in a log or requested. */
   readonly ruling: () => readonly Configuration[]
   readonly condition: (node: NodeId) => Condition
 }
 
 /**
- * Which damage may be dealt: such that a failure is a bug and not bad luck. Of every set of voters that rules or may come to
- * rule (its learners may be promoted at any time), a majority stays sound: so what was acknowledged is there, and whoever
- * lost something finds a majority that repairs it. And the homes of log and vote are never damaged both: nothing could tell
- * what is missing then. Whether a node is well again is read off its disk, never assumed.
+ * Decides which damage may be injected, so that a failure is a bug and not bad luck. A majority of every current or
+ * possible voter set stays intact, counting learners because they may be promoted at any time. Acknowledged data then
+ * survives, and a damaged node finds a majority to repair it. The log and the vote are never both damaged, because the
+ * loss would be undetectable. A node's recovery is read from its disk, never assumed.
  */
 export class FaultAtlas {
   readonly #parts: AtlasParts
@@ -42,7 +42,7 @@ export class FaultAtlas {
   /** `home`: 'all' takes everything, as a wipe does. */
   mayDamage(node: NodeId, home: Home | 'all'): boolean {
     const ruling = this.#parts.ruling()
-    // Before a cluster has formed there is nobody to repair from.
+    // Before bootstrap there is no node to repair from.
     if (ruling.length === 0) return false
     const { damaged, isWiped } = this.#parts.condition(node)
     if (isWiped || !isTogether(damaged, home)) return false
@@ -54,7 +54,7 @@ export class FaultAtlas {
     return this.#isRepairable([to], new Set())
   }
 
-  /** Whether the sound among these nodes are a majority of everything that rules. */
+  /** Whether the intact nodes among these are a majority of every possible configuration. */
   isEnough(among: (node: NodeId) => boolean): boolean {
     return this.#parts
       .ruling()
@@ -62,7 +62,7 @@ export class FaultAtlas {
       .every((set) => isMajority(set, (node) => among(node) && this.isSound(node)))
   }
 
-  /** One that is known not to count is not promoted; one whose damage nobody knows of may be, and before the others. */
+  /** A learner known to be recovering is not promoted. One with undetected damage may be, even before the others. */
   #isDoubtful(learner: NodeId): boolean {
     return this.#parts.condition(learner).damaged.size > 0
   }
@@ -79,7 +79,7 @@ export class FaultAtlas {
   }
 }
 
-/** Of log and vote only one may be damaged, and one kind of damage is followed by others of that home alone. */
+/** Only one of log and vote may be damaged, and further damage must hit the same home. */
 function isTogether(damaged: ReadonlySet<Home>, home: Home | 'all'): boolean {
   if (home === 'records') return !damaged.has('votes')
   if (home === 'votes') return !damaged.has('records')

@@ -6,7 +6,7 @@ import type { Simulation } from './simulation.ts'
 import { performStorageFault } from './storage-faults.ts'
 import { isStorageFault } from './storage-plan.ts'
 
-/** Makes one fault of a plan happen. */
+/** Injects one fault of a plan. */
 export function performFault(simulation: Simulation, fault: Fault): void {
   if (simulation.isHealed) return
   const { world } = simulation

@@ -18,9 +18,9 @@ import { mix } from './streams.ts'
 import type { World } from './world.ts'
 
 /**
- * What must be true after every event, kept by an observer that sees every node's effects, disk and applied entries. By
- * log matching an entry is known by its index and term alone, so every check is a comparison of terms: constant work for
- * each entry that some node gains.
+ * The invariants that must hold after every event, checked by an observer of every node's effects, disk and applied
+ * entries. By log matching, index and term identify an entry, so each check compares terms and costs constant work per
+ * new entry.
  */
 export class Invariants {
   readonly #world: World
@@ -28,13 +28,13 @@ export class Invariants {
   /** For each (index, term) ever in a log: a hash of the entry and of the term before it. */
   readonly #places = new Map<string, number>()
   readonly #leaderOfTerm = new Map<Term, NodeId>()
-  /** At index - 1: what is committed for ever. */
+  /** The committed entries, each at its index - 1. */
   readonly committed: CommittedEntry[] = []
   readonly #committedAt = new Map<ProposalId, Index>()
   readonly #refused = new Map<ProposalId, string>()
-  /** At the applied index: the state's hash. */
+  /** The state's hash by applied index. */
   readonly #stateHashes = new Map<Index, number>()
-  /** Applies what is committed, once, in order: what every node's state is held against. */
+  /** The reference state, which applies each committed entry once and in order. */
   readonly #oracle = new KeyValue()
   readonly #views = new Map<NodeId, NodeView>()
   /** The highest index that some client has seen the effect of: a later read has to see it too. */
@@ -60,7 +60,7 @@ export class Invariants {
     return this.#leaderOfTerm.get(Math.max(0, ...this.#leaderOfTerm.keys())) ?? null
   }
 
-  /** Whether a committed configuration leaves the node out that an earlier one had, be it that a later one has it again. */
+  /** Whether a committed configuration ever removed the node, even if a later one added it again. */
   hasRemoved(node: NodeId): boolean {
     let hasHad = false
     for (const { configuration } of this.committed) {
@@ -71,7 +71,7 @@ export class Invariants {
     return false
   }
 
-  /** The configuration that is committed last. */
+  /** The last committed configuration. */
   configuration(): Configuration | null {
     for (let at = this.committed.length - 1; at >= 0; at -= 1) {
       const configuration = this.committed[at]?.configuration
@@ -80,7 +80,10 @@ export class Invariants {
     return null
   }
 
-  /** Whether nobody counts on what the node had at that place: it was no voter then or since, or no member at all since. */
+  /**
+   * Whether nothing depends on the node's log from that index: it has not been a voter since then, or was since
+   * removed.
+   */
   mayComeBlank(node: NodeId, from: Index): boolean {
     let isLearner = true
     for (let at = this.committed.length - 1; at >= 0; at -= 1) {
@@ -109,7 +112,7 @@ export class Invariants {
     this.#recovery.booted(node)
   }
 
-  /** A driver writes: what forming writes comes without a core that wanted it. */
+  /** Records a driver's write. Bootstrap writes entries that no core requested. */
   written(node: NodeId, entries: readonly Entry[]): void {
     const view = this.#views.get(node)
     const isFoundation = entries[0]?.index === 1 && view?.entries.length === 0 && view.base === null
@@ -119,7 +122,7 @@ export class Invariants {
     for (const entry of entries) this.#append(view, entry)
   }
 
-  /** Somebody let a node in that has nothing: not one who takes it for a voter. */
+  /** An empty node was admitted. The admitting node must not consider it a voter. */
   joined(node: NodeId): void {
     if (this.#disks.get(node)?.isWiped !== true) return
     const others = [...this.#views.values()].filter((view) => view.node !== node)
@@ -186,7 +189,7 @@ export class Invariants {
     this.#violate('equal state at an equal index', `${node} has another state at ${machine.index}`)
   }
 
-  /** A client was told of something at this index. */
+  /** A client has seen the effect of this index. */
   seen(index: Index): void {
     this.#seenIndex = Math.max(this.#seenIndex, index)
   }
@@ -197,7 +200,7 @@ export class Invariants {
     this.seen(index)
   }
 
-  /** A message leaves a node. What it promises has to be on the platter (R1). */
+  /** A node sends a message. What it promises must be durable (R1). */
   sent(node: NodeId, message: Message): void {
     const disk = this.#disks.get(node)
     if (disk === undefined) return
@@ -228,7 +231,7 @@ export class Invariants {
     if (message.kind === 'append-request' || message.kind === 'heartbeat-request') this.#leads(node, term)
   }
 
-  /** Damage of one home leaves the other. */
+  /** Damage to one home leaves the other intact. */
   #checkBothHomes({ node, votes }: SimDisk, term: Term, vote: NodeId): void {
     const file = votes.isDamaged ? null : votes.readDurable()
     const slots = file === null ? null : decodeSlots(file)
@@ -236,7 +239,7 @@ export class Invariants {
     this.#violate('a vote is durable in both homes before it is said', `${node} votes for ${vote} in ${term}`)
   }
 
-  /** Who finds by itself that it has lost something is right. */
+  /** A node that detects a loss by itself must really have lost data. */
   #checkRecovering(view: NodeView, { isRecovering, role }: RaftStatus): void {
     if (isRecovering && role !== 'follower') this.#violate('a recovering node follows', `${view.node} is ${role}`)
     if (isRecovering && !view.isRecovering && this.#disks.get(view.node)?.silentlyLost === null)
@@ -266,7 +269,7 @@ export class Invariants {
     view.vote = hard.vote
   }
 
-  /** Brings the view of the node's log to what the core now has. */
+  /** Updates the view of the node's log to match the core. */
   #follow(view: NodeView, persist: NonNullable<RaftEffects['persist']>, status: RaftStatus): void {
     const { install, compact } = persist
     if (install !== null) {
@@ -355,7 +358,7 @@ export class Invariants {
       )
   }
 
-  /** `ledIn`: a leader that steps down may have committed something before, in the same turn. */
+  /** `ledIn` is needed because a leader may commit and step down in the same turn. */
   #checkCommit(view: NodeView, status: RaftStatus, ledIn: Term): void {
     for (let index = view.commit + 1; index <= status.commitIndex; index += 1) {
       const term = termOf(view, index)
@@ -380,7 +383,7 @@ export class Invariants {
         'only an entry of the own term is committed by counting',
         `${view.node} commits ${index}/${term} in ${status.term}`,
       )
-    // Entry 1 is the founders' promise, which each of them made durable before any wrote it.
+    // Entry 1 is the bootstrap promise, which every initial voter made durable before any wrote the entry.
     const awaited = this.#recovery.awaited(view.node, ledIn)
     for (const at of [...awaited.filter((each) => each > this.committed.length && each < index), index])
       if (at > 1) this.#checkHeld(view, status.configuration, { index: at, term: termOf(view, at), ledIn })
@@ -388,7 +391,7 @@ export class Invariants {
   }
 
   #checkHeld(view: NodeView, configuration: Configuration, at: CommittedPlace): void {
-    // A configuration that was appended in the same turn rules only what is committed after it.
+    // A configuration appended in the same turn applies only to what is committed after it.
     const before = view.configuration ?? configuration
     const isHolding = (node: NodeId): boolean => this.#holds(node, at, view.node)
     if (isHeld(configuration, isHolding) || isHeld(before, isHolding)) return
@@ -400,7 +403,7 @@ export class Invariants {
     )
   }
 
-  /** Or may be taken for one that does, since the leader can not know that it has lost it. */
+  /** Also true if the node has lost the entry and the leader cannot know that. */
   #holds(node: NodeId, { index, term, ledIn }: CommittedPlace, leader: NodeId): boolean {
     const disk = this.#disks.get(node)
     if (disk === undefined) return false
@@ -444,7 +447,7 @@ export class Invariants {
   }
 }
 
-/** What is committed, and the term of the leader that did. */
+/** A committed entry, and the term of the leader that committed it. */
 type CommittedPlace = { readonly index: Index; readonly term: Term | undefined; readonly ledIn: Term }
 
 function isHeld({ voters, votersOutgoing }: Configuration, isHolding: (node: NodeId) => boolean): boolean {

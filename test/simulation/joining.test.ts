@@ -17,7 +17,7 @@ describe('simulated clusters with joining nodes and autopilot', () => {
         if (violation !== null) throw new Error(`seed ${seed}: ${violation.claim}: ${violation.detail}`)
         for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count)
       }
-      // A claim that held because nothing happened says nothing.
+      // An invariant that held because nothing happened proves nothing.
       const mean = (name: keyof Outcome['counts']): number => (total.get(name) ?? 0) / seeds
       expect(mean('joins')).toBeGreaterThan(1.5)
       expect(mean('promotions')).toBeGreaterThan(0.7)

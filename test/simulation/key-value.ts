@@ -2,8 +2,8 @@ import type { Entry, Index } from '../../src/cluster/raft/entry.ts'
 import { mix, mixText } from './streams.ts'
 
 /**
- * The state machine of the simulation: registers by key, and for each client the newest of its numbered writes, so that
- * one that comes again does nothing. Its hash is of its content, not of its way there: a restored one has the same.
+ * The simulation's state machine: registers by key, and each client's newest numbered write for deduplication. Its hash
+ * depends only on its content, so a restored copy has the same hash.
  */
 export class KeyValue {
   index: Index = 0
@@ -23,7 +23,7 @@ export class KeyValue {
     return this.#values.get(key)?.value ?? null
   }
 
-  /** Whether this entry changed something: false for a write that came again. */
+  /** Whether the entry changed anything. False for a duplicate write. */
   apply(entry: Entry): boolean {
     this.index = entry.index
     if (entry.kind !== 'command') return false

@@ -1,7 +1,7 @@
 /**
- * Whether a history of one key's operations could have happened one at a time, each at some moment between its call and
- * its answer: the search of Wing and Gong with the memory of Lowe (configurations that were in vain are not tried again).
- * A write without an answer may have happened at any time after its call, or never.
+ * Checks whether one key's operations could have happened one at a time, each between its call and its response. It
+ * uses the Wing and Gong search with Lowe's memoization of failed configurations. An unanswered write may take effect
+ * at any time after its call, or never.
  */
 export type Operation = {
   readonly client: string
@@ -14,7 +14,7 @@ export type Operation = {
   readonly answeredUs: number
 }
 
-/** Null: it could have. Else a sentence about the first key that could not. */
+/** Null if the history is linearizable, or else a description of the first key that is not. */
 export function checkHistory(operations: readonly Operation[]): string | null {
   const keys = new Map<string, Operation[]>()
   for (const operation of operations) {
@@ -29,11 +29,11 @@ export function checkHistory(operations: readonly Operation[]): string | null {
   return null
 }
 
-/** More configurations than this are not searched: the verdict would be no verdict, so it says so. */
+/** The search limit. Exceeding it is reported, because the result would be inconclusive. */
 const configurationsMax = 400_000
 
 function checkKey(all: readonly Operation[]): string | null {
-  // A read without an answer says nothing; a write without one and whose value nobody saw may as well not have happened.
+  // An unanswered read proves nothing, and an unanswered write whose value was never read can be ignored.
   const seen = new Set(all.flatMap(({ kind, value }) => (kind === 'read' && value !== null ? [value] : [])))
   const operations = all
     .filter(({ kind, value, answeredUs }) => {
@@ -55,7 +55,7 @@ function checkKey(all: readonly Operation[]): string | null {
   const isPossible = (operation: Operation): boolean => operation.kind === 'write' || operation.value === value
 
   while (open > 0) {
-    // The earliest answer among what is not done: nothing that was called later can come first.
+    // The earliest response among the remaining operations. No operation that was called later can precede it.
     let horizon = Infinity
     for (let at = front; at < count; at += 1) {
       const operation = operations[at] as Operation
@@ -100,7 +100,7 @@ function checkKey(all: readonly Operation[]): string | null {
   return null
 }
 
-/** What is done, from the front on, and the value: all that decides how it can go on. */
+/** The completed operations from the front on, and the value, which together determine the rest of the search. */
 function configurationKey(done: Uint8Array, front: number, value: string | null): string {
   let first = front
   while (first < done.length && done[first] === 1) first += 1

@@ -5,15 +5,15 @@ import type { VoteRecord } from '../../src/cluster/storage/vote-record.ts'
 import type { SimDisk } from './sim-disk.ts'
 import type { RecordLookup } from './sim-records.ts'
 
-/** Entries of a node's log that it was promised to have, from the one on up to its end; nothing else is lost. */
+/** The loss of a log's acknowledged entries from this index to its end, and of nothing else. */
 export type Lost = { readonly from: Index }
 
 const [head, meta] = [headKey, metaKey].map((key) => String.fromCharCode(...key)) as [string, string]
 
 /**
- * Whether the loss of durable records can be told: by a later record, which says what must be there, or by the vote file, when
- * it repeats a batch that is gone. Of what a disk loses at once, when both homes were only just given it, a node knows
- * nothing by itself: it may be dealt where nobody is hurt by that (`Lost`), and never when identity, term or vote are among it.
+ * Whether a loss of durable records is detectable, by a later record or by the vote file, which repeats recent batches.
+ * A node cannot detect the simultaneous loss of the newest data from both homes. Such a loss may be injected only where
+ * it is harmless (`Lost`), and never if it includes the identity, term or vote.
  */
 export function judgeLoss({ votes, image }: SimDisk, left: RecordLookup, now: RecordLookup): 'told' | 'hidden' | Lost {
   const file = votes.readDurable()

@@ -15,7 +15,7 @@ export type CommittedEntry = {
   readonly configuration: Configuration | null
 }
 
-/** One node's log as its core has it, and the past it is held against. */
+/** One node's log as its core has it, and the history that it is checked against. */
 export type NodeView = {
   readonly node: NodeId
   firstIndex: Index
@@ -33,7 +33,7 @@ export type NodeView = {
   configuration: Configuration | null
 }
 
-/** What a core begins with. */
+/** A core's initial view. */
 export function viewOf({ nodeId, hardState, snapshot, entries }: StoredNode): NodeView {
   return {
     node: nodeId,
@@ -44,7 +44,7 @@ export function viewOf({ nodeId, hardState, snapshot, entries }: StoredNode): No
     vote: hardState.vote,
     commit: 0,
     role: 'follower',
-    // Who begins with nothing may have had its id before.
+    // A node that starts empty may have used its id before.
     isRecovering: hardState.isRecovering || (entries.length === 0 && snapshot === null),
     applied: 0,
     configurations: entries.filter(({ kind }) => kind === 'configuration').map(({ index }) => index),

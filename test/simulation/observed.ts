@@ -3,7 +3,7 @@ import { Raft } from '../../src/cluster/raft/raft.ts'
 import type { Life } from './sim-node.ts'
 import type { Simulation } from './simulation.ts'
 
-// What every core is given and wants passes here, whichever driver asks: the observer of the run that is on.
+// The observer of the current run. Every core's events and effects pass through it, whichever driver is used.
 let observed: Simulation | null = null
 const owners = new WeakMap<Raft, Life>()
 const stepOf = Object.getOwnPropertyDescriptor(Raft.prototype, 'step')?.value as (this: Raft, event: RaftEvent) => void

@@ -4,8 +4,8 @@ import type { SimNode } from './sim-node.ts'
 import type { Simulation } from './simulation.ts'
 
 /**
- * The hand that a node needs which lost all that it had: it is refused as it is, so it is removed, taken in again as a
- * learner, and started.
+ * Repairs a wiped node as an operator would. The cluster refuses it as it is, so it is removed, added as a learner and
+ * started.
  */
 export class Operator {
   readonly #simulation: Simulation
@@ -15,7 +15,7 @@ export class Operator {
     this.#simulation = simulation
   }
 
-  /** From now on, until it is back. */
+  /** Looks after the node until it has recovered. */
   tend(node: SimNode): void {
     if (this.#tended.has(node)) return
     this.#tended.add(node)
@@ -24,7 +24,7 @@ export class Operator {
 
   #check(node: SimNode): void {
     const { world, conditions } = this.#simulation
-    // Whether it is back is known by asking.
+    // Query its state to see whether it has recovered.
     if (conditions.atlas.isSound(node.id) || !node.disk.isWiped) {
       this.#tended.delete(node)
       return
@@ -48,7 +48,10 @@ export class Operator {
     }
   }
 
-  /** Who was removed goes by what it last knew, and refuses a node that came back for good. One that is taken in again hears better. */
+  /**
+   * A removed node acts on its last known configuration, and would permanently refuse a returning node. Adding it again
+   * updates it.
+   */
   #stopRemoved(configuration: Configuration): void {
     const { isHealed, nodes, left } = this.#simulation
     if (!isHealed) return

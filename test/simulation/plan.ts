@@ -14,7 +14,7 @@ export type Fault = { readonly atMs: number } & (
       readonly kind: 'crash'
       readonly node: Target
       readonly how: 'kill' | 'power'
-      /** It falls at the `count`-th boundary of that kind; null: at once. */
+      /** The node crashes at the `count`-th boundary of that kind. Null means at once. */
       readonly boundary: { readonly at: Boundary; readonly count: number } | null
       readonly downMs: number
     }
@@ -22,7 +22,7 @@ export type Fault = { readonly atMs: number } & (
   | { readonly kind: 'main-pause'; readonly node: Target; readonly forMs: number }
   | { readonly kind: 'isolate'; readonly node: Target; readonly how: 'both' | 'in' | 'out'; readonly forMs: number }
   | { readonly kind: 'halves'; readonly side: readonly number[]; readonly oneWay: boolean; readonly forMs: number }
-  /** Everyone hears only the next ones of the circle: no two neighbours of a node hear each other. */
+  /** Each node hears only its neighbours in the ring, and no two neighbours of a node hear each other. */
   | { readonly kind: 'ring'; readonly forMs: number }
   /** Two sides that meet in one node only. */
   | { readonly kind: 'bridge'; readonly node: Target; readonly side: readonly number[]; readonly forMs: number }
@@ -54,11 +54,11 @@ export type Fault = { readonly atMs: number } & (
 /** All that a run depends on: the same plan gives the same run, event for event. */
 export type Plan = {
   readonly seed: number
-  /** Founders. */
+  /** The number of initial voters. */
   readonly voters: number
   /** Machines that are admitted to join and may be added. */
   readonly spares: number
-  /** The cluster forms by itself; else its disks hold what forming leaves. */
+  /** Whether the cluster bootstraps itself. Otherwise its disks start as a bootstrap would leave them. */
   readonly forms: boolean
   readonly clients: number
   readonly keys: number
@@ -68,21 +68,21 @@ export type Plan = {
   readonly electionTimeoutMs: number
   readonly snapshotEntries: number
   readonly leaseReads: boolean
-  /** Of the clocks, in parts per million, at most. */
+  /** The maximum clock drift, in parts per million. */
   readonly driftPpm: number
   readonly turnUs: number
   readonly mailUs: number
   readonly lateUs: number
   readonly fsyncUs: number
   readonly network: NetworkWeather
-  /** Who is there when all is healed: a majority; the rest stays dead or is heard by nobody. */
+  /** Healing restores a majority. The other nodes may stay dead or mute. */
   readonly healing: { readonly spare: 'none' | 'dead' | 'mute' | 'deaf' }
   readonly faults: readonly Fault[]
   /** Nodes join, and autopilot decides who votes (autopilot-plan.ts). */
   readonly autopilot?: AutopilotPlan
 }
 
-/** What a seed stands for: first which kinds of fault there are and how hard they are, then each of them. */
+/** Derives a plan from a seed: first the kinds of fault and their severity, then the individual faults. */
 export function drawPlan(seed: number): Plan {
   const swarm = new Stream(seed, 'swarm')
   const voters = swarm.pick([3, 3, 3, 3, 5, 5, 1, 2, 4])
@@ -234,7 +234,7 @@ function drawFaults(
   }
   for (const [kind, draw] of Object.entries(kinds) as [Kind, Draw][]) {
     const stream = new Stream(seed, `faults ${kind}`)
-    // Each kind is there in about every third plan; crashes, which find most, more often.
+    // Each kind occurs in about a third of the plans. Crashes find the most bugs and occur more often.
     const isThere =
       kind === 'change' ? plan.spares > 0 && stream.chance(700) : stream.chance(kind === 'crash' ? 650 : 330)
     if (!isThere) continue
@@ -246,7 +246,7 @@ function drawFaults(
   return inOrder()
 }
 
-/** Nothing but trouble for whoever leads, every few election timeouts: many terms, and logs that end differently. */
+/** Faults aimed at the leader every few election timeouts, which produce many terms and diverging logs. */
 function drawChurn(
   seed: number,
   plan: { voters: number; spares: number; safetyMs: number; electionTimeoutMs: number },

@@ -2,40 +2,42 @@ import type { Index, Term } from '../../src/cluster/raft/entry.ts'
 import type { Message } from '../../src/cluster/raft/messages.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 
-/** What one leader, in one term, may count one member for. */
+/** What one leader, in one term, may assume about one member. */
 type Trust = {
-  /** So much of this leader's log the member has ever acknowledged; and since the leader was last told of a loss. */
+  /** The highest index of this leader's log that the member has acknowledged, ever and since its last reported loss. */
   matchEver: Index
   match: Index
-  /** The leader's answer to the member's loss: it counts again behind that entry. */
+  /** The leader's response to the member's loss: the member counts again after that entry. */
   told: { readonly nonce: number; readonly index: Index } | null
-  /** All that were ever answered: an old request that comes late makes the leader wait for more than the member does. */
+  /** All nonces that were answered. A late old request makes the leader wait for more than the member does. */
   readonly answered: Set<number>
-  /** The member has sent that back: it does not wait. */
+  /** The member has echoed the response, so it is not recovering. */
   isWell: boolean
 }
 
 const promises = new Set<Message['kind']>(['vote-request', 'vote-response', 'append-accepted', 'snapshot-installed'])
 
 /**
- * What must be true of nodes that have lost what they promised: they vote for nobody, ask for no votes and acknowledge
- * nothing before the leader of the term knows; and whom the leader knows of counts for nothing up to the entry that it was
- * told. Each check is null when it holds, else a claim and a sentence.
+ * Invariants of nodes that have lost durable state. They neither vote, campaign nor acknowledge anything until the
+ * term's leader knows of the loss. The leader then does not count them up to the entry that it named. Each check
+ * returns null, or the violated invariant and a description.
  */
 export class RecoveryClaims {
-  /** By leader and term, of each member: a leader that was away goes on with what it was told before. */
+  /** By leader and term, then by member. A leader that was paused continues with what it knew before. */
   readonly #trust = new Map<string, Map<NodeId, Trust>>()
-  /** What a node's present process asked the leader of a term. */
+  /** The nonce that a node's current process sent to the leader of each term. */
   readonly #nonces = new Map<NodeId, Map<Term, number>>()
 
   booted(node: NodeId): void {
     this.#nonces.delete(node)
   }
 
-  /** `durably`, `now`: whether the sender is recovering by its disk, and by its core, which knows first that it is not. */
+  /**
+   * Whether the sender is recovering according to its disk (`durably`), and to its core (`now`), which finishes first.
+   */
   sent(message: Message, sender: { durably: boolean; now: boolean }): { claim: string; detail: string } | null {
     const { from, to, term } = message
-    // What promises nothing durable need not wait for the disk.
+    // A message that promises nothing durable need not wait for the disk.
     const isRecovering = sender.now || (sender.durably && promises.has(message.kind))
     const { kind } = message
     if (kind === 'recovery-request')
@@ -43,7 +45,7 @@ export class RecoveryClaims {
     if (kind === 'recovery-response') {
       const own = this.#known(from, to, term)
       if (own?.told?.nonce !== message.nonce) return this.#answered({ leader: from, member: to, term }, message)
-      // A member that does not wait for it sends it back: it is well.
+      // A member that is not recovering echoes the response.
       own.isWell = true
     }
     if ((kind === 'vote-request' || kind === 'pre-vote-request') && isRecovering)
@@ -57,19 +59,19 @@ export class RecoveryClaims {
       trust.match = Math.max(trust.match, kind === 'append-accepted' ? message.match : message.index)
       trust.matchEver = Math.max(trust.matchEver, trust.match)
     }
-    // Without a read it only tells a leader of the past which term it is.
+    // Without a read context, it only tells a stale leader the current term.
     if (kind === 'heartbeat-response' && isRecovering && message.read > 0)
       return this.#mayTakePart(message, this.#trustOf({ leader: to, member: from, term }))
     return null
   }
 
-  /** From where on this leader may count the member; 0: from the beginning. */
+  /** The index from which this leader may count the member. 0 means from the beginning. */
   countsBehind(member: NodeId, leader: NodeId, term: Term): Index {
     const trust = this.#known(member, leader, term)
     return trust?.told === undefined || trust.isWell ? 0 : (trust.told?.index ?? 0)
   }
 
-  /** Whether this leader may take the member for one that has the entry, though it has lost it since. */
+  /** Whether this leader may assume that the member has the entry, even if it has since lost it. */
   hasAcknowledged(member: NodeId, leader: NodeId, at: { term: Term; index: Index }): boolean {
     const trust = this.#known(member, leader, at.term)
     return trust !== undefined && trust.match >= at.index && at.index > this.countsBehind(member, leader, at.term)

@@ -5,8 +5,8 @@ import type { Outcome } from './simulation.ts'
 export type Shrunk = { readonly plan: Plan; readonly outcome: Outcome; readonly runs: number }
 
 /**
- * Makes a plan that breaks a claim as small as it goes while it still breaks the same one: nothing after the break, fewer
- * faults (delta debugging), then a calmer world and fewer clients and nodes.
+ * Minimizes a failing plan while it still violates the same invariant. It drops everything after the violation, then
+ * faults (delta debugging), then network noise, clients and nodes.
  */
 export async function shrink(plan: Plan, report: (line: string) => void = () => undefined): Promise<Shrunk | null> {
   const first = await simulate(plan)

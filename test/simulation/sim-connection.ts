@@ -33,7 +33,7 @@ export class SimConnection {
     this.#over = over
   }
 
-  /** What is sent now arrives much later, behind what was slow. */
+  /** Whether a frame sent now would arrive much later, behind a delayed one. */
   get isLate(): boolean {
     return this.#directions.some(({ lastUs }) => lastUs > this.#network.world.nowUs + 100_000)
   }
@@ -118,7 +118,7 @@ export class SimConnection {
       this.#close(other, this.#network.weather.livenessMs * 1000)
       return
     }
-    // What had left arrives, then the end of the stream; or a reset overtakes it.
+    // Either the frames already sent arrive before the end of the stream, or a reset overtakes them.
     const isReset = this.#network.stream('reset').chance(500)
     if (isReset) this.#isBroken = true
     const us = Math.max(this.#delay(at), this.#directions[at].lastUs - this.#network.world.nowUs + 1)
@@ -175,7 +175,7 @@ export class SimConnection {
     })
   }
 
-  /** To the same process only: what a dead one was told, its successor is not. */
+  /** Repeats only to the same process, because its successor never receives what was sent to it. */
   #repeat(at: 0 | 1, frame: SimFrame, us: number): void {
     const to = this.#ends[(1 - at) as 0 | 1]
     const from = this.#ends[at].node
@@ -207,7 +207,7 @@ export class SimConnection {
   }
 }
 
-/** Raft's messages may come twice or never, all but a proposal. */
+/** Raft messages other than proposals may be duplicated or lost. */
 function mayRepeat(type: number): boolean {
   return type >= frameTypes['pre-vote-request'] && type < 40 && type !== frameTypes.propose
 }

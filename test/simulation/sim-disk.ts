@@ -13,12 +13,12 @@ import { SimSlots } from './sim-slots.ts'
 import { SimSnapshotFiles } from './sim-snapshots.ts'
 import type { Stream } from './streams.ts'
 
-/** Of a disk, what its node keeps for itself. */
+/** The disk space that a node reserves. */
 export const reserveBytes = 256 * 1024
 
 /**
- * The disk of one node: it outlives every process. The bytes of its records, of its vote file and of its snapshots, and beside
- * them the truth: what the node was promised to find there.
+ * One node's disk, which outlives its processes. It holds the bytes of the records, vote file and snapshots, and the
+ * expected state that the node should find there.
  */
 export class SimDisk {
   readonly node: NodeId
@@ -28,27 +28,27 @@ export class SimDisk {
   readonly image = new DiskImage()
   /** A snapshot that is being received. */
   partial: { readonly meta: SnapshotMeta; readonly size: number; bytes: Uint8Array; synced: number } | null = null
-  /** Writes end not before this time. */
+  /** No write finishes before this time. */
   stalledUntilUs = 0
-  /** The next write ends with an error; what it wrote is there, or gone. */
+  /** The next write fails, and its data is either kept or lost. */
   failNext: 'kept' | 'gone' | null = null
-  /** What a quarantine was asked to begin with, until it is known whether it came to that. */
+  /** The initial state of a requested quarantine, until it is known whether that took effect. */
   quarantining: QuarantinedLog | null = null
-  /** The node was told itself that nothing here is to be trusted. */
+  /** The node has marked its own data as untrustworthy. */
   isCondemned = false
   isCondemnedDurably = false
-  /** All was taken from it, and it is not a member that counts again. */
+  /** The disk was wiped, and the node does not count as a member again yet. */
   isWiped = false
-  /** A loss that the node can not tell was allowed: from here on it may find less than it was promised. */
+  /** An undetectable loss was allowed, so the node may lack entries from this index on. */
   silentlyLost: Index | null = null
   /** Where the log of committed entries ended when it was wiped. */
   wipedAt: Index = 0
-  /** Of hard state, the last that a write was reported durable with. */
+  /** The last hard state that a write reported as durable. */
   promised: HardState = { term: 0, vote: null, commit: 0, isRecovering: false }
   quarantines = 0
-  /** In this life it was told of an error. */
+  /** The current process has received a disk error. */
   hasErred = false
-  /** Bytes that are free; null: more than anybody needs. */
+  /** Free bytes. Null means unlimited. */
   freeBytes: number | null = null
   readonly stream: Stream
   readonly meanUs: number
@@ -62,7 +62,7 @@ export class SimDisk {
     this.#isHarmless = options.isHarmless
   }
 
-  /** Which homes hold something else than what was written. */
+  /** The homes whose contents differ from what was written. */
   get damaged(): ReadonlySet<Home> {
     const homes = new Set<Home>()
     if (this.records.isDamaged || this.isCondemned) homes.add('records')
@@ -80,7 +80,7 @@ export class SimDisk {
     return Math.max(us, this.stalledUntilUs - nowUs)
   }
 
-  /** Whether durable batches may be lost so that this is left. */
+  /** Whether durable batches may be lost, leaving these records. */
   readonly mayLose: IsTold = (left, now) => {
     const loss = judgeLoss(this, left, now)
     if (loss === 'told') return true
@@ -98,7 +98,7 @@ export class SimDisk {
     this.partial.bytes = bytes.slice(0, kept)
   }
 
-  /** What was to happen with the next write does not. */
+  /** Cancels the faults planned for the next write. */
   disarm(): void {
     this.records.disarm()
     this.votes.disarm()

@@ -20,16 +20,16 @@ import type { SimProcess } from './sim-process.ts'
 import type { RecordOperation } from './sim-records.ts'
 
 /**
- * The log store of one process on its node's disk: the real one on simulated ports. Whatever passes is held against the
- * truth: what was durable, and what a start then finds or says of it.
+ * One process's log store: the real one on simulated ports. It checks what a start finds or reports against what was
+ * durable.
  */
 export class SimLogStore implements LogStore {
   readonly #disk: SimDisk
   readonly #store: LogStore
   readonly #watch: LogWatch
-  /** The start told that nothing is to be trusted. */
+  /** The start reported that the data cannot be trusted. */
   #isCondemned = false
-  /** What the batch that comes next means to the truth. */
+  /** The next batch's effect on the expected state. */
   #meaning: ((image: DiskImage) => void) | null = null
 
   constructor(process: SimProcess, disk: SimDisk, watch: LogWatch) {
@@ -117,7 +117,7 @@ export class SimLogStore implements LogStore {
     return this.#store.close()
   }
 
-  /** Batches that only clear away mean nothing to the truth. */
+  /** Cleanup batches do not affect the expected state. */
   #landed(operations: readonly RecordOperation[]): () => void {
     const meaning = this.#meaning
     if (meaning === null || !operations.some(({ key }) => key === head || key === meta)) return () => undefined
@@ -135,7 +135,8 @@ export class SimLogStore implements LogStore {
       return
     }
     const begun = disk.quarantining
-    // Of the commit index an older one will do: it is a hint (R8), and no home repeats it. Nor is more owed than was told.
+    // An older commit index is acceptable, because it is a hint (R8) that no home repeats. Only what was reported
+    // durable is owed.
     const { term, vote, commit, isRecovering } = stored.hardState
     const { promised } = disk
     const isOwed = term === promised.term && vote === promised.vote && isRecovering === promised.isRecovering
@@ -171,7 +172,7 @@ export class SimLogStore implements LogStore {
   }
 }
 
-/** What forming leaves on the disk of a founder. */
+/** Writes what a bootstrap leaves on an initial voter's disk. */
 export async function foundOn(disk: SimDisk, promise: BootstrapPromise, batch: LogBatch): Promise<void> {
   const clock = { now: () => 0, monotonic: () => 0, after: () => ({ cancel: () => undefined }) }
   const store = makeStore(ioAtOnce, { disk, clock, landed: () => () => undefined })
@@ -197,15 +198,15 @@ function makeStore(
 }
 
 export type LogWatch = {
-  /** What Raft begins with. */
+  /** Called with Raft's initial state. */
   opened(stored: StoredNode): void
   write(batch: LogBatch): void
-  /** It was let into a cluster. */
+  /** The node was admitted to a cluster. */
   joins(): void
   broken(claim: string, detail: string): void
 }
 
-/** Of what was promised entries may lack at the end, and nothing else. */
+/** Only entries at the end of the log may be missing. */
 function isBehind({ hardState, promise, joined }: StoredNode, image: DiskImage): boolean {
   const own = image.hardState
   return (

@@ -19,18 +19,19 @@ export type NetworkWeather = {
   readonly staleMs: number
   /** Connections that break, per mille of frames. */
   readonly broken: number
-  /** Of closed links: the other is taken for dead though it lives. */
+  /** Per closed link: the peer is reported as gone although it is alive. */
   readonly falselyGone: number
   /** A dead direction is noticed after this time. */
   readonly livenessMs: number
 }
 
 /**
- * The network between simulated processes. Each lane of a pair is a connection of its own, in order and with its own
- * delays, so lanes overtake each other. A direction can be cut: then what is on the way waits, as TCP does, until the cut
- * heals or an end has heard nothing for too long. An end that has not noticed goes on sending into nothing (half-open).
- * What Raft must bear beyond that (frames lost, repeated, long stale) is done to Raft's own messages only, never to a
- * proposal, to forming or to a stream of chunks: those may rely on the connection.
+ * The network between simulated processes. Each lane of a pair is a separate ordered connection with its own delays, so
+ * lanes overtake each other. When a direction is cut, data in transit waits, as in TCP, until the cut heals or an end
+ * times out. An end that has not noticed keeps sending (half-open).
+ *
+ * Only Raft's own messages are also lost, duplicated or long delayed. Proposals, bootstrap messages and chunk streams
+ * may rely on the connection.
  */
 export class SimNetwork {
   readonly world: World
@@ -56,7 +57,7 @@ export class SimNetwork {
     return new SimTransport(this, process, { ...link, watch })
   }
 
-  /** Nothing gets from one to the other any more. */
+  /** Blocks all traffic in that direction. */
   cut(from: NodeId, to: NodeId): void {
     if (from === to || this.#cuts.has(`${from}>${to}`)) return
     const epoch = (this.#cutCount += 1)
@@ -94,7 +95,7 @@ export class SimNetwork {
     for (const connection of this.#between(a, b)) connection.break()
   }
 
-  /** The process is gone. Killed: its machine says so to the others. Without power: nobody says anything. */
+  /** The process is gone. After a kill its machine resets the connections; after a power cut it is silent. */
   gone(node: NodeId, how: 'kill' | 'power'): void {
     this.#listening.delete(node)
     if (how === 'kill') this.#refusing.add(node)
@@ -111,7 +112,7 @@ export class SimNetwork {
     return this.#listening.get(to)
   }
 
-  /** Whether the other's machine answers that nobody listens. Now and then one says so that is only busy. */
+  /** Whether the other machine refuses the connection. Occasionally a busy one does too. */
   refuses(from: NodeId, to: NodeId): boolean {
     if (this.isCut(from, to) || this.isCut(to, from)) return false
     if (this.#refusing.has(to)) return true

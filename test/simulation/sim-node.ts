@@ -29,8 +29,8 @@ export type Answer =
   | { readonly kind: 'refused'; readonly why: string }
 
 /**
- * One node: its disk outlives its processes. A process is the real driver over simulated ports, and beside it the main
- * thread: a mailbox in each direction, the state machine, and who waits for an answer.
+ * One node, whose disk outlives its processes. A process is the real driver over simulated ports, plus a modelled main
+ * thread: a message queue in each direction, the state machine, and the pending client requests.
  */
 export class SimNode {
   readonly id: NodeId
@@ -68,7 +68,7 @@ export class SimNode {
     this.life.start()
   }
 
-  /** It stopped by itself: whoever watches over it starts it again. */
+  /** The node stopped by itself, and its supervisor restarts it. */
   #failed(): void {
     this.crash('kill')
     this.#parts.failed(this)
@@ -98,18 +98,18 @@ export type NodeParts = {
   readonly options: ConsensusOptions
   readonly peers: readonly NodeId[]
   readonly rate: number
-  /** Of its long timers. */
+  /** The speed-up of its long timers. */
   readonly haste: number
   readonly wallMs: () => number
   readonly lateUs: () => number
   readonly turnUs: () => number
-  /** From one thread of a node to the other. */
+  /** The delay of a message between a node's threads. */
   readonly mailUs: () => number
   readonly died: (node: NodeId) => void
   readonly failed: (node: SimNode) => void
 }
 
-/** One life of a node. */
+/** One process of a node. */
 export class Life implements ConsensusEvents {
   readonly process: SimProcess
   readonly #parts: NodeParts
@@ -179,7 +179,7 @@ export class Life implements ConsensusEvents {
     )
   }
 
-  // What clients ask for, in the main thread
+  // Client requests, in the main thread
 
   write(data: Uint8Array, answer: (answer: Answer) => void): void {
     const id = `${this.#parts.id}.${this.#life}.${(this.#counter += 1)}` as ProposalId
@@ -211,13 +211,13 @@ export class Life implements ConsensusEvents {
     this.#toMain.hold(us)
   }
 
-  /** Whoever still waits never hears. */
+  /** Pending requests never get a response. */
   abandon(): void {
     this.#writes.clear()
     this.#reads.clear()
   }
 
-  // What consensus tells
+  // Events from consensus
 
   restore(snapshot: { readonly index: Index; readonly time: number; readonly bytes: Uint8Array }): void {
     if (!this.process.reach('apply')) return
@@ -350,13 +350,13 @@ export class Life implements ConsensusEvents {
   }
 }
 
-/** What a node may stop for: what its disk did, or what became of it. */
+/** A node may stop only because of a disk fault or its consequences. */
 function isDue({ code }: OperatingError, disk: SimDisk): boolean {
   if (code === 'storage-failed') return disk.hasErred || disk.damaged.size > 0
   return (code === 'wiped-node' && disk.isWiped) || (code === 'state-diverged' && disk.isCondemned)
 }
 
-/** What one thread posts to the other arrives later, in order; the receiver can be held up. */
+/** Delivers messages between threads in order, after a delay. The receiver can be blocked. */
 class Mailbox {
   readonly #process: SimProcess
   readonly #label: string

@@ -12,15 +12,17 @@ import type { SimProcess } from './sim-process.ts'
 import type { RecordKey, RecordOperation } from './sim-records.ts'
 
 /**
- * A disk as one process has it: the two ports below the real log store. What the process asks for after its death never
- * ends; after an error every later write ends with one.
+ * One process's view of a disk: the two ports below the real log store. Requests of a dead process never finish, and
+ * after an error every later write fails.
  */
 export class SimRecordsPort implements Records {
   readonly #io: Io
   readonly #disk: SimDisk
   readonly #landed: (operations: readonly RecordOperation[]) => () => void
 
-  /** `landed`: what a batch means to the truth, taken when it is written, run when it is durable. */
+  /**
+   * `landed` computes a batch's effect on the expected state when it is written. The effect runs when it is durable.
+   */
   constructor(io: Io, disk: SimDisk, landed: (operations: readonly RecordOperation[]) => () => void) {
     this.#io = io
     this.#disk = disk
@@ -147,23 +149,23 @@ export class SimSlotFilePort implements SlotFile {
   }
 }
 
-/** Something on its way to the disk. `finish`: false when the power went in between. */
+/** A write in progress. `finish` returns false if the power failed meanwhile. */
 type Work = {
   readonly sync: boolean
-  /** Of the disk's room. */
+  /** The disk space that it uses. */
   readonly bytes?: number
   readonly begin: () => void
   readonly finish: () => boolean
   readonly drop: () => void
 }
 
-/** How reads and writes fare. */
+/** The behaviour of reads and writes. */
 export type Io = {
   told<T>(what: T): Promise<T>
   perform(work: Work): Promise<void>
 }
 
-/** Outside of all time, before a run begins. */
+/** Instant I/O, for use before a run begins. */
 export const ioAtOnce: Io = {
   told: (what) => Promise.resolve(what),
   perform(work) {
@@ -173,7 +175,7 @@ export const ioAtOnce: Io = {
   },
 }
 
-/** How one process's writes fare: they take time, meet crashes at their boundaries, and errors. */
+/** One process's writes, which take time, can fail, and have crash points at their boundaries. */
 export class SimIo implements Io {
   readonly #process: SimProcess
   readonly #disk: SimDisk

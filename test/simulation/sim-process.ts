@@ -2,10 +2,10 @@ import type { Clock } from '../../src/std/clock.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import type { World } from './world.ts'
 
-/** What of an operating system's event loop an event is of: due timers run first, then input, then immediates. */
+/** The event loop phase of an event: due timers run first, then input, then immediates. */
 export type Phase = 'timer' | 'input' | 'immediate'
 
-/** Where a process can be made to die: before each effect, and right behind a write. */
+/** The crash points of a process: before each effect, and right after a write. */
 export type Boundary =
   | 'write' // before a batch reaches the disk
   | 'written' // the batch is durable and nobody has been told
@@ -16,20 +16,20 @@ export type Boundary =
   | 'any'
 
 /**
- * One life of one node: whatever runs in it goes through here, so that it can be killed between any two effects, stopped
- * for a while (then timers come late and bunched, and what the sockets hold is read before), and slowed down. What a dead
- * process still computes until its turn ends reaches nothing.
+ * One process of a node. All its work passes through here, so that it can be killed between any two effects, paused
+ * (timers then fire late and together, after socket input is read) and slowed down. What a dead process computes in the
+ * rest of its turn has no effect.
  */
 export class SimProcess {
   readonly node: NodeId
   readonly world: World
   readonly clock: Clock
   alive = true
-  /** Told when it dies at a boundary. */
+  /** Called when it crashes at a boundary. */
   onCrash: () => void = () => undefined
   readonly #options: ProcessOptions
   #pausedUntilUs = 0
-  /** While it is stopped, and until what came meanwhile has run: what is due, in order. */
+  /** The due events in order, held while it is paused and until it has caught up. */
   #held: Record<Phase, (() => void)[]> | null = null
   #armed: { readonly boundary: Boundary; left: number; readonly fire: () => void } | null = null
   readonly #startUs: number
@@ -60,7 +60,7 @@ export class SimProcess {
     }
   }
 
-  /** `setImmediate`: behind the input that is there. */
+  /** Like `setImmediate`: runs after pending input. */
   readonly afterIo = (run: () => void): void => {
     this.later(this.#options.turnUs(), 'immediate', 'turn', run)
   }
@@ -115,7 +115,7 @@ export class SimProcess {
     else this.#held[phase].push(run)
   }
 
-  /** One thing after the other, as the loop would: timers first, then what the sockets hold, then immediates. */
+  /** Runs one event at a time in event loop order: timers, then socket input, then immediates. */
   #catchUp(): void {
     const held = this.#held
     if (held === null || this.world.nowUs < this.#pausedUntilUs) return
@@ -129,19 +129,19 @@ export class SimProcess {
   }
 }
 
-/** What takes its time, as a scrub does, would never come in so short a life. */
+/** Longer timers, such as a scrub's, would never fire in so short a run. */
 const longMs = 30_000
 
 export type ProcessOptions = {
   readonly node: NodeId
-  /** How fast its clock runs, 1 being right. */
+  /** The speed of its clock, where 1 is exact. */
   readonly rate: number
-  /** How many times too fast it is for what is to come in half a minute or later. */
+  /** The speed-up for timers of half a minute or more. */
   readonly haste: number
   /** The wall clock of its machine. */
   readonly wallMs: () => number
   /** How late the next timer is. */
   readonly lateUs: () => number
-  /** How long until the loop comes around. */
+  /** The duration of an event loop turn. */
   readonly turnUs: () => number
 }

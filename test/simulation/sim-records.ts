@@ -1,47 +1,49 @@
 import type { Stream } from './streams.ts'
 
-/** Keys are ordered byte by byte; as text of one character for each byte they are too. */
+/** One character per byte, which preserves the bytewise order of keys. */
 export type RecordKey = string
 /** Null: the record is deleted. */
 export type RecordOperation = { readonly key: RecordKey; readonly value: Uint8Array | null }
 
-/** A batch on its way to the platter. */
+/** A batch that is being written. */
 export type RecordWrite = {
   readonly operations: readonly RecordOperation[]
   readonly sync: boolean
-  /** It is on the platter, and survives from now on. */
+  /** Called when the batch is durable. */
   readonly durable: () => void
 }
 
-/** Given what would be there: whether anybody could tell, or need not. */
+/** Given the remaining records, whether the loss is detectable or harmless. */
 export type IsTold = (left: RecordLookup, now: RecordLookup) => boolean
 export type RecordLookup = (key: RecordKey) => Uint8Array | undefined
 
-/** In the operating system's memory. `stray`: where a misdirected record lacks, and where it is too much. */
+/**
+ * A batch in the page cache. `stray` names the key where a misdirected record is missing, and the one where it landed.
+ */
 type Written = RecordWrite & { readonly stray: readonly RecordKey[] }
 
 type Landed = { readonly operations: readonly RecordOperation[]; readonly before: readonly RecordOperation[] }
 
 /**
- * The records of one disk, as LevelDB offers them: each batch is atomic, and durable once a synced one behind or at it has
- * ended. Batches that were not waited for end, and so land, in any order. A killed process loses what was on its way, or
- * not; a power cut also loses any tail of what was not synced. Beyond that come the faults that no crash explains; what
- * they leave is known by key until it is written again, so `isDamaged` says whether the platter is as it was written.
+ * One disk's records with LevelDB's guarantees. Each batch is atomic, and is durable once it or a later batch is
+ * synced. Batches that were not awaited finish in any order. A killed process may lose writes in progress, and a power
+ * cut also loses any unsynced tail. Other faults go beyond a crash. Their damage is tracked by key until it is
+ * rewritten, so `isDamaged` says whether the disk still holds what was written.
  */
 export class SimRecords {
-  /** What survives. */
+  /** The durable records. */
   readonly #platter = new Map<RecordKey, Uint8Array>()
-  /** What a process reads: the platter, and what the operating system has yet to bring there. */
+  /** What a process reads: the durable records and the page cache. */
   #seen = new Map<RecordKey, Uint8Array>()
   #written: Written[] = []
   readonly #underWay = new Set<RecordWrite>()
-  /** The newest batches on the platter, and what stood in their places. */
+  /** The newest durable batches, and the records that they replaced. */
   #landed: Landed[] = []
   readonly #damaged = new Set<RecordKey>()
   #misdirect: number | null = null
   #lose: 'alone' | 'tail' | null = null
   #unreadable: string | null = null
-  /** Of `#landed`: reported durable, and gone with the next crash. */
+  /** A batch of `#landed` that was reported durable but is lost at the next crash. */
   #lost: { readonly landed: Landed; readonly how: 'alone' | 'tail' } | null = null
 
   get isDamaged(): boolean {
@@ -63,7 +65,7 @@ export class SimRecords {
     this.#underWay.add(write)
   }
 
-  /** False when the power went in between. */
+  /** False if the power failed meanwhile. */
   finish(write: RecordWrite): boolean {
     if (!this.#underWay.delete(write)) return false
     this.#write(write)
@@ -75,7 +77,7 @@ export class SimRecords {
     this.#underWay.delete(write)
   }
 
-  /** `isTold`: whether that the promised records are gone can be told from what is left. */
+  /** `isTold` says whether the remaining records reveal the loss. */
   crash(how: 'kill' | 'power', stream: Stream, isTold: IsTold): void {
     const underWay = stream.shuffle([...this.#underWay])
     this.#underWay.clear()
@@ -107,14 +109,14 @@ export class SimRecords {
     this.#lose = how
   }
 
-  /** Of the last batches nothing is there any more. False: nobody could have told. */
+  /** Drops the last batches. Returns false if the loss would be undetectable. */
   cutTail(count: number, isTold: IsTold): boolean {
     const isDone = this.#undo(Math.max(0, this.#landed.length - count), this.#landed.length, isTold)
     this.#seen = new Map(this.#platter)
     return isDone
   }
 
-  /** Why the records can not be opened; null: they can. */
+  /** Why the records cannot be opened, or null. */
   get unreadable(): string | null {
     return this.#unreadable
   }
@@ -130,12 +132,12 @@ export class SimRecords {
       else this.#damage(each, null)
       if (how === 'key' && each.length > 1) this.#damage(flippedKey(each, pick), value)
     }
-    // A table without one of its blocks is found to be none now and then.
+    // A table that lacks a block is sometimes unreadable.
     if (how === 'block' && pick % 3 === 0) this.#unreadable = 'a table does not open'
     return near.map(nameOf).join(', ')
   }
 
-  /** These records and no others, in one step. */
+  /** Replaces all records atomically. */
   replace(operations: readonly RecordOperation[]): void {
     this.#platter.clear()
     this.#written = []
@@ -145,7 +147,7 @@ export class SimRecords {
     this.#seen = new Map(this.#platter)
   }
 
-  /** What is there now is taken for what was written: the node has begun anew. */
+  /** Accepts the current contents as correct, because the node has started afresh. */
   forget(): void {
     this.#damaged.clear()
     this.#landed = []
@@ -187,7 +189,7 @@ export class SimRecords {
     if (this.#lost !== null && !this.#landed.includes(this.#lost.landed)) this.#lost = null
   }
 
-  /** Where the records of a batch come to be, and the places that are wrong then. */
+  /** Where a batch's records land, and the keys that are then wrong. */
   #directed(operations: readonly RecordOperation[]): Pick<Written, 'operations' | 'stray'> {
     const pick = this.#misdirect
     const astray =
@@ -201,7 +203,7 @@ export class SimRecords {
     return { operations: [...left, { key, value: moved.value }], stray: [moved.key, key] }
   }
 
-  /** Takes back those batches that landed as numbers `from` to below `to`, where none behind them wrote the same. */
+  /** Undoes the batches numbered from `from` up to but excluding `to`, except for keys that a later batch wrote. */
   #undo(from: number, to: number, isTold: IsTold): boolean {
     const later = new Set(this.#landed.slice(to).flatMap(({ operations }) => operations.map(({ key }) => key)))
     const back = new Map<RecordKey, Uint8Array | null>()
@@ -234,7 +236,7 @@ export function flipped(bytes: Uint8Array, pick: number): Uint8Array {
   return changed
 }
 
-/** The last bytes of a key are where the others are near. */
+/** Neighbouring keys differ in their last bytes. */
 function flippedKey(key: RecordKey, pick: number): RecordKey {
   const code = key.charCodeAt(key.length - 1) ^ (1 << (pick % 8))
   return key.slice(0, -1) + String.fromCharCode(code)

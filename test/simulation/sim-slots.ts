@@ -2,15 +2,14 @@ import { flipped } from './sim-records.ts'
 import type { Stream } from './streams.ts'
 
 type Piece = { readonly at: number; readonly bytes: Uint8Array }
-/** `used`: so much of it may be read; behind that stands what an older, longer piece left. */
+/** `used` is the readable length. The rest is left over from an older, longer write. */
 type Slot = { readonly bytes: Uint8Array; readonly used: number }
-/** What stands where something was ever written; null: there is no such file. */
+/** The slots that were ever written. Null if the file does not exist. */
 type File = ReadonlyMap<number, Slot> | null
 
 /**
- * The vote file of one disk, in bytes. What is written is durable with the next sync; a power cut leaves of anything
- * before that all, nothing or a beginning. Beside it stands the file as it would be without any fault: the difference is
- * the damage.
+ * One disk's vote file, in bytes. A write is durable at the next sync, and a power cut keeps all, none or a prefix of
+ * an unsynced one. A fault-free copy is kept alongside, and the difference is the damage.
  */
 export class SimSlots {
   #actual: File = null
@@ -56,7 +55,7 @@ export class SimSlots {
     this.#idealDurable = this.#ideal
   }
 
-  /** A sync has failed, and what was to be synced is gone, though it could be read until now. */
+  /** A sync has failed, so its data is lost although it was readable until now. */
   drop(): void {
     this.#unsynced = []
     this.#actual = this.#durable
@@ -89,7 +88,7 @@ export class SimSlots {
     const file = new Map(this.#actual ?? [])
     for (const { at, bytes } of pieces) {
       const old = before?.get(at)
-      // Where it was written again that stays.
+      // Keep a slot that was rewritten.
       if (file.get(at)?.bytes !== bytes) continue
       if (old === undefined) file.delete(at)
       else file.set(at, old)
@@ -131,7 +130,7 @@ export class SimSlots {
     this.forget()
   }
 
-  /** What is there now is taken for what was written. */
+  /** Accepts the current contents as correct. */
   forget(): void {
     this.#ideal = this.#actual
     this.#idealDurable = this.#durable
@@ -156,7 +155,7 @@ function changed(file: NonNullable<File>, change: (bytes: Uint8Array, at: number
   return new Map([...file].map(([at, { bytes, used }]) => [at, { bytes: change(bytes, at), used }]))
 }
 
-/** `kept`: so much of the piece reached the disk. Whether a torn one can be read depends on what stands behind it, too. */
+/** `kept` bytes of the write reached the disk. Whether a torn write is readable also depends on the bytes after it. */
 function overwritten(file: File, { at, bytes }: Piece, kept = bytes.length): File {
   const before = file?.get(at)?.bytes ?? new Uint8Array()
   if (kept === bytes.length && before.length <= kept) return new Map([...(file ?? []), [at, { bytes, used: kept }]])
@@ -166,7 +165,7 @@ function overwritten(file: File, { at, bytes }: Piece, kept = bytes.length): Fil
   return new Map([...(file ?? []), [at, { bytes: piece, used: kept === bytes.length ? kept : piece.length }]])
 }
 
-/** Whether all that may be read is as it should be. */
+/** Whether all readable bytes are correct. */
 function isSame(found: File, ideal: File): boolean {
   if (found === ideal) return true
   if (found === null || ideal === null || found.size !== ideal.size) return false

@@ -13,8 +13,8 @@ import type { SimProcess } from './sim-process.ts'
 import { flipped } from './sim-records.ts'
 
 /**
- * The snapshot store of one process on its node's disk. A step that a crash meets has happened whole or not at all; of a
- * snapshot that is being received, any part that was not synced may be lost.
+ * One process's snapshot store. Each step is atomic across a crash. A snapshot that is being received may lose any
+ * unsynced part.
  */
 export class SimSnapshotStore implements SnapshotStore {
   readonly #process: SimProcess
@@ -142,7 +142,7 @@ export class SimSnapshotStore implements SnapshotStore {
     return stored
   }
 
-  /** One step: it may be the last thing the process does, before it and behind it. */
+  /** Runs one step, with a crash point before and after it. */
   #step<T>(run: () => T): Promise<T> {
     const process = this.#process
     const { world } = process
@@ -178,10 +178,10 @@ function indexOfName(name: string): number {
 /** The snapshot files of one disk. */
 export class SimSnapshotFiles {
   readonly files = new Map<string, Uint8Array>()
-  /** Names of those that are not as they were written, or are gone, while the node does not know. */
+  /** The names of altered or missing snapshots that the node has not detected. */
   readonly damaged = new Set<string>()
 
-  /** Of those, what the node has come to know, while it has not yet made up for it. */
+  /** Those that the node has detected but not yet repaired. */
   readonly #found = new Set<string>()
 
   get isDamaged(): boolean {
@@ -192,7 +192,7 @@ export class SimSnapshotFiles {
     return this.files.has(name) || this.damaged.has(name) || this.#found.has(name)
   }
 
-  /** All were looked at. */
+  /** Marks all damage as detected. */
   find(): void {
     for (const name of this.damaged) this.#found.add(name)
     this.damaged.clear()
@@ -213,7 +213,7 @@ export class SimSnapshotFiles {
     this.damaged.delete(name)
   }
 
-  /** Cuts it, changes a bit of it, or takes it away. */
+  /** Truncates a snapshot, flips a bit in it, or deletes it. */
   damage(how: 'value' | 'gone' | 'cut', pick: number): string | null {
     const names = [...this.files.keys()].sort()
     const name = names[pick % names.length]

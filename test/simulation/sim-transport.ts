@@ -8,14 +8,14 @@ import { lanes } from './sim-connection.ts'
 import type { SimNetwork } from './sim-network.ts'
 import type { SimProcess } from './sim-process.ts'
 
-/** How long a dialler rests. */
+/** The delay before a dialer retries. */
 const retryUs = 60_000
 
 export type SendWatch = {
   sent(to: NodeId, lane: string, type: number, payload: Uint8Array): void
 }
 
-/** The network as one process has it. */
+/** One process's view of the network. */
 export class SimTransport implements Transport {
   readonly node: NodeId
   readonly process: SimProcess
@@ -25,7 +25,7 @@ export class SimTransport implements Transport {
   readonly #network: SimNetwork
   readonly #watch: SendWatch
   readonly #dialled = new Map<string, { cancel(): void }>()
-  /** Of whom it was said that they are gone. */
+  /** The peers that were reported as gone. */
   readonly #gone = new Set<NodeId>()
 
   constructor(

@@ -30,7 +30,7 @@ describe('simulated clusters', () => {
         const { counts } = await play(seed)
         for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count)
       }
-      // A claim that held because nothing happened says nothing.
+      // An invariant that held because nothing happened proves nothing.
       const mean = (name: keyof Outcome['counts']): number => (total.get(name) ?? 0) / fixedSeeds
       expect(mean('terms')).toBeGreaterThan(3)
       expect(mean('acknowledged')).toBeGreaterThan(50)
@@ -67,7 +67,7 @@ describe('simulated clusters', () => {
   })
 })
 
-// Plans of seeds that once broke a claim, made small by --shrink.
+// Plans of seeds that once violated an invariant, minimized by --shrink.
 describe('plans that once violated an invariant', () => {
   const folder = path.join(import.meta.dirname, 'plans')
   for (const name of readdirSync(folder)) {

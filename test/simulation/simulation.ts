@@ -26,19 +26,19 @@ export type Outcome = {
   readonly events: number
   readonly virtualMs: number
   readonly trace: readonly string[]
-  /** What the life was like: a claim that held because nothing happened says nothing. */
+  /** Statistics of the run. An invariant that held because nothing happened proves nothing. */
   readonly counts: {
     readonly terms: number
     readonly committed: number
     readonly acknowledged: number
     readonly reads: number
     readonly crashes: number
-    /** That the atlas allowed, and that a start found. */
+    /** Damage that the atlas allowed, and damage that a start detected. */
     readonly damages: number
     readonly quarantines: number
     readonly snapshots: number
     readonly changes: number
-    /** Of autopilot's, where it decides. */
+    /** Autopilot's changes, if it runs. */
     readonly promotions: number
     readonly removals: number
     readonly joins: number
@@ -51,7 +51,7 @@ export async function simulate(
   options: { readonly traced?: boolean; readonly untilMs?: number } = {},
 ): Promise<Outcome> {
   const { stackTraceLimit } = Error
-  // Peers are refused by the thousand: nobody reads where, unless somebody looks into this one run.
+  // Peers are refused thousands of times, and their stack traces matter only when one run is being traced.
   if (options.traced !== true) Error.stackTraceLimit = 0
   try {
     return await new Simulation(plan, options.traced === true).play(options.untilMs ?? Infinity)
@@ -60,7 +60,7 @@ export async function simulate(
   }
 }
 
-/** A cluster that is whole again has to be one, and to serve, within so many election timeouts. */
+/** A healed cluster must converge and serve within this many election timeouts. */
 const healingTimeouts = 30
 const rounds = { writes: 3, reads: 3 }
 
@@ -76,7 +76,7 @@ export class Simulation {
   readonly autopilot: SimAutopilot | null
   crashes = 0
   damages = 0
-  /** No fault begins any more, and what falls gets up at once. */
+  /** No new fault starts, and a crashed node restarts at once. */
   isHealed = false
   /** Nodes that are not to run while the cluster shows that it can do without them. */
   readonly left = new Set<NodeId>()
@@ -138,7 +138,7 @@ export class Simulation {
     return node
   }
 
-  /** Whoever leads the newest term, if anybody ever did. */
+  /** The leader of the newest term, if there ever was one. */
   leader(): SimNode | undefined {
     const id = this.invariants.newestLeader()
     return this.nodes.find((node) => node.id === id)
@@ -150,7 +150,7 @@ export class Simulation {
     })
   }
 
-  /** The second half: a majority is well again, whatever the others do; it has to find itself and to serve. */
+  /** The second phase: a majority is healed, and must elect a leader and serve whatever the others do. */
   async #heal(): Promise<void> {
     const { world, network } = this
     if (world.violation !== null) return
@@ -166,7 +166,7 @@ export class Simulation {
       node.disk.freeBytes = null
       node.life?.process.disarm()
       node.disk.disarm()
-      // What is wrong with a disk is found by looking at it.
+      // Disk damage is detected only by a restart.
       if (node.disk.damaged.size > 0) node.crash('kill')
       if (this.left.has(node.id)) this.#leave(node)
       else node.start()
@@ -181,7 +181,7 @@ export class Simulation {
     }
     await this.#converge(() => this.#core())
     if (this.left.size === 0 || world.violation !== null) return
-    // And then everyone.
+    // Then heal all nodes.
     world.note('*', () => 'heals all')
     network.healAll()
     this.left.clear()
@@ -189,7 +189,7 @@ export class Simulation {
     await this.#converge(() => this.nodes)
   }
 
-  /** Where all are well, autopilot has as many voters as it wants in the end. */
+  /** With all nodes healthy, autopilot must reach its target number of voters. */
   async #settleVoters(autopilot: SimAutopilot): Promise<void> {
     const { world } = this
     if (world.violation !== null) return
@@ -200,7 +200,7 @@ export class Simulation {
     await this.#converge(() => this.nodes)
   }
 
-  /** As many as can be done without are left out: a majority stays of every configuration that may come to rule. */
+  /** Leaves out as many nodes as possible while every possible configuration keeps a majority. */
   #chooseCore(): void {
     const { plan } = this
     this.left.clear()
@@ -211,7 +211,7 @@ export class Simulation {
     }
   }
 
-  /** A change that was asked for before the healing may be made after it: then who is needed now is healed, too. */
+  /** A change requested before the healing may commit after it. The nodes that it needs are then healed too. */
   #keepEnough(): void {
     for (const id of this.left) {
       if (this.#isEnough()) return
@@ -228,7 +228,7 @@ export class Simulation {
     return this.conditions.atlas.isEnough((id) => !this.left.has(id))
   }
 
-  /** Who has to serve: the members that are not left out. */
+  /** The members that must serve: those that are not left out. */
   #core(): readonly SimNode[] {
     const committed = this.invariants.configuration()
     return this.nodes.filter(({ id }) => !this.left.has(id) && (committed === null || isMember(committed, id)))
@@ -257,7 +257,7 @@ export class Simulation {
     return done.writes >= rounds.writes && done.reads >= rounds.reads
   }
 
-  /** When nobody asks for anything any more, all have one leader, one log and one state. */
+  /** Once requests stop, all nodes must have the same leader, log and state. */
   async #converge(core: () => readonly SimNode[]): Promise<void> {
     const { world } = this
     for (const client of this.clients) client.stop()
@@ -286,14 +286,15 @@ export class Simulation {
     const leaders = members.flatMap(({ id }) => this.invariants.view(id) ?? []).filter(({ role }) => role === 'leader')
     const [leader] = leaders
     if (leader === undefined || leaders.length !== 1) return false
-    // Who lost something is back, whether it was taken in again or recovered.
+    // A node that lost data must be back, by rejoining or by recovery.
     if (core.some(({ disk }) => disk.isWiped)) return false
     return members.every(({ id, life, disk }) => {
       const view = this.invariants.view(id)
       if (view === undefined || life === null || view.term !== leader.term) return false
       if (view.isRecovering || disk.image.hardState.isRecovering) return false
       const last = view.firstIndex + view.entries.length - 1
-      // Of the log stay half of a snapshot's entries behind it, and at most as many again before the next one is due.
+      // The log keeps half a snapshot interval behind the snapshot, and at most as much again before the next one is
+      // due.
       const isBounded = view.entries.length <= 2 * this.plan.snapshotEntries + 20
       return isBounded && life.machine.index === commitIndex && last === commitIndex
     })
@@ -359,7 +360,7 @@ export class Simulation {
       failed: (node) => this.restartLater(node, 300),
       died: () => {
         this.crashes += 1
-        // What was broken before the healing may end a node only now.
+        // Damage from before the healing may stop a node only now.
         if (this.isHealed && !this.left.has(id)) world.after(50_000, `${id} is started`, () => this.startOf(id))
       },
     })
@@ -383,7 +384,7 @@ export class Simulation {
     })
   }
 
-  /** Whom clients try: everyone while things break, then those who are meant to serve. */
+  /** The nodes that clients use: all during the faults, and afterwards those that must serve. */
   #served(): readonly SimNode[] {
     return this.left.size === 0 ? this.nodes : this.nodes.filter(({ id }) => !this.left.has(id))
   }

@@ -5,7 +5,7 @@ import type { SimNode } from './sim-node.ts'
 import type { Simulation } from './simulation.ts'
 import type { Restart, StorageFault } from './storage-plan.ts'
 
-/** Makes a disk do wrong, where the atlas allows it. */
+/** Injects a disk fault if the atlas allows it. */
 export function performStorageFault(simulation: Simulation, fault: StorageFault): void {
   const node = find(simulation, fault.node)
   if (node === undefined) return
@@ -59,7 +59,7 @@ function find(simulation: Simulation, target: Target): SimNode | undefined {
   return target === 'leader' ? simulation.leader() : simulation.node(target)
 }
 
-/** One fault that takes back what another has just put astray leaves what nobody was promised, and can not be told. */
+/** A fault that undoes another's misdirected write would leave an undetectable state that was never promised. */
 function isClear(fault: StorageFault, { disk }: SimNode): boolean {
   const isOfBatches =
     fault.kind === 'misdirect' ||
@@ -67,7 +67,7 @@ function isClear(fault: StorageFault, { disk }: SimNode): boolean {
   return !isOfBatches || !disk.records.isDamaged
 }
 
-/** Founders that have all forgotten that they did would do it again, and nobody could tell. */
+/** If every initial voter forgot the bootstrap, they would bootstrap again undetectably. */
 function mayWipe({ nodes, plan }: Simulation, node: SimNode): boolean {
   const founders = nodes.slice(0, plan.voters)
   return !founders.includes(node) || founders.some(({ id, disk }) => id !== node.id && disk.image.lastIndex > 0)
@@ -96,7 +96,7 @@ function restart(simulation: Simulation, node: SimNode, when: Restart): void {
   })
 }
 
-/** Less is free than what a node keeps for itself, until somebody makes room. */
+/** Reduces the free space below the node's reserve, until room is made again. */
 function fill({ world }: Simulation, { id, disk }: SimNode, forMs: number): void {
   if (disk.freeBytes !== null) return
   disk.freeBytes = Math.floor(reserveBytes * 0.9)

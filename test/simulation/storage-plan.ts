@@ -5,27 +5,27 @@ import { homes } from './fault-atlas.ts'
 import { Stream } from './streams.ts'
 
 /**
- * What disks do wrong, as faults of a plan. The atlas has the last word on each: what it does not allow does not happen.
- * `pick` chooses among what is there when it happens.
+ * The disk faults of a plan. A fault happens only if the atlas allows it. `pick` selects among the candidates at that
+ * time.
  */
 
-/** When the node is made to look at its disk again; null: when it comes to that. */
+/** When the node is restarted to read its disk again. Null leaves that to other faults. */
 export type Restart = { readonly afterMs: number; readonly how: 'kill' | 'power'; readonly downMs: number } | null
 
 export type StorageFault =
-  /** Bytes change where they lie. */
+  /** Stored bytes change in place. */
   | {
       readonly kind: 'rot'
       readonly node: Target
       readonly home: Home
-      /** The record's value, or its key, or it is gone, or it and those beside it are: a block. */
+      /** Damages the record's value or key, or deletes the record or its whole block. */
       readonly how: 'value' | 'key' | 'gone' | 'block'
       readonly pick: number
       readonly restart: Restart
     }
   /** A record of the next batch lands in the place of another. */
   | { readonly kind: 'misdirect'; readonly node: Target; readonly pick: number; readonly restart: Restart }
-  /** The next write is reported durable and is not there after the next crash: it alone, or it and all behind it. */
+  /** The next write is reported durable but is lost at the next crash, alone or with all later writes. */
   | {
       readonly kind: 'lose-write'
       readonly node: Target
@@ -33,7 +33,7 @@ export type StorageFault =
       readonly how: 'alone' | 'tail'
       readonly restart: NonNullable<Restart>
     }
-  /** Of what was durable the end is gone. */
+  /** The end of the durable data is lost. */
   | {
       readonly kind: 'cut-tail'
       readonly node: Target
@@ -41,15 +41,15 @@ export type StorageFault =
       readonly count: number
       readonly downMs: number
     }
-  /** Its state was found to be another than the others': it tells itself that nothing of its log is to be trusted. */
+  /** The node's state has diverged from the others', so it marks its log as untrustworthy. */
   | { readonly kind: 'condemn'; readonly node: Target }
   | { readonly kind: 'disk-full'; readonly node: Target; readonly forMs: number }
-  /** The node comes back with nothing; after a while its operator removes it and takes it in again. */
+  /** The node returns with an empty disk. After a while its operator removes it and adds it again. */
   | { readonly kind: 'wipe'; readonly node: Target; readonly downMs: number; readonly operatorMs: number }
 
 type Draw = (stream: Stream, nodes: number, plan: { electionTimeoutMs: number }) => StorageFault
 
-/** Each kind has a stream of its own, and is there in so many of a thousand plans that have any. */
+/** Each kind has its own stream, and a chance per thousand plans that have storage faults. */
 const kinds: Record<StorageFault['kind'], { readonly chance: number; readonly draw: Draw }> = {
   rot: {
     chance: 500,
@@ -120,7 +120,7 @@ function downMs(stream: Stream, plan: { electionTimeoutMs: number }): number {
   return stream.chance(500) ? stream.between(1, 50) : spell(stream, plan)
 }
 
-/** Not in every plan: lives whose disks are sound go further in other ways. */
+/** Not in every plan, because runs with intact disks explore other behaviour further. */
 export function drawStorageFaults(
   seed: number,
   plan: { voters: number; spares: number; safetyMs: number; electionTimeoutMs: number },

@@ -29,7 +29,7 @@ export class Stream {
     return itemAt(list, this.#random.below(list.length))
   }
 
-  /** As long as `mean` on the whole, mostly shorter, now and then several times as long. */
+  /** A duration with the given mean: usually shorter, and occasionally several times as long. */
   around(mean: number): number {
     const unit = (this.#random.uint32() + 1) / 4_294_967_297
     return Math.round(Math.min(8, -Math.log(unit)) * mean)
@@ -51,14 +51,14 @@ export class Stream {
   }
 }
 
-/** For a place that is known to be in the list. */
+/** The index must be within the list. */
 export function itemAt<T>(list: readonly T[], at: number): T {
   const item = list[at]
   if (item === undefined) throw new Error(`there is no item ${at} of ${list.length}`)
   return item
 }
 
-/** FNV-1a over numbers and text, for hashes that need to differ, not to resist. */
+/** FNV-1a over numbers and text. It is not collision-resistant. */
 export function mix(hash: number, value: number): number {
   let h = Math.imul((hash ^ (value >>> 0)) >>> 0, 0x01000193)
   h = Math.imul(h ^ (h >>> 15), 0x85ebca6b)

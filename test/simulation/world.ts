@@ -1,16 +1,16 @@
 import { itemAt, mix, mixText } from './streams.ts'
 
 /**
- * Virtual time: one heap of events, in the order of their time and, at one time, of their coming. Nothing here waits for
- * the machine's clock; between two events the promises that the first one settled run to their end. Every event goes into
- * a rolling hash, so two runs of one plan can be compared in one number.
+ * Virtual time: one heap of events, ordered by time and then by insertion. Nothing waits for the real clock, and the
+ * promises that an event settles run before the next event. Every event enters a rolling hash, so two runs of a plan
+ * can be compared by one number.
  */
 export class World {
   nowUs = 0
   events = 0
-  /** The first claim that did not hold; the run ends with it. */
+  /** The first violated invariant, which ends the run. */
   violation: Violation | null = null
-  /** Kept only when somebody reads it. */
+  /** Recorded only on request. */
   readonly trace: string[] | null
   readonly #heap: SimEvent[] = []
   #order = 0
@@ -37,7 +37,7 @@ export class World {
     return this.at(this.nowUs + us, label, run)
   }
 
-  /** A port settled a promise, or was asked for one: what waits for it runs before the next event. */
+  /** Call when a port creates or settles a promise, so that its continuations run before the next event. */
   promised(): void {
     this.#promisesDue = true
   }
@@ -64,7 +64,7 @@ export class World {
     this.note('!', () => `VIOLATION ${claim}: ${detail}`)
   }
 
-  /** Runs what falls due up to the time, or until a claim breaks or `isDone`. */
+  /** Runs the events due up to that time, or until an invariant is violated or `isDone`. */
   async run(untilUs: number, isDone: () => boolean = () => false): Promise<void> {
     await this.#settle()
     while (this.violation === null) {

@@ -16,7 +16,7 @@ afterEach(async () => {
 const leader: ClusterEventView = { kind: 'leader-changed', time: 1, leader: 'n2', term: 5 }
 const joined: ClusterEventView = { kind: 'joined', time: 2, node: 'n3', generation: 1, incarnation: 0, by: 'n3' }
 
-/** Tells these, then ends as given. */
+/** A feed that yields these events and then ends as given. */
 function events(
   told: readonly (readonly ClusterEventView[])[],
   end: OperatingError | null,

@@ -72,13 +72,13 @@ describe('the HTTP listener of a node that stops', () => {
   })
 })
 
-/** A request as it is sent; its headers without the last line. */
+/** A raw request's headers, without the final empty line. */
 function head(line: string, headers: Readonly<Record<string, string>> = {}): string {
   const all = Object.entries({ Host: 'localhost', ...headers }).map(([name, value]) => `${name}: ${value}\r\n`)
   return `${line} HTTP/1.1\r\n${all.join('')}`
 }
 
-/** Everything that one connection is answered, until the listener closes it. */
+/** Everything received on one connection until the listener closes it. */
 async function answers(url: string, sent: string): Promise<string> {
   const socket = connect(Number(new URL(url).port), '127.0.0.1')
   let text = ''

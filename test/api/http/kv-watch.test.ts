@@ -20,7 +20,7 @@ afterEach(async () => {
   admin = undefined
 })
 
-/** A watch that tells what the test gives it. */
+/** A watch that yields the changes that the test supplies. */
 class GivenWatch implements KvWatch {
   next = 5
   closed = 0

@@ -15,7 +15,7 @@ async function start(snapshot: Scripted['snapshot']): Promise<Running> {
   return running
 }
 
-/** Parts of 64 KiB, and what became of it. */
+/** A snapshot source of 64 KiB parts that records how it was used. */
 class Parts {
   taken = 0
   closed = 0
@@ -81,7 +81,7 @@ describe('GET /v1/snapshot', () => {
     const { port } = await start(async () => parts.view())
     const asked = request({ host: '127.0.0.1', port, path: '/v1/snapshot', agent: false })
     asked.on('error', () => undefined)
-    // It reads nothing.
+    // The client reads nothing.
     asked.on('response', (response) => response.pause().on('error', () => undefined))
     asked.end()
     let before = -1

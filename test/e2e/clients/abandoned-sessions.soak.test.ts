@@ -5,12 +5,12 @@ import { inspected, memoryOf } from '../../../scripts/lib/node-memory.ts'
 import { waitFor } from '../../wait.ts'
 import { fixture } from '../mcp-client.ts'
 
-// The fixture `echo` on n1, a process for each session, and nobody says goodbye. What the first of them leave is what any
-// use does; what each further one leaves is a leak.
+// The fixture `echo` on n1, with one process per session, and no client closes its session. The first sessions set the
+// baseline, and any growth after them is a leak.
 const first = 250
 const further = 750
 const atOnce = 8
-/** Bytes for each further one. What the gateway alone keeps of a session that lives is more than twice as much. */
+/** Bytes per further session. The gateway alone holds more than twice as much for a live session. */
 const leftMax = 1000
 let cluster: LocalCluster
 
@@ -43,7 +43,7 @@ describe('sessions that clients abandon', () => {
     const heldAfter = async (sessions: number): Promise<number> => {
       const most = await openAndDrop(sessions)
       expect(most).toBeGreaterThan(before + 16)
-      // Those that are being ended count until they have.
+      // Processes count until they have exited.
       expect(most).toBeLessThanOrEqual(before + 32 + 2 * atOnce)
       await waitFor('every process of a session to end', () => node.children().length === before, 60_000)
       await waitFor('every session to end', async () => {
@@ -58,7 +58,7 @@ describe('sessions that clients abandon', () => {
   })
 })
 
-/** Answers how many processes n1 had at most meanwhile. */
+/** Returns the peak number of processes on n1. */
 async function openAndDrop(sessions: number): Promise<number> {
   let started = 0
   let most = 0

@@ -132,7 +132,7 @@ async function open(node: LocalNode): Promise<string> {
   return session
 }
 
-/** A tool more on every node's replica; the first node's is the one that is shown. */
+/** Adds a tool on every node's replica. The catalog shows the first node's. */
 async function grow(name: string): Promise<void> {
   const body = JSON.stringify({ arguments: { name } })
   for (const _ of nodes)
@@ -159,7 +159,7 @@ async function listen(node: LocalNode, session: string): Promise<{ text: string;
 
 async function listTools(node: LocalNode, session: string): Promise<number> {
   const answer = await post(node, session, { id: 2, method: 'tools/list' })
-  // One that is under way when its session ends is told so.
+  // A request in flight gets an error when its session ends.
   expect(await answer.text()).toMatch(answer.ok ? /echo__echo|the session has ended/ : /error/)
   return answer.status
 }

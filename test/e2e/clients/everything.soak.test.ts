@@ -20,8 +20,8 @@ import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient } from '../mcp-client.ts'
 
-// The protocol's own example server, whose every feature the SDK's client uses, and the Inspector some: directly, and on n2
-// through n1.
+// The protocol's example server, used directly and on n2 through n1. The SDK's client uses every feature, and the
+// Inspector uses some.
 const packages = path.join(repositoryRoot, 'node_modules/@modelcontextprotocol')
 const program = path.join(packages, 'server-everything/dist/index.js')
 const inspector = path.join(packages, 'inspector-cli/build/index.js')
@@ -48,7 +48,7 @@ afterAll(async () => {
 
 type Visit = { readonly client: Client; readonly told: string[] }
 
-/** A client that answers whatever it is asked and writes down what it is told. */
+/** A client that answers every server-initiated request and records every notification. */
 async function visit(transport: Transport): Promise<Visit> {
   const told: string[] = []
   const client = new Client(
@@ -81,7 +81,7 @@ function through(): Promise<Visit> {
   return visit(new StreamableHTTPClientTransport(new URL(`${cluster.node('n1').mcpUrl}/everything`)))
 }
 
-/** What each action gives. */
+/** The actions, each of which returns its result. */
 const actions: Readonly<Record<string, (visit: Visit) => Promise<unknown>>> = {
   'a call': ({ client }) => client.callTool({ name: 'echo', arguments: { message: 'é' } }),
   'a call with bad arguments': ({ client }) => client.callTool({ name: 'get-sum', arguments: { a: 'x' } }),
@@ -116,7 +116,7 @@ const actions: Readonly<Record<string, (visit: Visit) => Promise<unknown>>> = {
       ref: { type: 'ref/prompt', name: 'completable-prompt' },
       argument: { name: 'department', value: 'E' },
     }),
-  // It offers some to clients that can be asked, and one of them only when it has asked for their roots.
+  // The server offers some tools only to clients with capabilities, and one only after it has fetched their roots.
   'the tools that this client is offered': ({ client }) =>
     waitFor('all of them', async () => {
       const { tools } = await client.listTools()
@@ -148,12 +148,12 @@ const actions: Readonly<Record<string, (visit: Visit) => Promise<unknown>>> = {
   },
 }
 
-/** Without session ids, which the server puts into some of its words. */
+/** Removes the session ids that the server puts into some of its text. */
 function wordsOf(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value).replaceAll(/session(?:Id)? [^"\\ ]+/gi, 'session'))
 }
 
-/** Time stands in some answers. */
+/** Some responses contain the time. */
 function timeless(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value ?? null).replaceAll(/\d{1,2}:\d{2}:\d{2}( [AP]M)?/g, 'TIME'))
 }
@@ -169,7 +169,7 @@ describe('server-everything through two nodes', () => {
   })
 })
 
-/** What the Inspector's command line is asked for. `prefix`: of names, where all servers stand together. */
+/** The Inspector's command lines. `prefix` is the name prefix on the combined endpoint. */
 const inspections: Readonly<Record<string, (prefix: string) => readonly string[]>> = {
   'lists tools': () => ['tools/list'],
   'calls a tool': (prefix) => ['tools/call', '--tool-name', `${prefix}get-sum`, '--tool-arg', 'a=1', 'b=2'],
@@ -184,7 +184,7 @@ const inspections: Readonly<Record<string, (prefix: string) => readonly string[]
   ],
 }
 
-/** What it prints, without the prefix; tools by name, because where all servers stand together they are in that order. */
+/** The Inspector's output without the prefix. Tools are sorted by name, as on the combined endpoint. */
 async function inspect(target: readonly string[], asked: readonly string[]): Promise<object> {
   const { stdout } = await promisify(execFile)(
     process.execPath,

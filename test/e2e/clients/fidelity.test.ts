@@ -19,7 +19,7 @@ import { recordDuration } from '../../durations.ts'
 
 const scenarios = [...callScenarios, ...sessionScenarios]
 
-// A scripted client at a scripted server itself, and at n1 for the same server behind n2: what they hear must not differ.
+// A scripted client must receive the same from a scripted server directly as through n1 with the server behind n2.
 const lists = {
   'tools/list': 'tools',
   'resources/list': 'resources',
@@ -27,13 +27,13 @@ const lists = {
   'prompts/list': 'prompts',
 }
 const conditional = '{ "name" : "conditional","inputSchema":{"type":"object"},"x":1.0}'
-/** How soon a client has to have a list, whatever its server does: each list waits a second at most. */
+/** How soon a client must receive a list, whatever the server does. Each list waits at most a second. */
 const listedMs = 2000
-/** How soon a client has to hear that nobody will ever tell the outcome of its call. */
+/** How soon a client must learn that the outcome of its call is unknown. */
 const unknownMs = 3000
 
 let cluster: LocalCluster
-/** Asked directly. */
+/** Called directly. */
 let http: FixtureProcess
 let sse: FixtureProcess
 /** Behind n2. */
@@ -48,7 +48,7 @@ beforeAll(async () => {
   cluster = await startLocalCluster({
     nodes: 2,
     servers: {
-      // What all of them offer under one URI is the first one's on /mcp.
+      // On /mcp, a URI that several servers offer goes to the first.
       http: { url, placement, priority: 100 },
       stdio: { command: process.execPath, args: [fixturePath('scripted'), 'stdio'], placement },
       sse: { url: `http://127.0.0.1:${sseBehind.port}/sse`, placement },
@@ -129,7 +129,7 @@ const ways: readonly Way[] = [
   },
 ]
 
-/** For tests that are told by the whole name. */
+/** For tests that are titled by the row's full name. */
 function named<T extends { readonly name: string }>(rows: readonly T[]): [string, T][] {
   return rows.map((row) => [row.name, row])
 }

@@ -9,7 +9,8 @@ import { waitFor } from '../../wait.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
 import { recordDuration } from '../../durations.ts'
 
-// The fixture `sessions`, which keeps tasks and so state by session, on n2 and n3, and alone on n3; the client is at n1.
+// The fixture `sessions`, which keeps tasks per session, runs on n2 and n3, and a second copy only on n3. The client
+// uses n1.
 const promisedMs = 3000
 let cluster: LocalCluster
 let links: Links
@@ -59,7 +60,7 @@ async function beginTask(server: string): Promise<void> {
   expect(answer).toMatchObject({ task: { taskId: `${server}:task-1` } })
 }
 
-/** What the request fails with, and that it takes no longer than promised. */
+/** Returns the request's error, and checks that it arrives in time. */
 async function failureOf(work: () => Promise<unknown>): Promise<unknown> {
   const begunAt = performance.now()
   const error = await work().then(
@@ -117,7 +118,7 @@ describe("a server's per-session state", () => {
         expect(failure).toMatchObject(isUnknown)
         return true
       })
-      // Just after its node has started a server may be said to be starting once more after it has answered.
+      // Right after its node starts, a server may be reported as starting once more after it has answered.
       const isStarting = (failure: { code?: number }): null => {
         expect(failure.code).toBe(-31_001)
         return null

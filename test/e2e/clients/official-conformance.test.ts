@@ -8,7 +8,7 @@ import { waitFor } from '../../wait.ts'
 import { connectClient } from '../mcp-client.ts'
 import { bySuite } from '../../suite.ts'
 
-// The fixture of the official suites on n2, asked through n1; and directly, so that what it fails itself is known.
+// The official suites' fixture, on n2 through n1, and also directly to learn which tests it fails by itself.
 let fixture: FixtureProcess
 let cluster: LocalCluster
 

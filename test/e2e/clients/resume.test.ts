@@ -10,8 +10,8 @@ import { startTcpBalancer } from '../tcp-balancer.ts'
 import type { TcpBalancer } from '../tcp-balancer.ts'
 import { bySuite } from '../../suite.ts'
 
-// The fixture `ticking` on n3, which lives on; a client of the SDK behind a balancer before n1 and n2, of which the one
-// that carries its call is killed in the middle of it, again and again, and started again while the call goes on.
+// The fixture `ticking` runs on n3, which stays up. An SDK client uses a balancer in front of n1 and n2. The node that
+// carries its call is repeatedly killed and restarted while the call continues.
 const rounds = bySuite(3, 50)
 const ticks = 40
 let cluster: LocalCluster

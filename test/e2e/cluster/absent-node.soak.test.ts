@@ -6,7 +6,7 @@ import type { LocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { waitFor } from '../../wait.ts'
 import { connectClient, fixture } from '../mcp-client.ts'
 
-// Two servers that run on n3 only, one of either policy, and clients of n1 that are told when a list changes.
+// Two servers that run only on n3, one with each policy, and clients of n1 that receive list changes.
 const servers = ['kept', 'hidden'] as const
 type ServerName = (typeof servers)[number]
 let cluster: LocalCluster
@@ -43,7 +43,7 @@ describe('the listings of a server whose only node is gone', () => {
     await waitFor('the hidden one to be back', async () => (await shownBesideKept()).includes('hidden'), 60_000)
     await isReady
     await waitFor('the word of that', () => changes.hidden === before + 2)
-    // The other server may be ready before this one, whose tools never went.
+    // The other server may be ready before this one, whose tools stayed listed.
     await waitFor('a call', isKeptAnswering, 60_000)
     expect(changes).toEqual({ kept: 0, hidden: before + 2 })
   })
@@ -71,7 +71,7 @@ async function shown(node: 'n1' | 'n2'): Promise<string[]> {
   return servers.filter((server) => tools.some(({ name }) => name === `${server}__pid`))
 }
 
-/** Each time that somebody looks, the server that is to be kept is there. */
+/** Also checks that the kept server is listed every time. */
 async function shownBesideKept(): Promise<string[]> {
   const names = await shown('n2')
   expect(names).toContain('kept')

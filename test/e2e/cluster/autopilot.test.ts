@@ -8,8 +8,8 @@ import { getJson, request } from '../http-json.ts'
 import { WriteLoad } from '../write-load.ts'
 import { recordDuration } from '../../durations.ts'
 
-// Three real processes that form a cluster, and three that join it: who votes is the leader's to decide, nobody is asked. A
-// voter may be dead for three seconds, from when gossip says so.
+// Three real processes bootstrap a cluster and three more join it. The leader chooses the voters without an operator. A
+// voter may be dead for three seconds after gossip reports it.
 const deadVoterMs = 3000
 const probeIntervalMs = 400
 const secondsLong = 30_000
@@ -66,7 +66,7 @@ describe('a fourth node', () => {
     events.stop()
     expect(writes.failures).toEqual([])
     expect(writes.acknowledged.size).toBeGreaterThan(50)
-    // No election: who leads has led all the time. The bound is loose for slow machines.
+    // There was no election. The bound is loose for slow machines.
     recordDuration(writes.longestGapMs, 2000)
     const [promoted, removed, died] = [events.of('promoted')[0], events.of('removed')[0], events.of('dead')[0]]
     expect(promoted).toMatchObject({ node: 'n4', reason: `autopilot: it replaces ${dead.id}` })
@@ -137,7 +137,7 @@ type Autopilot = {
   readonly holds: readonly string[]
 }
 
-/** What the leader says of it. */
+/** The leader's autopilot status. */
 async function autopilot(): Promise<Autopilot> {
   return waitFor('what autopilot says', async () => {
     const shown = await getJson(`${(await leaderNode()).url}/v1/status`)
@@ -145,7 +145,7 @@ async function autopilot(): Promise<Autopilot> {
   })
 }
 
-/** Who counts, once that is committed. */
+/** The committed voters and learners. */
 async function members(): Promise<{ voters: string; learners: string }> {
   return waitFor('a configuration that is settled', async () => {
     const raft = await getJson(`${(await leaderNode()).url}/v1/raft`)
@@ -173,7 +173,7 @@ async function status(of: LocalNode): Promise<string> {
 
 type Told = { readonly time: number; readonly node?: string; readonly reason?: string | null }
 
-/** What a node tells of the cluster, from when it is asked on. */
+/** Records a node's cluster events from now on. */
 class Events {
   readonly #abort = new AbortController()
   #text = ''

@@ -6,7 +6,7 @@ import { waitFor } from '../../wait.ts'
 import { getJson, putUntilDone } from '../http-json.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
 
-// Consensus has a thread of its own so that nothing in the main thread deposes a leader: seen on real processes.
+// Verifies on real processes that a blocked main thread cannot depose a leader, because consensus has its own thread.
 const blockMs = 2000
 let cluster: LocalCluster
 

@@ -9,8 +9,8 @@ import { fixture } from '../mcp-client.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 
-// Three real processes, each with a server of its own, that come back under other addresses with the data they had. The
-// `cluster.join` of all of them names the first addresses for ever.
+// Three real processes, each with its own server, restart with their data at new addresses. Their `cluster.join` always
+// names the original addresses.
 type Id = 'n1' | 'n2' | 'n3'
 type Addresses = Readonly<Record<'http' | 'peer' | 'raft', string>>
 const ids: readonly Id[] = ['n1', 'n2', 'n3']
@@ -77,7 +77,7 @@ describe('a node that returns with new addresses', () => {
   })
 })
 
-/** They stop, come back elsewhere, and are reached by all. */
+/** Restarts the nodes at new addresses, and waits until all nodes reach them. */
 async function move(moved: readonly Id[], signal: NodeJS.Signals = 'SIGTERM'): Promise<readonly Id[]> {
   await Promise.all(moved.map((id) => processOf(id).end(signal)))
   for (const id of moved) addresses.set(id, await newAddresses())
@@ -100,14 +100,14 @@ async function start(id: Id): Promise<void> {
     mcpServers: { [`on-${id}`]: server },
   })
   processes.set(id, started)
-  // One of two that are down can not be ready alone.
+  // If two nodes are down, neither can become ready alone.
   await waitFor(
     `${id} to listen`,
     async () => (await fetch(`${started.url}/healthz`).catch(() => null))?.status === 200,
   )
 }
 
-/** Those whom each node has where they are now, by gossip and by Raft, whose server it calls, and that themselves write. */
+/** The nodes that accept writes, and that every node sees at their current address in gossip and Raft and can call. */
 async function reachedByAll(): Promise<readonly Id[]> {
   const reached: Id[] = []
   for (const at of ids) {
@@ -137,7 +137,7 @@ async function reachedByAll(): Promise<readonly Id[]> {
 
 type Member = Readonly<Record<'id' | 'status' | 'raft', string>> & {
   readonly addresses: Addresses
-  /** Said of who is silent in Raft, too, by whoever leads. */
+  /** The leader also sets this for a node that is silent in Raft. */
   readonly disagrees: string | null
 }
 

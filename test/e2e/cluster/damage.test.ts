@@ -41,7 +41,7 @@ async function writeMany(count: number): Promise<void> {
   )
 }
 
-/** By linearizable reads of that node. */
+/** Checks with linearizable reads through that node. */
 async function expectAll(node: LocalNode): Promise<void> {
   const found = new Map<string, unknown>()
   for (let after: string | null = null, isDone = false; !isDone;) {
@@ -68,7 +68,7 @@ describe('a node whose files are damaged while it is down', () => {
     ['table', 'flip', { isSeen: true }],
     ['current', 'cut', { isSeen: true }],
     ['manifest', 'flip', { isSeen: true }],
-    // It has two slots, of which one may be sound.
+    // The file has two slots, and one may still be intact.
     ['vote', 'flip', { isSeen: false }],
     ['vote', 'cut', { isSeen: false }],
     ['snapshot', 'flip', { isSeen: true }],
@@ -106,9 +106,9 @@ describe('a node whose files are damaged while it is down', () => {
 })
 
 /**
- * Where the last batches of LevelDB's log begin that hold the head alone: no entry, and so nothing that was synced. Records
- * have a head of 7 bytes (checksum, length, type), none of which is at the end of a block of 32 KiB; batches one of 12, which
- * ends with how much is in them.
+ * The offset of the trailing batches in LevelDB's log that hold only the head record, and so were never synced. A
+ * record has a 7-byte header (checksum, length, type) that never ends a 32 KiB block. A batch has a 12-byte header that
+ * ends with its count.
  */
 function unsyncedFrom(file: string): number {
   const bytes = readFileSync(file)
@@ -131,14 +131,14 @@ function unsyncedFrom(file: string): number {
 describe('all nodes, killed at once', () => {
   it('lose nothing when unsynced data is missing or corrupt', async () => {
     await writeMany(20)
-    // The last batches say only what is committed: that is never synced for its own sake.
+    // The last batches hold only the commit index, which is never synced by itself.
     await waitFor('rest', async () => {
       const views = await Promise.all(cluster.nodes.map((node) => getJson(`${node.url}/v1/raft`)))
       return views.every(
         (view) => view['commitIndex'] === view['lastIndex'] && view['lastIndex'] === views[0]?.['lastIndex'],
       )
     })
-    // Of the damage before: it is told of until the start after the one that repaired it.
+    // Earlier damage is reported until the start after the one that repaired it.
     const before = await Promise.all(cluster.nodes.map(quarantineOf))
     await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')))
     for (const [at, node] of cluster.nodes.entries()) {

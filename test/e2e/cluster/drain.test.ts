@@ -95,7 +95,7 @@ describe('a drain under load', () => {
 describe('a call that never ends', () => {
   it('gets an unknown outcome at the drain timeout, on the receiving and on the executing node', async () => {
     const [near, far] = await Promise.all([openSession(node('n1').mcpUrl), openSession(node('n3').mcpUrl)])
-    // The load is on n1 alone: n2's replica drains too, and who came first is chosen in turn.
+    // The load runs only on n1. n2's replica drains too, and the first to arrive is chosen in turn.
     const began = performance.now()
     await cli(['node', 'drain', 'n2', '--url', node('n3').url])
     const direct = callTool(node('n1').mcpUrl, near.session, 'web__hang')
@@ -129,7 +129,7 @@ describe('a call that never ends', () => {
     const first = performance.now()
     void node('n2').kill('SIGINT')
     await waitFor('the drain', () => drains() > earlier)
-    // Within half a second it would be the first one, passed on.
+    // Within half a second, a second signal would count as a duplicate of the first.
     await waitFor('half a second', () => performance.now() - first > 600)
     await node('n2').kill('SIGTERM')
     recordDuration(performance.now() - first, drainTimeoutMs)
@@ -223,7 +223,7 @@ async function metric(of: LocalNode, name: string): Promise<number> {
   return Number(line?.split(' ').at(-1) ?? Number.NaN)
 }
 
-/** What a node tells of drains from now on. */
+/** Records a node's drain events from now on. */
 async function listen(at: LocalNode): Promise<{ kinds: (id: string) => string[]; stop: () => void }> {
   const abort = new AbortController()
   const response = await fetch(`${at.url}/v1/events`, { signal: abort.signal })

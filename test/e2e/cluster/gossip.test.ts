@@ -5,7 +5,7 @@ import { waitFor } from '../../wait.ts'
 import { getJson } from '../http-json.ts'
 import { recordDuration } from '../../durations.ts'
 
-// Three real processes that probe each other every 400 ms: a dead one is called dead within eight of these, and some.
+// Three real processes that probe each other every 400 ms. A dead one is detected in a little over eight intervals.
 const probeIntervalMs = 400
 const deadWithinMs = 12 * probeIntervalMs
 let cluster: LocalCluster
@@ -36,7 +36,7 @@ async function member(at: LocalNode, id: string): Promise<Member | undefined> {
   return (members as Member[]).find((each) => each.id === id)
 }
 
-/** Settles when all of them see the node so; answers how long that took. */
+/** Waits until all of them see the node in that state, and returns how long it took. */
 async function seen(at: readonly LocalNode[], id: string, is: (member: Member) => boolean): Promise<number> {
   const startedAt = performance.now()
   await waitFor(`${id} as it should be`, async () => {
@@ -46,7 +46,7 @@ async function seen(at: readonly LocalNode[], id: string, is: (member: Member) =
   return performance.now() - startedAt
 }
 
-/** What a node tells of the cluster, from when it is asked on. */
+/** Records a node's cluster events from now on. */
 class Told {
   readonly #abort = new AbortController()
   text = ''

@@ -13,8 +13,8 @@ import { buildPatched } from '../other-build.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 
-// What an operator does at the command line with join tokens, and what a node is told that a token alone does not let in:
-// one of another release, one whose clock is wrong, one that comes back without its disk.
+// Join tokens at the command line, and the errors for nodes that a token alone does not admit: one of another release,
+// one with a wrong clock, and one that returns without its disk.
 let dir: string
 let cluster: LocalCluster
 let url: string
@@ -145,7 +145,7 @@ async function createToken(...options: readonly string[]): Promise<{ file: strin
   return { file, join: (join?.[1] ?? '').split(',') }
 }
 
-/** Every node of the cluster says so by gossip. */
+/** Waits until every node's gossip shows that status. */
 async function seen(id: string, status: string): Promise<void> {
   for (const node of cluster.nodes) {
     const isSo = async (): Promise<boolean> => {

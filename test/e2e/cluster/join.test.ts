@@ -12,7 +12,7 @@ import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 import { WriteLoad } from '../write-load.ts'
 
-// Three real processes that formed a cluster by a secret, and others that join it by tokens alone.
+// Three real processes bootstrap a cluster with a secret, and others join it with only a token.
 let cluster: LocalCluster
 let dir: string
 const started: OneProcess[] = []
@@ -92,7 +92,7 @@ describe('a join', () => {
     const others = cluster.nodes.filter((node) => node !== leader)
     const tokens = await Promise.all([makeToken(leader), makeToken(leader)])
     const [atLeader, atOthers] = await Promise.all([peersOf([leader]), peersOf(others)])
-    // One asks the leader, which answers no more, the other a node that needs it.
+    // One joiner contacts the frozen leader, and the other a node that depends on it.
     await leader.kill('SIGSTOP')
     const asks = [[...atLeader, ...atOthers], atOthers]
     const joiners = await Promise.all(
@@ -203,7 +203,7 @@ async function peersOf(nodes: readonly LocalNode[]): Promise<string[]> {
   return views.flatMap((view) => (view === undefined ? [] : [view.addresses.peer]))
 }
 
-/** What the nodes of the cluster have logged of joins that they refused. */
+/** The refused joins in the nodes' logs. */
 async function refusals(): Promise<string[]> {
   const texts = await Promise.all(cluster.nodes.map((node) => readFile(node.logFile, 'utf8')))
   return texts.flatMap((text) => text.split('\n').filter((line) => line.includes('join-refused')))

@@ -35,7 +35,7 @@ describe('a fourth node', () => {
     })
     expect(waiting.status).toBe(503)
 
-    // Asked of a node that the newcomer does not know: it joins by n1 alone.
+    // Send the request to a node that the newcomer does not know, since it joins only through n1.
     const added = await post(node('n3'), 'learners', { id: 'n4', promote: true })
     expect(added.status, JSON.stringify(added.body)).toBe(200)
     await fourth.waitReady()
@@ -265,7 +265,7 @@ async function startFourth(): Promise<OneProcess> {
 
 type Told = { readonly key: string; readonly revision: number }
 
-/** The changes of a watch over HTTP, as many as are asked for, and those that come at once behind them. */
+/** The requested number of changes from an HTTP watch, and any that follow immediately. */
 async function watched(via: LocalNode, what: { pattern: string; from: number; count: number }): Promise<Told[]> {
   const { pattern, from, count } = what
   const query = new URLSearchParams({ watch: pattern, from: String(from) })

@@ -12,7 +12,7 @@ import { startProcess } from '../one-process.ts'
 import { WriteLoad } from '../write-load.ts'
 import { recordDuration } from '../../durations.ts'
 
-// What README's "Operate" tells people to do, done to three real processes by the command line.
+// The manual's operating procedures, run on three real processes through the CLI.
 let dir: string
 let cluster: LocalCluster
 
@@ -30,7 +30,7 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-/** Revisions of acknowledged writes by key, of all tests: every later one has to find them. */
+/** The revisions of all tests' acknowledged writes, by key. Every later test must find them. */
 const acknowledged = new Map<string, number>()
 
 describe('a rolling restart', { tags: ['soak'] }, () => {
@@ -52,7 +52,7 @@ describe('a rolling restart', { tags: ['soak'] }, () => {
   })
 })
 
-/** Between two acknowledgements, whoever of four writers got them; loose for slow machines. */
+/** The longest gap between two acknowledgements to any of four writers. Loose for slow machines. */
 const gapMsMax = 1000
 
 describe('a snapshot that was saved', () => {

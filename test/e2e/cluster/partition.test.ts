@@ -13,7 +13,8 @@ import type { Run, Weakening } from '../../../scripts/partition/types.ts'
 import { waitFor } from '../../wait.ts'
 import { bySuite } from '../../suite.ts'
 
-// The few scenarios of scripts/partition that need less than a minute together, and what the runner itself has to notice.
+// The scenarios of scripts/partition that take under a minute together, and the faults that the runner itself must
+// detect.
 const folder = path.resolve(import.meta.dirname, '../../../scripts/partition/scenarios')
 
 function play(name: string): Promise<Run> {

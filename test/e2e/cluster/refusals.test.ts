@@ -10,7 +10,7 @@ import { errorCode, getJson, putUntilDone, request } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 
-// What a node refuses, as its operator meets it: real processes, their exit codes and their words.
+// A node's refusals as an operator sees them: real processes, with their exit codes and messages.
 const secret = 'a secret of the end-to-end tests, long enough'
 let dir: string
 const started: OneProcess[] = []
@@ -36,7 +36,7 @@ function single(id: string, dataDir = path.join(dir, id)): Sections {
   return { cluster: { secret }, node: { id, dataDir } }
 }
 
-/** Three nodes that form a cluster; answers how to start each. */
+/** Returns a start function for each of three nodes that bootstrap a cluster. */
 async function three(secrets: readonly string[] = [secret, secret, secret]): Promise<Sections[]> {
   const ports = await freePorts(3)
   const join = ports.map((port) => `127.0.0.1:${port}`)
@@ -57,7 +57,7 @@ describe('a node refuses to run', () => {
     expect((await request(`${first.url}/readyz`)).status).toBe(200)
   })
 
-  // It ends without process.exit: what had been started by then was stopped again, or would keep it alive.
+  // The process ends without process.exit, so everything that had started must have been stopped.
   it.each(['http', 'raft', 'peer'])('when the listen.%s address is in use', async (listener) => {
     const [port] = await freePorts(1)
     const other = createServer()
@@ -151,7 +151,7 @@ describe('a node that cannot write', () => {
   it('becomes ready with a disk that is full from the start, and refuses writes', async () => {
     const disk = path.join(dir, 'disk')
     await mkdir(disk)
-    // Smaller than what a node keeps for itself.
+    // Smaller than a node's disk reserve.
     const mount = `exec unshare --map-root-user --mount bash -c 'mount -t tmpfs -o size=60m tmpfs "$0" && "$@"' ${disk}`
     const node = await start(single('n1', path.join(disk, 'data')), mount)
     await node.waitReady()
@@ -161,7 +161,7 @@ describe('a node that cannot write', () => {
   })
 
   it('stops at the first failed write, and loses nothing that it had acknowledged', async () => {
-    // A limit on the size of each file stands for a full disk: real writes fail in mid-log.
+    // A file size limit simulates a full disk: real writes fail partway through the log.
     const node = await start(single('n1'), 'ulimit -f 512;')
     await node.waitReady()
     const acknowledged: string[] = []
@@ -193,7 +193,7 @@ describe('a node whose log reader has exited', () => {
 })
 
 describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on a %s', (kind) => {
-  /** Its log has more than a pipe and its memory hold; `goOn` is the file whose coming lets the reader begin. */
+  /** The node logs more than a pipe and its memory can hold. The reader starts once the file `goOn` exists. */
   async function startUnread(): Promise<{ node: OneProcess; goOn: string; log: string }> {
     const [goOn, log] = [path.join(dir, 'go-on'), path.join(dir, 'log')]
     const wait = `until [ -e '${goOn}' ] || [ ! -d '${dir}' ]; do sleep 0.1; done`
@@ -208,7 +208,9 @@ describe.each(['pipe', 'terminal'])('a node whose log goes unread for a while on
     return { node, goOn, log }
   }
 
-  /** Stderr becomes a terminal that is shown there, as by ssh. `script` does not end by itself when nobody reads it. */
+  /**
+   * Makes stderr a terminal whose output goes to the pipe, as with ssh. `script` does not exit by itself while unread.
+   */
   function terminalInto(pipe: string): string {
     const name = path.join(dir, 'terminal')
     const stay = `while [ -d '${dir}' ]; do sleep 0.1; done`

@@ -40,7 +40,7 @@ const version3: readonly SourcePatch[] = [
   },
 ]
 
-// Its clients never look whether a node drains, so each drain takes as long as it may.
+// The clients never check for a drain, so each drain lasts until its timeout.
 const config = { node: { drainTimeoutMs: 3000 } }
 
 let dir: string
@@ -69,7 +69,7 @@ it('three nodes are upgraded one by one to another wire version, and one is roll
   const [first] = cluster.nodes
   if (first !== undefined) await load.without(first, () => first.restart(builtCli))
   expect(await said(first, 'peer-connected', 'wire')).toEqual(expect.arrayContaining([2]))
-  // Nobody was ever sent what it can not read, and what was longer than it knew was read.
+  // No node was sent a frame that it cannot read, and messages with extra fields were accepted.
   for (const node of cluster.nodes) {
     expect(await said(node, 'frame-rejected', 'why'), node.id).toEqual([])
     expect(await said(node, 'call-frame-malformed', 'why'), node.id).toEqual([])
@@ -95,14 +95,14 @@ it('a build with no common wire version exits with advice, which the others log 
   expect(await load.flaws()).toEqual([])
 })
 
-/** One field of each log line of that event, of all lives of the node. */
+/** One field of each log line of that event, across the node's restarts. */
 async function said(node: LocalNode | undefined, event: string, field: string): Promise<unknown[]> {
   const lines = (await readFile(node?.logFile ?? '', 'utf8')).split('\n').filter((line) => line.startsWith('{'))
   const parsed = lines.map((line) => JSON.parse(line) as Record<string, unknown>)
   return parsed.filter((line) => line['event'] === event).map((line) => line[field])
 }
 
-/** Writers and callers on every node. What may fail is only what has to do with the node that is away. */
+/** Writers and callers on every node. Only requests that involve the stopped node may fail. */
 class Load {
   readonly #nodes: readonly LocalNode[]
   readonly #acknowledged = new Map<string, number>()
@@ -122,7 +122,7 @@ class Load {
     await this.#goesOn()
   }
 
-  /** The node is stopped and started by `act`: the others must not notice, and the load must go on in between. */
+  /** `act` stops and starts the node. The other nodes must be unaffected, and the load must continue meanwhile. */
   async without(node: LocalNode, act: () => Promise<void>): Promise<void> {
     this.#away = node.id
     await act()
@@ -131,7 +131,7 @@ class Load {
     await this.#goesOn()
   }
 
-  /** What went wrong so far: what failed for no reason, and acknowledged writes that a node does not have. */
+  /** Unexplained failures so far, and acknowledged writes that a node lacks. */
   async flaws(): Promise<string[]> {
     const acknowledged = [...this.#acknowledged]
     const flaws = [...this.#failures]
@@ -202,7 +202,7 @@ function wasThere(id: string, error: unknown): boolean {
   return String(error).includes(`node ${id}`) || String(error).includes('server echo was stopped during tools/call')
 }
 
-/** What the node has, by the cluster's word. */
+/** The node's values, from a linearizable read. */
 async function valuesAt(node: LocalNode): Promise<Map<string, unknown>> {
   const found = new Map<string, unknown>()
   for (let after = ''; ;) {
@@ -222,7 +222,7 @@ async function openCaller(node: LocalNode): Promise<Client> {
   return client
 }
 
-/** A turn for everybody else, as two cores carry three nodes and their load. */
+/** Yields the CPU, because three nodes and their load may share two cores. */
 function pause(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, 5))
 }

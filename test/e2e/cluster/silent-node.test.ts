@@ -14,7 +14,8 @@ import { waitFor } from '../../wait.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
 import { recordDuration } from '../../durations.ts'
 
-// The fixture `slow` on n3, which then says nothing more: no end of a connection, no answer. Clients at n1 and n2 are told.
+// The fixture `slow` runs on n3, which then goes silent without closing its connections. Clients of n1 and n2 must be
+// told.
 const promisedMs = 3000
 const folder = mkdtempSync(path.join(tmpdir(), 'quorate-silent-'))
 const records = path.join(folder, 'slow.txt')
@@ -55,7 +56,7 @@ afterEach(async () => {
 const falls = {
   'is stopped': () => cluster.node('n3').kill('SIGSTOP'),
   'is cut off': () => changeLinks(links, { verb: 'isolate', node: 'n3' }, ['n1', 'n2', 'n3']),
-  // It ends its links, once it finds the others silent; new ones do not come.
+  // The node closes its links once it finds the others silent, and no new ones open.
   'hears nothing': () => setWays(links, { from: ['n1', 'n2'], to: ['n3'], isBothWays: false }, { isCut: true }),
 }
 
@@ -97,7 +98,7 @@ describe.each(Object.entries(falls))('a node that %s in the middle of a call', (
 })
 
 describe('a live node whose links are all reset during a call', () => {
-  // A handshake then takes longer than who fell silent is waited for.
+  // A handshake then takes longer than the timeout for a silent node.
   it(
     'continues the call when they are back, without missing or repeating events',
     { tags: ['soak'], timeout: 60_000 },
@@ -142,7 +143,7 @@ describe('a node that was frozen while it waited for a call', () => {
 
 const beatMs = 20
 
-/** Time from now on in which this machine let processes run: where it did not, no promise about time holds. */
+/** Measures only the time in which this machine ran processes, because no deadline can hold while it is stalled. */
 class Meter {
   readonly #begunAt = performance.now()
   #stalledMs = 0
@@ -183,7 +184,7 @@ async function countOnce(id: string): Promise<string> {
   }
 }
 
-/** Begins a call at n1 and goes away from its stream; answers the id of the last event that it saw. */
+/** Starts a call at n1 and abandons its stream. Returns the id of the last event received. */
 async function leaveInMidstream({ transport }: Client, label: string): Promise<string> {
   const params = { name: 'slow__count', arguments: { steps: 500, delayMs: 20, label }, _meta: { progressToken: 'p' } }
   const response = await fetch(cluster.node('n1').mcpUrl, {
@@ -197,7 +198,7 @@ async function leaveInMidstream({ transport }: Client, label: string): Promise<s
   throw new Error('the stream ended before a progress')
 }
 
-/** What a client gets at n2 that comes back there. */
+/** What a client receives when it resumes at n2. */
 async function resumed({ transport }: Client, lastEventId: string): Promise<string> {
   const response = await fetch(cluster.node('n2').mcpUrl, {
     headers: { ...headersOf(transport), 'last-event-id': lastEventId },

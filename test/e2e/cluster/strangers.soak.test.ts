@@ -16,8 +16,8 @@ import { putUntilDone, request } from '../http-json.ts'
 import { startProcess } from '../one-process.ts'
 import type { OneProcess } from '../one-process.ts'
 
-// A real node whose two listeners for other nodes are reached by who is none: whatever comes, every connection is ended,
-// the node serves, its memory is bounded, and what was no frame is counted.
+// Non-members connect to a real node's Raft and peer listeners. Whatever they send, every connection is closed, the
+// node keeps serving with bounded memory, and invalid frames are counted.
 const random = new Random(Number(process.env['FUZZ_SEED'] ?? 1))
 let dir: string
 let node: OneProcess
@@ -86,7 +86,7 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
       after(webSocketFrame({ isFinal: false, payload: bytes(2) }), webSocketFrame({ payload: bytes(2) })),
       ...times(60, () => after(bytes(1 + random.below(500)))),
     ])
-    // At the least what is no frame of WebSocket by its first bytes.
+    // At least the input whose first bytes are not a WebSocket frame.
     expect(await rejected(kind)).toBeGreaterThan(countedBefore + 10)
     await expectWell(kind, lane, before)
   })
@@ -146,10 +146,13 @@ describe.each(['raft', 'peer'] as const)('the %s listener', (kind) => {
   })
 })
 
-/** Beyond the backlog of a listener (511) the kernel forgets connections that their clients believe to have. */
+/** Above a listener's backlog (511), the kernel drops connections that their clients consider open. */
 const connectingMax = 400
 
-/** Sends each on a connection of its own, fewer at a time than may be unproven; settles when the node has ended them all. */
+/**
+ * Sends each on its own connection, staying below the limit of unauthenticated ones, and waits until the node closes
+ * all.
+ */
 async function offend(kind: 'raft' | 'peer', offenses: readonly Uint8Array[], atOnce = 48): Promise<void> {
   const left = [...offenses]
   const worker = async (): Promise<void> => {
@@ -158,7 +161,7 @@ async function offend(kind: 'raft' | 'peer', offenses: readonly Uint8Array[], at
   await Promise.all(Array.from({ length: atOnce }, worker))
 }
 
-/** The node ends the connection, by itself or at the time of a handshake; `half`: after we closed our half. */
+/** The node closes the connection at once or at the handshake timeout. With `half`, we close our side first. */
 async function offense(kind: 'raft' | 'peer', sent: Uint8Array, half = false): Promise<void> {
   let isClosed = false
   const socket: Socket = connect({ host: '127.0.0.1', port: ports[kind], allowHalfOpen: true })
@@ -175,7 +178,7 @@ async function offense(kind: 'raft' | 'peer', sent: Uint8Array, half = false): P
   )
 }
 
-/** It answers its clients and a node's hello, and has kept nothing. */
+/** The node still answers clients and a peer's hello, and has retained nothing. */
 async function expectWell(kind: 'raft' | 'peer', lane: string, residentBefore: number): Promise<void> {
   expect((await request(`${node.url}/readyz`)).status).toBe(200)
   expect((await putUntilDone(`${node.url}/v1/kv/still`, 'writable')).status).toBe(200)
@@ -185,7 +188,7 @@ async function expectWell(kind: 'raft' | 'peer', lane: string, residentBefore: n
   expect(frame[2]).toBe(2)
   friend.socket.terminate()
   expect(node.said()).not.toMatch(/InvariantError|TypeError|RangeError/)
-  // Garbage that was not collected yet and the allocator's own; what is let in before a proof is 4 MiB at most.
+  // Allows for uncollected garbage and allocator overhead. At most 4 MiB is accepted before authentication.
   expect((await residentBytes()) - residentBefore).toBeLessThan(128 * 1024 * 1024)
 }
 
@@ -209,7 +212,7 @@ type WebSocketFrame = {
   readonly reserved?: number
   readonly opcode?: number
   readonly masked?: boolean
-  /** Another length than the payload's. */
+  /** A length that differs from the payload's. */
   readonly declared?: bigint
   readonly payload?: Uint8Array
 }

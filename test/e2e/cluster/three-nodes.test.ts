@@ -188,7 +188,7 @@ describe('a cluster without its leader', () => {
     const living = cluster.nodes.filter((node) => node !== leader)
     const [front] = living
     if (front === undefined) throw new Error('nobody is left')
-    // A server that lives on a living node, whichever node leads.
+    // Use a server on a surviving node, whichever node leads.
     const tool = leader.id === 'n3' ? 'echo__echo' : 'slow__count'
     const args = leader.id === 'n3' ? { text: 'x' } : { steps: 1, delayMs: 1 }
     const client = await connectClient(front.mcpUrl)
@@ -257,7 +257,8 @@ describe('a cluster without its leader', () => {
     })
     expect(errorCode(refused)).toBe('no-leader')
     expect(refused.headers.get('retry-after')).not.toBeNull()
-    // A write is refused as soon as its way to the leader is gone; that the leader is gone takes an election timeout.
+    // A write is refused as soon as the link to the leader is gone, but detecting the leader's loss takes an election
+    // timeout.
     await waitFor('the node to be not ready', async () => (await request(`${alone.url}/readyz`)).status === 503)
     expect((await fetch(`${alone.url}/healthz`)).status).toBe(200)
     const read = await request(`${alone.url}/v1/kv/minority`)
@@ -297,7 +298,7 @@ async function callOn(url: string, name: string): Promise<{ [member: string]: un
   }
 }
 
-/** Initializes a session by hand and answers the headers of its further requests. */
+/** Initializes a session without the SDK, and returns the headers for its further requests. */
 async function openSession(url: string): Promise<Record<string, string>> {
   const headers = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' }
   const params = { protocolVersion: '2025-11-25', capabilities: {}, clientInfo: { name: 'by-hand', version: '1' } }

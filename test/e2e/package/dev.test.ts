@@ -35,7 +35,7 @@ afterEach(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-/** The first node's; the others are 10 and 20 above, and all of them are free. */
+/** The first node's addresses. The others' ports are 10 and 20 higher, and all are free. */
 async function roomyAddresses(): Promise<Record<string, string>> {
   const port = await waitFor('nine free ports', async () => {
     const [first = 0] = await freePorts(1)
@@ -58,7 +58,7 @@ type Launched = {
   readonly ended: Promise<number | null>
   stdout(): string
   stderr(): string
-  /** The nodes' process ids, as told. */
+  /** The nodes' process ids, as printed. */
   pids(): number[]
 }
 

@@ -13,7 +13,7 @@ import { waitFor } from '../../wait.ts'
 import { connectClient, fixture, textOf } from '../mcp-client.ts'
 import { startProcess, type OneProcess } from '../one-process.ts'
 
-// A real node in front of a program and of a server of the HTTP+SSE transport: what of them its URLs show.
+// A real node in front of a stdio server and an HTTP+SSE server, and what its URLs show of them.
 let dir: string
 let node: OneProcess
 let old: HttpServer

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { Mutant } from './mutant.ts'
 
-/** What became of one mutant. */
+/** The result for one mutant. */
 export type Hunt = {
   readonly mutant: Mutant
   /** Null: it survived its budget. */
@@ -17,8 +17,8 @@ const parts = ['src', 'test', 'scripts', 'package.json', 'tsconfig.json', 'vites
 const deadlineMs = 600_000
 
 /**
- * Lets the simulation, or the test that a mutant names, hunt each of them: in a copy of the sources, in which one text is
- * replaced, and a process of its own. Throws when the text is not there exactly once: then the mutant is out of date.
+ * Runs the simulation, or the test that a mutant names, against each mutant, in a patched copy of the source and a
+ * separate process. Throws if a mutant is outdated because its text does not occur exactly once.
  */
 export async function huntAll(
   mutants: readonly Mutant[],

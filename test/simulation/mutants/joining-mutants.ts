@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** Bugs of who decides who votes, for lives in which nodes join, fall and stay away. */
+/** Bugs in the choice of voters, for runs in which nodes join, crash and stay down. */
 const joining = 'test/simulation/joining.test.ts'
 
 export const joiningMutants: readonly Mutant[] = [

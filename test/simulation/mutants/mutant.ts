@@ -1,6 +1,6 @@
 /**
- * One bug, as one replacement in one file. It is only worth its place while its text is found in the source exactly once;
- * and the simulation, or the test that is named, has to catch it within its budget.
+ * One bug, as one replacement in one file. Its text must occur in the source exactly once, and the simulation or the
+ * named test must catch it within its budget.
  */
 export type Mutant = {
   readonly name: string
@@ -8,6 +8,6 @@ export type Mutant = {
   readonly file: string
   readonly search: string
   readonly replace: string
-  /** How many seeds may be needed, from the first on; or the plan, or the test file, that has to fail. */
+  /** The number of seeds allowed, counted from the first, or the plan or test file that must fail. */
   readonly within: number | string
 }

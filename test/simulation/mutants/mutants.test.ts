@@ -5,8 +5,8 @@ import { describe, expect, it } from 'vitest'
 import { huntAll } from './hunt.ts'
 import { mutants } from './mutants.ts'
 
-// All of them: node --import tsx scripts/mutants.ts. Here, those that few seeds are enough for: the simulation that let
-// one of these live would be blind.
+// Runs the mutants that need only a few seeds, to show that the simulation can detect bugs. To run all: node --import
+// tsx scripts/mutants.ts.
 const root = path.resolve(import.meta.dirname, '../../..')
 const easy = mutants.filter(({ within }) => typeof within === 'number' && within <= 50)
 

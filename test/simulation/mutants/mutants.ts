@@ -2,7 +2,7 @@ import type { Mutant } from './mutant.ts'
 import { joiningMutants } from './joining-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 
-/** The zoo: bugs that other systems had, or that this one might get. No switch for any of this is in the product. */
+/** Bugs that other systems have had, or that this one could get. The product has no switch for any of them. */
 export const mutants: readonly Mutant[] = [
   {
     name: 'vote-for-a-stale-log',

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-/** What a disk does that no crash explains, and nodes that have lost what they promised. */
+/** Bugs in handling disk faults that no crash explains, and nodes that have lost durable state. */
 export const storageMutants: readonly Mutant[] = [
   {
     name: 'vote-file-is-not-compared',

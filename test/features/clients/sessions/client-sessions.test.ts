@@ -15,7 +15,7 @@ import { sessionIdOf } from '../../../state/arbitrary.ts'
 
 type Submitted = { readonly id: ProposalId; readonly content: ProposalContent }
 
-/** One node's sessions before a consensus that does what a test says. */
+/** One node's sessions over a scripted consensus. */
 class World {
   readonly clock = new ManualClock()
   readonly submitted: Submitted[] = []
@@ -46,7 +46,7 @@ class World {
     this.sessions.onEnded((ids) => this.ended.push(...ids))
   }
 
-  /** All that was proposed, at the clock's time, or ahead of it. */
+  /** Commits all proposals, at the clock's time or ahead of it. */
   async commit({ aheadMs = 0 } = {}): Promise<void> {
     const entries = this.submitted.splice(0).map(({ id, content }): Entry => {
       this.#index += 1
@@ -62,7 +62,7 @@ class World {
     await settled()
   }
 
-  /** What waits to be committed. */
+  /** The uncommitted proposals. */
   get proposed(): Command[] {
     return this.submitted.map(({ content }) => {
       const decoded = content.kind === 'command' ? decodeCommand(content.data) : null
@@ -85,7 +85,7 @@ class World {
   }
 }
 
-/** What was promised has happened. */
+/** Waits for pending promises. */
 async function settled(): Promise<void> {
   for (let turn = 0; turn < 20; turn += 1) await Promise.resolve()
 }

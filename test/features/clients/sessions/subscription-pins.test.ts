@@ -10,7 +10,7 @@ import type { NodeId, ServerName, SessionId } from '../../../../src/model/ids.ts
 const [n1, n2, n3] = ['n1', 'n2', 'n3'] as [NodeId, NodeId, NodeId]
 const files = 'files' as ServerName
 
-/** A leader that sees three nodes with the server, and a session with a subscription that the first keeps. */
+/** A leader that sees three nodes with the server, and a session whose subscription is pinned to the first. */
 function leader(options: { isLeader?: boolean; subscriptions?: string[] } = {}) {
   const replicas = [n1, n2, n3].map((node) => ({ node, generation: 1, server: files, status: 'ready' }) as Replica)
   const members = replicas.map(({ node, generation }) => ({ node, generation }) as Member)

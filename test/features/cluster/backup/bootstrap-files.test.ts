@@ -22,9 +22,9 @@ import type { ClusterId, NodeId } from '../../../../src/model/ids.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { savedSnapshot } from '../../../fixtures/saved-snapshot.ts'
 
-/** Of the moves of files so many are done; every later one fails, as if the process had ended there. */
+/** This many renames succeed. Every later one fails, as if the process had died there. */
 const renames = vi.hoisted(() => ({ left: Infinity }))
-/** The end of the names of files that can be made, and not written. */
+/** Files whose names have this ending can be created but not written. */
 const unwritable = vi.hoisted(() => ({ ending: '\0' }))
 vi.mock('node:fs/promises', async (importOriginal) => {
   const original = await importOriginal<typeof fsPromises>()
@@ -85,7 +85,7 @@ describe('a bootstrapped data directory', () => {
   it('belongs to a voter that has not voted, whose log starts from the state far above its revisions', async () => {
     const founded = await bootstrapCluster(founding())
     expect(founded).toEqual({ nodeId: 'n1', clusterId, voters, index: 4 + revisionGap, aside: null })
-    // As what a saved snapshot is: for its owner alone.
+    // Like a saved snapshot, it is readable only by its owner.
     expect((await stat(dataDir())).mode & 0o777).toBe(0o700)
     const { stored, recovery } = await start()
     expect(stored).toMatchObject({
@@ -170,7 +170,7 @@ describe('a bootstrapped data directory', () => {
 })
 
 describe('an interrupted bootstrap', () => {
-  /** The whole of a directory that is not that of a node, so that it is told from one. */
+  /** Fills the directory with contents that cannot be mistaken for a node's. */
   async function begun(): Promise<void> {
     for (const name of old) await mkdir(path.join(dataDir(), name, 'old'), { recursive: true })
   }
@@ -211,7 +211,8 @@ describe('an interrupted bootstrap', () => {
       expect(await finishBootstrap(dataDir())).toBe(null)
       seen[finished === null ? 'untouched' : 'completed'] += 1
     }
-    // The names of the snapshot and of the word that all is built; then three out, the mark, and raft, snapshots and vote file in.
+    // Renames: the snapshot and the completion marker, then three files out, the mark, and raft, snapshots and the vote
+    // file in.
     expect(seen).toEqual({ untouched: 2, completed: 7 })
   })
 

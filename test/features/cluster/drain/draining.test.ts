@@ -11,7 +11,7 @@ import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 const limitMs = 8000
 const n2 = 'n2' as NodeId
 
-/** A node's drain in the test's hands; `did`: what it asked of the node, in order. */
+/** A drain under the test's control. `did` lists its actions in order. */
 function makeDraining() {
   const clock = new ManualClock()
   const traffic = new Traffic(clock)

@@ -16,7 +16,7 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { changed, clusterOf, observationOf, options } from '../../../cluster/autopilot/lab.ts'
 import type { Cluster } from '../../../cluster/autopilot/lab.ts'
 
-/** Time that passes when it is told to. */
+/** A clock that advances only on request. */
 class ManualClock implements Clock {
   #nowMs = 0
   readonly timers = new Set<{ readonly atMs: number; readonly fire: () => void }>()
@@ -35,7 +35,7 @@ class ManualClock implements Clock {
     return { cancel: () => void this.timers.delete(timer) }
   }
 
-  /** What was promised meanwhile has happened behind each timer. */
+  /** Pending promises settle after each timer. */
   async pass(ms: number): Promise<void> {
     const endMs = this.#nowMs + ms
     for (;;) {
@@ -66,7 +66,7 @@ class Leader {
   cluster: Cluster
   role: RaftStatus['role'] = 'leader'
   appliedIndex = 0
-  /** Of the change that was proposed last. */
+  /** The outcome of the last proposed change. */
   outcome: Deferred<void> = deferred()
 
   constructor(cluster: string) {
@@ -188,7 +188,7 @@ describe("autopilot's driver", () => {
     }
     expect(at.at(-1)).toBeGreaterThan(2800)
     expect(leader.driver.counters).toEqual({ promotions: 0, removals: 0, refusals: 4 })
-    // An operator's change has no reason of autopilot's.
+    // An operator's change does not get autopilot's reason.
     await leader.refused('change-refused')
     const feed = leader.events.open()
     await leader.done('promote', '3')

@@ -66,7 +66,7 @@ class Rig {
     for (const each of members) this.apply({ kind: 'member-set', member: each })
   }
 
-  /** Of a status that is as new as the state. */
+  /** Leads with a status that is as new as the state. */
   lead(voters: string[], more: Partial<RaftStatus> & { learners?: string[]; votersOutgoing?: string[] } = {}): void {
     const { learners = [], votersOutgoing = [], ...rest } = more
     this.raft = {
@@ -121,7 +121,7 @@ describe('the directory', () => {
     expect(await rig.run()).toEqual([])
   })
 
-  // What gossip says of n2 (null: it does not know it), and whether Raft's leader hears it.
+  // n2's gossip status (null if unknown), and whether the Raft leader hears from it.
   it.each<[MemberStatus | null, boolean, Partial<RaftStatus>, boolean]>([
     ['dead', false, {}, true],
     ['left', false, {}, true],

@@ -34,12 +34,12 @@ const [n1, n2, n4] = ['n1', 'n2', 'n4'] as [NodeId, NodeId, NodeId]
 
 type Step = 'barrier' | 'propose' | 'change'
 
-/** A node of a cluster of n1 and n2, whose every step is done at once unless it is told to fail. */
+/** A member of a cluster of n1 and n2. Every step succeeds at once unless the test makes it fail. */
 class Asked {
   readonly state = new ClusterState()
   readonly lines: { event: string; fields: LogFields }[] = []
   readonly done: unknown[] = []
-  /** What comes of the next steps of a kind; null: it is done. `lost`: it is done, and nobody learns of it. */
+  /** The results of the next steps of each kind. Null succeeds, and `lost` succeeds without a response. */
   readonly next: Record<Step, (ErrorCode | 'lost' | null)[]> = { barrier: [], propose: [], change: [] }
   configuration = { ...makeConfiguration(clusterId, [n1, n2]), learners: [] as NodeId[] }
   alive = new Set<NodeId>([n1, n2])
@@ -54,7 +54,7 @@ class Asked {
     this.done.length = 0
     const note = (event: string, fields: LogFields = {}): void => void this.lines.push({ event, fields })
     const log: Log = { debug: note, info: note, warn: note, error: note, child: () => log }
-    // Time passes by itself, whenever somebody waits for it.
+    // Time advances automatically whenever something waits.
     const clock: Clock = {
       now: () => now,
       monotonic: () => this.#elapsedMs,
@@ -103,7 +103,7 @@ class Asked {
     })
   }
 
-  /** A token of this cluster, known as the test wants it. */
+  /** A token of this cluster, stored with the given fields. */
   token(known: Partial<JoinToken> | null = {}): string {
     const { id, text } = makeJoinToken(secret, clusterId)
     const token = { id, createdAt: 0, expiresAt: now + 1000, usesMax: 1, usedBy: [], isRevoked: false, note: '' }
@@ -136,7 +136,7 @@ type Outcome = {
   grant?: unknown
 }
 
-/** One try of a joiner. */
+/** One join attempt. */
 async function ask(asked: Asked, token: string, changed: Partial<JoinRequest> = {}): Promise<Outcome> {
   const { id: tokenId, clusterId: named, key } = parseJoinToken(token)
   const said = { versions: wireVersions, tokenId, clusterId: named, clusterName: null, clock: now, version: '1.0.0' }
@@ -418,7 +418,7 @@ describe('the log of joins', () => {
   })
 })
 
-/** A token that has become what it is by what happened to it. */
+/** A token that reached the given status through real commands. */
 function madeAs(asked: Asked, how: 'expired' | 'used-up' | 'revoked'): string {
   const token = asked.token(how === 'expired' ? { expiresAt: now + 1000 } : {})
   const { id } = parseJoinToken(token)

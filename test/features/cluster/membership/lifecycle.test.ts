@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { initialState, nextCheckInMs, nextState } from '../../../../src/features/cluster/membership/lifecycle.ts'
 import type { Phase, Observation, DesiredState } from '../../../../src/features/cluster/membership/lifecycle.ts'
 
-// A drain that began at 100 000, within 20 s: nothing is taken from 115 000 on.
+// A drain that began at 100 000 with a 20 s timeout. No calls are accepted from 115 000 on.
 const sinceMs = 100_000
 const limitMs = 20_000
 const quiet: Observation = {

@@ -19,7 +19,7 @@ import { describeError, OperatingError } from '../../../../src/model/operating-e
 import { decodeJoinBody, encodeJoinAnswer, encodeJoinGrant } from '../../../../src/net/wire/join-codec.ts'
 import { recordingLog } from '../../../net/transport/rig.ts'
 
-// What a node finds out of its cluster before it starts: over a real directory, and a real node to ask.
+// How a node determines its cluster before it starts, with a real directory and a real member.
 const secretText = 'the secret of the cluster that is joined'
 const secret = ClusterSecret.from(secretText)
 const clusterId = '11111111-2222-4333-8444-555555555555' as ClusterId
@@ -84,7 +84,7 @@ async function tokenFile(text: string, mode = 0o600): Promise<string> {
   return file
 }
 
-/** A node of the cluster, with the ids of who asked it. Of every two requests it loses the answer to the first. */
+/** A member that records the ids of its joiners. With `loses`, it drops the first of every two responses. */
 async function clusterNode({ loses = false } = {}): Promise<{ address: string; asked: NodeId[] }> {
   const asked: NodeId[] = []
   const server = createServer((request, response) => {

@@ -13,14 +13,14 @@ import { OperatingError } from '../../../../src/model/operating-error.ts'
 type World = {
   voters?: readonly string[]
   learners?: readonly string[]
-  /** Of others than n1, which is asked; who is not named is not known. */
+  /** The gossip status of nodes other than n1, which receives the request. Omitted nodes are unknown. */
   gossip?: Readonly<Record<string, MemberStatus>>
   answer?: CommandResult
   leaving?: readonly string[]
-  /** In the directory, beside who counts. */
+  /** Nodes in the directory in addition to the Raft members. */
   listed?: readonly string[]
   changes?: readonly ('done' | OperatingError)[]
-  /** Who has just joined, which this node does not know yet; or why it can not be told. */
+  /** Nodes that have just joined without this node's knowledge, or the error that prevents checking. */
   joined?: readonly string[] | OperatingError
 }
 

@@ -8,7 +8,7 @@ import type { PeerAddressesOptions } from '../../../../src/features/cluster/memb
 
 const n = (number: number): NodeId => `n${number}` as NodeId
 
-/** n1, and what it does about the others. */
+/** n1 and its actions on the other nodes' addresses. */
 class Lab {
   listed: Member[] = []
   linked: ReturnType<PeerAddressesOptions['linked']> = []
@@ -61,14 +61,14 @@ describe('the addresses of the others', () => {
     lab.voters(1, 2, 3)
     lab.listed = [told(2, 1), told(3, 5)]
     lab.follow()
-    // Gossip knows where to dial; what answers there says the rest.
+    // Gossip supplies the address to dial, and the handshake supplies the rest.
     lab.gossiped = [gossiped(2, 2), gossiped(3, 4)]
     expect(lab.follow()).toEqual([])
     expect(lab.dialled).toEqual(['peer:2.2', 'peer:3.5'])
     lab.linked = [told(2, 2), told(3, 4)]
     expect(lab.follow()).toEqual(['n2 raft:2.2'])
     expect(lab.dialled).toEqual(['peer:2.2', 'peer:3.5'])
-    // The link breaks, and the directory has not been told yet.
+    // The link breaks before the directory is updated.
     lab.linked = []
     expect(lab.follow()).toEqual([])
     expect(lab.dialled).toEqual(['peer:2.2', 'peer:3.5'])
@@ -100,7 +100,7 @@ describe('the addresses of the others', () => {
     const lab = new Lab()
     lab.linked = [told(2, 1), told(3, 1)]
     expect(lab.follow()).toEqual(['n2 raft:2.1', 'n3 raft:3.1'])
-    // Who is in no directory is not sought.
+    // A node that is not in the directory is not dialled.
     expect(lab.dialled).toEqual([])
   })
 })

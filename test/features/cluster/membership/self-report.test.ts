@@ -8,7 +8,7 @@ import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 let report: SelfReport | undefined
 afterEach(() => report?.stop())
 
-/** A node with things under way, and what it says. */
+/** A node with work in flight, and what it gossips. */
 function startReport(parts: Partial<SelfReportOptions> = {}): {
   state: Map<string, string>
   gauges: () => Record<string, number>

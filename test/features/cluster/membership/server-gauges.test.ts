@@ -10,7 +10,7 @@ function servers(count: number, nameLength: number): Map<ServerName, ServedCalls
   const nameOf = (at: number): ServerName => `s${at}`.padEnd(nameLength, 'x') as ServerName
   return new Map(Array.from({ length: count }, (_, at) => [nameOf(at), { calls: at + 1, failed: 0, totalMs: 0 }]))
 }
-/** Beside these neither limit comes out even: one server more, or one key forgotten, is too much. */
+/** With these, neither limit is met exactly, so one extra server or one uncounted key exceeds it. */
 const others = new Map([
   ['cpu', 0.5],
   ['x'.repeat(48), 1],

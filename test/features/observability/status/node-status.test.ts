@@ -7,7 +7,7 @@ import type { StatusParts } from '../../../../src/features/observability/status/
 
 type Raft = NonNullable<ConsensusStatus['raft']>
 
-/** Node n1's views; what a test does not give must not be asked. */
+/** Node n1's status. Parts that a test omits must not be used. */
 function makeViews(parts: Partial<StatusParts>): NodeStatus {
   const given: Partial<StatusParts> = {
     node: 'n1' as NodeId,
@@ -31,7 +31,7 @@ function raftOf(leader: string | null, ...voters: readonly string[]): Raft {
 const consensusWith = (status: Partial<ConsensusStatus>) => (): ConsensusStatus =>
   ({ waitingFor: null, ...status }) as ConsensusStatus
 
-/** What the status asks besides consensus. */
+/** The parts that the status uses besides consensus. */
 const statusParts: Partial<StatusParts> = {
   cluster: { state: new ClusterState() },
   checks: { outcome: { index: 0, agreed: 0, diverged: [] } } as unknown as StatusParts['checks'],

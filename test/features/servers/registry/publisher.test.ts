@@ -40,7 +40,7 @@ function replica(server: string, status: Replica['status'] = 'ready'): Replica {
   }
 }
 
-/** A publisher before a state whose changes trigger it, as in a node; commands go through their bytes. */
+/** A publisher over a state whose changes trigger it, as in a node. Commands are encoded and decoded. */
 function makePublisher(meet: (command: Command) => Promise<void> | void = () => undefined): {
   publisher: Publisher
   state: ClusterState
@@ -51,7 +51,7 @@ function makePublisher(meet: (command: Command) => Promise<void> | void = () => 
   const propose = async (command: Command): Promise<CommandResult> => {
     await Promise.resolve()
     proposed.push(command.kind)
-    // An endless loop of promises would leave the test no turn to see it.
+    // An endless chain of promises would starve the test before it could detect the loop.
     if (proposed.length > 100) await new Promise(() => undefined)
     await meet(command)
     const result = state.apply({
@@ -208,13 +208,13 @@ describe('the publisher', () => {
   })
 })
 
-/** As other nodes proposed it. */
+/** Applies commands as if other nodes had proposed them. */
 function applyTo(state: ClusterState, commands: readonly Command[]): void {
   for (const command of commands)
     state.apply({ index: state.appliedIndex + 1, time: 1, command: { command, idempotencyKey: null } })
 }
 
-/** All promises that can settle by themselves have. */
+/** Waits for all promises that can settle by themselves. */
 function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }
