@@ -39,7 +39,8 @@ export function startServers(
   const { registry, placement, runner } = parts.servers
   // The stored state may say that a server is disabled or placed elsewhere.
   void consensus.regained.then(() => stops.isRunning || runner.start())
-  consensus.onNews(() => runner.reconcile())
+  consensus.onNews(() => runner.replicasChanged())
+  cluster.watch(({ members }) => members && runner.reconcile())
   parts.sessions.onEnded(() => draining.reconcile())
   placement.watch(() => draining.reconcile())
   reloader.handle(reloadableKeys, (config) => {

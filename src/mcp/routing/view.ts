@@ -49,7 +49,7 @@ export class View {
    */
   replicasOf(server: ServerName): readonly Replica[] {
     if (this.#version !== this.#state.catalogVersion) {
-      this.#replicas = presentReplicas(this.#state.members(), this.#state.replicas())
+      this.#replicas = presentReplicas(this.#state.members(), this.#state.replicas(), this.#replicas)
       this.#version = this.#state.catalogVersion
     }
     return this.#replicas.get(server) ?? []
@@ -92,6 +92,7 @@ const unreported = { status: 'failed', reason: 'its node has restarted and has n
 function presentReplicas(
   members: readonly Member[],
   replicas: readonly Replica[],
+  previous: ReadonlyMap<ServerName, readonly Replica[]>,
 ): Map<ServerName, readonly Replica[]> {
   const generations = new Map(members.map((member) => [member.node, member.generation]))
   const present = new Map<ServerName, Replica[]>()
@@ -103,7 +104,14 @@ function presentReplicas(
     if (group === undefined) present.set(replica.server, [now])
     else group.push(now)
   }
-  return present
+  // Routes cache by the identity of a server's list, so a change to one server must not replace the lists of the others.
+  const reusing = new Map<ServerName, readonly Replica[]>()
+  for (const [server, group] of present) {
+    const before = previous.get(server)
+    const isSame = before?.length === group.length && before.every((replica, at) => replica === group[at])
+    reusing.set(server, isSame ? before : group)
+  }
+  return reusing
 }
 
 const awakeForms = new WeakMap<Replica, Replica>()

@@ -174,6 +174,16 @@ describe('the choice of a replica', () => {
     state.catalogVersion = 2
     expect(view.replicasOf(server)).toEqual(three)
   })
+
+  it('keeps the list of a server when only other servers change', () => {
+    const state = { catalogVersion: 1, members: () => everyone, replicas: () => three }
+    const view = new View({ self: 'n1', state })
+    const before = view.replicasOf(server)
+    Object.assign(state, { catalogVersion: 2, replicas: () => [...three, replica({ server: 'sql', node: 'n1' })] })
+    expect(view.replicasOf(server)).toBe(before)
+    Object.assign(state, { catalogVersion: 3, replicas: () => three.slice(0, 2) })
+    expect(view.replicasOf(server)).toEqual(three.slice(0, 2))
+  })
 })
 
 describe('the choice of a replica for a session', () => {

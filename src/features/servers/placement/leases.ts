@@ -41,16 +41,17 @@ export class Leases {
     const startedAt = clock.monotonic()
     await placement.barrier(Math.ceil(2 * intervalMs))
     if (this.#isStopped) return
-    for (const [server, { epoch, leaseMs }] of this.#assigned()) {
+    const assigned = this.#assigned()
+    for (const [server, { epoch, leaseMs }] of assigned) {
       const endsAt = startedAt + leaseMs
       this.#held.get(server)?.timer.cancel()
       const timer = clock.after(Math.max(0, endsAt - clock.monotonic()), () => {
         this.#held.delete(server)
-        changed()
+        changed([server])
       })
       this.#held.set(server, { epoch, endsAt, timer })
     }
-    changed()
+    changed(assigned.map(([server]) => server))
   }
 
   #assigned(): (readonly [string, Assignment])[] {
@@ -68,8 +69,8 @@ export class Leases {
 export type LeaseOptions = LoopPorts & {
   readonly node: string
   readonly placement: ModuleHandle<typeof placementState>
-  /** A lease was granted, renewed or has ended. */
-  readonly changed: () => void
+  /** The leases of these servers were granted, renewed or have ended. */
+  readonly changed: (servers: readonly string[]) => void
 }
 
 const renewalsPerLease = 5

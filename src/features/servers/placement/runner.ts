@@ -7,7 +7,7 @@ import type { ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Registry, RegistryEntry, Runnable } from '../registry/registry.ts'
-import type { ReplicaIndex } from '../registry/replica-index.ts'
+import { changedServers, type ReplicaIndex } from '../registry/replica-index.ts'
 import type { Step, Turn } from '../rollout/core/model.ts'
 import { isRolloutHost, turnOn } from '../rollout/entry.ts'
 import type { Assignment } from './core/model.ts'
@@ -28,6 +28,7 @@ export class Runner {
   readonly #leases: Leases
   readonly #reporter: Reporter
   readonly #retirements: Retirements
+  readonly #changedServers: () => string[]
   /** Servers that are published as failed although they do not run here, with the reason. */
   readonly #placeholders = new Map<ServerName, string>()
   /** Servers whose last assignment here was `leaving`. */
@@ -40,7 +41,8 @@ export class Runner {
     const { upstreams, clock } = options
     const recheck = (name: ServerName): void => this.#reconcile([name])
     this.#options = options
-    this.#leases = new Leases({ ...options, changed: () => this.reconcile() })
+    this.#changedServers = changedServers(options.replicas)
+    this.#leases = new Leases({ ...options, changed: (names) => this.#reconcile(names as ServerName[]) })
     this.#retirements = new Retirements({ clock, recheck, hasSessions: (name) => upstreams.hasSessions(name) })
     this.#reporter = new Reporter({
       ...options,
@@ -111,6 +113,12 @@ export class Runner {
     this.#reporter.trigger()
   }
 
+  /** The published replicas or the leader may have changed. */
+  replicasChanged(): void {
+    this.#reconcile(this.#changedServers() as ServerName[])
+  }
+
+  /** Looks at every server, so it is only for changes that may affect them all. */
   reconcile(): void {
     const { entries } = this.#options.registry
     this.#reconcile(

@@ -15,4 +15,21 @@ export function replicaIndex(state: Pick<StateReader, 'replicas'>): ReplicaIndex
   }
 }
 
+/** Returns a function that tells which servers' replicas have changed since it was last called. Records are immutable. */
+export function changedServers(replicas: ReplicaIndex): () => string[] {
+  let seen: ReturnType<ReplicaIndex> = new Map()
+  return () => {
+    const [before, after] = [seen, replicas()]
+    seen = after
+    if (before === after) return []
+    const names = [...before.keys()].filter((name) => !after.has(name))
+    for (const [name, byNode] of after) {
+      const earlier = before.get(name)
+      if (earlier?.size !== byNode.size || [...byNode].some(([node, replica]) => earlier.get(node) !== replica))
+        names.push(name)
+    }
+    return names
+  }
+}
+
 export type ReplicaIndex = () => ReadonlyMap<string, ReadonlyMap<string, Replica>>

@@ -136,7 +136,7 @@ class SimulatedNode {
     }
     const state = moduleHandle(registryState, host)
     const placement = moduleHandle(placementState, host)
-    const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', this.#replicas]])
+    const replicas = () => new Map(this.#replicas.size === 0 ? [] : [['s', new Map(this.#replicas)]])
     const log = { ...silentLog, error: (...entry) => cluster.errors.push(entry) }
     const registry = new Registry({ node, config, state, sealer, env: {}, sandboxProblem: () => null })
     const ports = { node, registry, placement, replicas, clock, random, log }
@@ -201,7 +201,7 @@ class SimulatedNode {
     for (const change of this.#state.modules.takeChanges()) for (const listener of this.#listeners) listener(...change)
     for (const { index, resolve } of this.#waiters) resolve(results.get(index))
     this.#waiters = []
-    this.#runner.reconcile()
+    this.#runner.replicasChanged()
     this.#scheduler.trigger()
   }
 
