@@ -8,7 +8,7 @@ import { orchestrationSection, type OrchestrationConfig } from './sections/orche
 import type { ServerConfig } from './server-schema.ts'
 import { resolveServer } from './servers.ts'
 import { problemsShownMax, problemText, Source } from './source.ts'
-import { validate } from './validate.ts'
+import { validateServers } from './validate.ts'
 import { valueAt } from './values.ts'
 import type { Environment } from './variables.ts'
 
@@ -36,7 +36,7 @@ export function parseServerEntry(name: string, entry: unknown, options: ServerEn
     const server = root.child('mcpServers')?.child(name)
     if (server !== undefined) normalizeServer(server)
   })
-  const [config] = isWellFormed ? Object.values(validate(source)?.mcpServers ?? {}) : []
+  const [config] = isWellFormed ? Object.values(validateServers(source) ?? {}) : []
   if (config !== undefined) {
     if (config.envFile !== null)
       source.reject(['mcpServers', name, 'envFile'], 'only allowed in a configuration file; use env')

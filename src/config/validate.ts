@@ -1,5 +1,6 @@
 /** Applies the schema and turns its issues into messages that never reveal a secret. */
 import { distance } from 'fastest-levenshtein'
+import type { z } from 'zod'
 import { pastedHint } from './document/pasted.ts'
 import type { Path } from './document/tree.ts'
 import { noteOf } from './keys.ts'
@@ -11,10 +12,21 @@ import { deleteAt, valueAt } from './values.ts'
 
 /** Reports every issue, then parses again without the rejected values so that cross-key rules can run on the rest. */
 export function validate(source: Source): Config | null {
+  return validateWith(configSchema, source)
+}
+
+/** For a source that has only `mcpServers`. Filling in the defaults of all other sections would cost more than the entry. */
+export function validateServers(source: Source): Config['mcpServers'] | null {
+  return validateWith((serversSchema ??= configSchema.pick({ mcpServers: true })), source)?.mcpServers ?? null
+}
+
+let serversSchema: z.ZodType<Pick<Config, 'mcpServers'>> | undefined
+
+function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed | null {
   for (let round = 0; round < 2; round += 1) {
     // The empty fallback distinguishes zod's generic messages from those written in a refinement.
     // Compiling the schema costs more than the one parse that it would speed up.
-    const parsed = configSchema.safeParse(source.values, { jitless: true, error: () => ({ message: '' }) })
+    const parsed = schema.safeParse(source.values, { jitless: true, error: () => ({ message: '' }) })
     if (parsed.success) return parsed.data
     const rejected = parsed.error.issues.flatMap((issue) => {
       const path = issue.path.map((step) => (typeof step === 'number' ? step : String(step)))

@@ -77,7 +77,8 @@ export class Publisher {
       ...[...this.#replicas.values()].flatMap((replica) => {
         const before = published.get(replica.server)
         const wanted = this.#remembering(replica, before)
-        if (before === undefined || !sameValue(before, wanted)) return [{ kind: 'replica-set', replica: wanted } as const]
+        if (before === undefined || !sameValue(before, wanted))
+          return [{ kind: 'replica-set', replica: wanted } as const]
         // Later passes then compare by identity.
         this.#replicas.set(replica.server, before)
         return []

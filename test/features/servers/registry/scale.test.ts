@@ -18,7 +18,14 @@ import { Random } from '../../../../src/std/random.ts'
 import { ManualClock } from '../../../cluster/consensus/manual-clock.ts'
 
 const node = 'n1'
-const member = { node, generation: 1, addresses: { http: '', peer: '', raft: '' }, labels: {}, version: '', startedAt: 0 }
+const member = {
+  node,
+  generation: 1,
+  addresses: { http: '', peer: '', raft: '' },
+  labels: {},
+  version: '',
+  startedAt: 0,
+}
 const offer = {
   initialize: '{"capabilities":{"tools":{}}}',
   tools: '[{"name":"read","inputSchema":{"type":"object"}}]',
@@ -68,7 +75,13 @@ async function workToRegister(count: number, settings: object) {
   const statuses = new Map()
   const publish = (server, status) => {
     statuses.set(server, { status })
-    publisher.setReplica({ ...replica, server, status, whenUnavailable: 'keep', offer: status === 'ready' ? offer : null })
+    publisher.setReplica({
+      ...replica,
+      server,
+      status,
+      whenUnavailable: 'keep',
+      offer: status === 'ready' ? offer : null,
+    })
   }
   const runner = new Runner({
     ...ports,
@@ -172,7 +185,10 @@ describe('registering servers', () => {
   })
 
   it('reports only the servers whose replicas were added, replaced or removed', () => {
-    const [kept, replaced, removed, shrunk] = ['kept', 'replaced', 'removed', 'shrunk'].map((server) => ({ server, node }))
+    const [kept, replaced, removed, shrunk] = ['kept', 'replaced', 'removed', 'shrunk'].map((server) => ({
+      server,
+      node,
+    }))
     let published = [kept, replaced, removed, shrunk, { server: 'shrunk', node: 'n2' }]
     const changed = changedServers(replicaIndex({ replicas: () => published }))
     expect(changed()).toEqual(['kept', 'replaced', 'removed', 'shrunk'])
