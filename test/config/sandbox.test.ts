@@ -61,6 +61,13 @@ describe("VS Code's shape", () => {
     expect(sandboxOf({ sandboxEnabled: true })).toMatchObject({ write: [] })
   })
 
+  it('warns of allow rules at the top level, and does not apply them', () => {
+    const { config, warnings } = load({ servers: { a: { command: 'a', sandboxEnabled: true } }, sandbox })
+    expect(config.mcpServers.a.sandbox).toMatchObject({ write: [], allowHosts: [] })
+    expect(warnings.join()).toContain('ignoring "allowWrite": allow rules apply only in the sandbox of a server')
+    expect(warnings.join()).toContain('ignoring "allowedDomains"')
+  })
+
   it.each([{ sandbox }, { sandbox, sandboxEnabled: false }])('is otherwise ignored with a warning', (entry) => {
     expect(sandboxOf(entry)).toBeNull()
     expect(loadEntry(entry).warnings.join()).toContain('ignoring "sandbox"')

@@ -9,6 +9,7 @@ import { clientSettingKeys, isCommentKey } from './client-keys.ts'
 import type { MapEditor } from './editor.ts'
 import { normalizeOrchestration } from './orchestration.ts'
 import { translateClientRestrictions } from './restrictions.ts'
+import { ignoreSharedAllowRules } from './sandbox.ts'
 import { normalizeServer } from './server.ts'
 
 export function normalizeConfig(root: MapEditor, file = ''): void {
@@ -38,7 +39,10 @@ export function normalizeConfig(root: MapEditor, file = ''): void {
     const usesSharedSandbox = servers.names().some((name) => servers.child(name)?.value('sandboxEnabled') === true)
     applyInputDefaults(root, servers)
     normalizeServers(root, servers)
-    if (usesSharedSandbox) root.remove('sandbox')
+    if (usesSharedSandbox) {
+      ignoreSharedAllowRules(root.child('sandbox') ?? root.child('mcp')?.child('sandbox'))
+      root.remove('sandbox')
+    }
   }
   for (const name of ['allowed', 'excluded', 'inputs', 'sandbox']) root.child('mcp')?.remove(name)
   if (Array.isArray(root.value('inputs'))) root.remove('inputs')

@@ -38,3 +38,9 @@ export function translateSandbox(server: MapEditor, shared: MapEditor | undefine
     if (values !== undefined) target.append(to, values)
   }
 }
+
+/** VS Code ignores allow rules in the file's top-level `sandbox` too. */
+export function ignoreSharedAllowRules(shared: MapEditor | undefined): void {
+  for (const [section, key] of allowRules)
+    shared?.child(section)?.ignore([key], 'allow rules apply only in the sandbox of a server; move it there')
+}
