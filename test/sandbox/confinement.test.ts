@@ -5,7 +5,7 @@ import { startLocalCluster, type LocalCluster, type LocalNode } from '../../scri
 import { isRunning } from '../../scripts/lib/processes.ts'
 import { api, call, editConfig, hostsOf, serverWhen } from '../e2e/server-api.ts'
 import { waitFor } from '../wait.ts'
-import { directoryWith, inspect, inspector, listen } from './helpers.ts'
+import { directoryWith, inspect, inspector, inspectorFile, listen } from './helpers.ts'
 
 const root = directoryWith({
   'notes/a.txt': 'note',
@@ -14,6 +14,11 @@ const root = directoryWith({
   'work/locked/d.txt': 'locked',
   'work/server.env': 'KEY=first',
   'unnamed.txt': 'unnamed',
+  'project/package.json': '{"type": "module"}',
+  'project/.env': 'KEY=decoy',
+  'project/main.js': "import './dist/inspector.mjs'",
+  'project/dist/cli/main.js': "import '../inspector.mjs'",
+  'project/dist/inspector.mjs': readFileSync(inspectorFile, 'utf8'),
   'deep/cluster/n1/data/decoy': 'decoy',
 })
 const at = (name: string) => path.join(root, name)
@@ -269,6 +274,22 @@ describe('registered entries', () => {
     await register('by-registry', { command: 'npx', args: ['-y', `--registry=${other.url}`, 'some-server'] })
     await waitFor('the refusal', () => /^(?=.*by-registry).*sandbox-host-refused/m.test(log()))
     expect(other.connections).toBe(0)
+  })
+})
+
+describe('a server of several files', () => {
+  it("sees its package's code directory, and not the rest of the package", async () => {
+    await addToFile('built', { args: [at('project/dist/cli/main.js')], sandbox: true })
+    await hostsOf(node, 'built')
+    expect(await read('built', at('project/.env'))).toBe('ENOENT')
+    expect(await write('built', at('project/dist/new.js'))).toBe('EROFS')
+  })
+
+  it('is told how to widen the sandbox when it misses a file', async () => {
+    await addToFile('flat', { args: [at('project/main.js')], sandbox: true })
+    const server = await serverWhen(node, 'flat', ({ warnings }) => warnings.length > 0)
+    expect(server.warnings).toEqual([expect.stringContaining('add it to sandbox.read')])
+    expect(server.replicas[0].reason).toContain('exited with code 1 in its sandbox')
   })
 })
 

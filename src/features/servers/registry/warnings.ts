@@ -5,7 +5,17 @@ import type { RegistryEntry } from './registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */
 export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {
-  return [disagreeingReplicas(entry, replicas)].filter((warning) => warning !== null)
+  return [disagreeingReplicas(entry, replicas), exitInSandbox(entry, replicas)].filter((warning) => warning !== null)
+}
+
+/** A node may have added the sandbox by default, and the server itself reports only a missing file or host. */
+function exitInSandbox({ source }: RegistryEntry, replicas: readonly Replica[]): string | null {
+  if (!replicas.some(({ reason }) => /exited with code \d+ in its sandbox/.test(reason ?? ''))) return null
+  const remedy =
+    source === 'api'
+      ? 'use --read or --write (within registry.allowPaths) or --allow-host of "quorate server update"'
+      : 'add it to sandbox.read, sandbox.write or sandbox.allowHosts'
+  return `a sandbox hides the files and hosts that its entry does not name; if the server needs one, ${remedy}`
 }
 
 const toolsNamedMax = 3

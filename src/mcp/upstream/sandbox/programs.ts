@@ -63,11 +63,19 @@ export function scriptOf(command: string, args: readonly string[], cwd: string):
   return files.find((file) => realPath(file).kind === 'file') ?? null
 }
 
-/** Where Node looks for the packages and the module type of a script. */
+/** By convention, these directories of a package hold only code. Its root may also hold secrets, such as `.env`. */
+const codeDirectories = ['bin', 'build', 'dist', 'lib', 'out', 'src']
+
+/** Where Node looks for the packages, the module type and the other modules of a script. */
 export function packagesOf(script: string): string[] {
   if (!/\.[cm]?[jt]s$/.test(script)) return []
   const directories: string[] = []
   for (let at = path.dirname(realPath(script).path); at !== '/'; at = path.dirname(at)) directories.push(at)
   const manifest = directories.map((each) => path.join(each, 'package.json')).find((file) => existsSync(file))
-  return [...directories.map((each) => path.join(each, 'node_modules')), ...(manifest === undefined ? [] : [manifest])]
+  const packages = directories.map((each) => path.join(each, 'node_modules'))
+  if (manifest === undefined) return packages
+  const root = path.dirname(manifest)
+  const isCode = (directory: string): boolean =>
+    root !== homedir() && path.dirname(directory) === root && codeDirectories.includes(path.basename(directory))
+  return [...packages, manifest, ...directories.filter(isCode)]
 }

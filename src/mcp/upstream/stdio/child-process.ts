@@ -123,8 +123,8 @@ export class Child {
     })
     child.on('exit', (code, signal) => {
       log.info('upstream-process-exited', { group: child.pid, code, signal })
-      const reason =
-        this.#confinement?.stopReason ?? (signal === null ? `exited with code ${code}` : `was killed by ${signal}`)
+      const exit = signal === null ? `exited with code ${code}` : `was killed by ${signal}`
+      const reason = this.#confinement === undefined ? exit : (this.#confinement.stopReason ?? `${exit} in its sandbox`)
       // The last output may still be in the pipe, or a grandchild may hold the pipe open.
       this.#releaseSoon(reason)
       child.on('close', () => {
