@@ -2,7 +2,7 @@
 import { OperatingError } from '../model/operating-error.ts'
 import { refusingOverBudget } from '../model/over-budget.ts'
 import { parseExact } from '../std/exact-json.ts'
-import { jsonBudget, JsonLimitError, measureJson } from '../std/json-budget.ts'
+import { exactNumberLimit, jsonBudget, JsonLimitError, measureJson } from '../std/json-budget.ts'
 import { jsonMembers, jsonWidth, sliceJson, type JsonText } from '../std/json-text.ts'
 import type { Operation } from './operation.ts'
 import { RawJson } from './raw-json.ts'
@@ -37,6 +37,8 @@ export function parseFields(
   { rawFields = [], exactNumbers }: Operation,
   fields: readonly JsonField[],
 ): [string, unknown][] {
-  const parse = exactNumbers === true ? parseExact : JSON.parse
-  return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : parse(text)])
+  const countExact = exactNumberLimit()
+  const parse = (name: string, text: string): unknown =>
+    exactNumbers === true ? refusingOverBudget(name.slice(0, 100), () => parseExact(text, countExact)) : JSON.parse(text)
+  return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : parse(name, text)])
 }

@@ -50,8 +50,11 @@ export function printExact(print: () => string): string {
 /** A double holds 15 digits, at exponents below 300. */
 const longNumber = /[\d.]{16}|\d[eE][+-]?\d{3}/
 
-/** JSON.parse that keeps digits. Measure outside text first. Throws SyntaxError. */
-export function parseExact(text: string): unknown {
+/**
+ * JSON.parse that keeps digits. Throws SyntaxError. Measure outside text first, and pass `exactNumberLimit()` as `onExact`,
+ * which is called for each ExactNumber before any is built.
+ */
+export function parseExact(text: string, onExact?: () => void): unknown {
   const plain: unknown = JSON.parse(text)
   if (!longNumber.test(text)) return plain
   const parts: string[] = []
@@ -60,6 +63,7 @@ export function parseExact(text: string): unknown {
   for (let match = token.exec(text); match !== null; match = token.exec(text)) {
     if (text.charCodeAt(match.index) === quote) token.lastIndex = closingQuote(text, token.lastIndex) + 1
     else if (!fitsDouble(match[0])) {
+      onExact?.()
       parts.push(text.slice(copied, match.index), `"${marker}${match[0]}"`)
       copied = token.lastIndex
     }

@@ -28,7 +28,19 @@ export class JsonLimitError extends Error {
   }
 }
 
-const units = { bytes: 'bytes', values: 'values', depth: 'levels of nesting', name: 'characters in a key' }
+const units = { bytes: 'bytes', values: 'values', depth: 'levels of nesting', name: 'characters in a key', exactNumbers: 'numbers that a 64-bit float cannot hold' }
+
+/** An ExactNumber takes about as much time and memory as this many other values. */
+export const valuesPerExactNumber = 8
+export const exactNumbersMax = jsonBudget.values / valuesPerExactNumber
+
+/** Returns a function to call for each ExactNumber of one value. It throws JsonLimitError when there are too many. */
+export function exactNumberLimit(): () => void {
+  let count = 0
+  return () => {
+    if (++count > exactNumbersMax) throw new JsonLimitError('exactNumbers', exactNumbersMax)
+  }
+}
 
 /** JSON.parse for outside data. Throws JsonLimitError or SyntaxError. */
 export function parseJson(text: string, budget: JsonBudget = jsonBudget): unknown {
@@ -159,11 +171,13 @@ export function stringifyJson(value: unknown, budget: JsonBudget = jsonBudget): 
 export function checkValue(root: unknown, budget: JsonBudget = jsonBudget): number {
   let values = 0
   let bytes = 0
+  const countExact = exactNumberLimit()
   function visit(value: unknown, depth: number): void {
     if (++values > budget.values) throw new JsonLimitError('values', budget.values)
     bytes += typeof value === 'string' ? quotedLength(value) : value instanceof ExactNumber ? value.text.length : 1
     if (bytes > budget.bytes) throw new JsonLimitError('bytes', budget.bytes)
-    if (typeof value !== 'object' || value === null || value instanceof ExactNumber) return
+    if (value instanceof ExactNumber) return countExact()
+    if (typeof value !== 'object' || value === null) return
     if (depth === budget.depth) throw new JsonLimitError('depth', budget.depth)
     if (Array.isArray(value)) for (const element of value) visit(element, depth + 1)
     else

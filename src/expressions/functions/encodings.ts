@@ -1,5 +1,5 @@
 /** JSON and base64. */
-import { measureJson, stringifyJson } from '../../std/json-budget.ts'
+import { measureJson, stringifyJson, valuesPerExactNumber } from '../../std/json-budget.ts'
 import { costPerCharacter, ValueError, type Budget } from '../budget.ts'
 import { checkLength, toJson, withinBudget } from '../value.ts'
 import { parseExact } from '../../std/exact-json.ts'
@@ -7,7 +7,7 @@ import { define } from './definition.ts'
 
 function fromJson(budget: Budget, text: string): unknown {
   budget.charge(1.25 * withinBudget(() => measureJson(text)))
-  return parseExact(text)
+  return parseExact(text, () => budget.charge(2 * valuesPerExactNumber))
 }
 
 function encode(_: Budget, data: string | Uint8Array): string {

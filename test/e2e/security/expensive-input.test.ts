@@ -111,6 +111,15 @@ describe('input over a limit', { timeout: 120_000 }, () => {
     expect(outcome).toMatch(/^200.*"failed".*limit of 1000000 values.*"valuesOmitted":true/)
   })
 
+  it('refuses too many exact numbers in inputs, in JSON text and in a computed value', async () => {
+    const numbers = (count) => `[${repeat(count, () => '12345678901234567890123', ',')}]`
+    const message = 'exceeds the limit of 125000 numbers that a 64-bit float cannot hold'
+    expect(await run(computing('size(inputs)'), numbers(990_000))).toContain(`inputs: ${message}`)
+    expect(await run(computing('fromJson(inputs)'), `"${numbers(130_000)}"`)).toMatch(/"failed".*cost limit/)
+    expect(await run(computing('[inputs, inputs]'), numbers(70_000))).toContain(message)
+    expect(await run(computing('size(inputs)'), numbers(125_000))).toContain('"value":125000')
+  })
+
   it('refuses a caller without the right before it reads the body', async () => {
     for (const route of ['POST /v1/workflows/w/runs', 'PUT /v1/kv/key']) {
       const [method, path] = route.split(' ')
@@ -172,6 +181,8 @@ describe('input over a limit', { timeout: 120_000 }, () => {
       await send('PUT /v1/workflows/shown', { expose: true, steps: { a: { sleepMs: 0 } } })
       await waitFor('the tool', async () => (await callTool(era, 'workflows__shown', '{}')).includes('runId'))
       expect(await callTool(era, 'workflows__shown', inputs)).toMatch(/limit of 1000000 values/)
+      const exact = `{"list":[${repeat(130_000, () => '1e400', ',')}]}`
+      expect(await callTool(era, 'workflows__shown', exact)).toMatch(/limit of 125000 numbers/)
       const meta = repeat(300_000, (index) => `"k${index}":0`, ',')
       expect(await callTool(era, 'shaped__make', '{}', meta)).toMatch(/^400.*limit of 10000 entries/)
       const blocks = JSON.stringify({ shape: 'empty objects', values: 5_000_000, as: 'content' })

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { compileExpression } from '../../../src/expressions/expression.ts'
+import { ValueReader } from '../../../src/features/workflows/core/value-reader.ts'
 import { ExactNumber, parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
 import { Random } from '../../../src/std/random.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
@@ -20,6 +21,15 @@ describe('exact JSON', () => {
     expect(parseExact(JSON.stringify(doubles))).toEqual(doubles)
     expect(parseExact('[1.50000000000000000000,9007199254740991,1e300]')).toEqual([1.5, 2 ** 53 - 1, 1e300])
     expect(() => parseExact(`{${id}:1}`)).toThrow(SyntaxError)
+  })
+
+  it('limits and charges the exact numbers of a stored value, but not its long floats', () => {
+    const list = (text: string, count: number) => `[${Array(count).fill(text).join()}]`
+    expect(() => new ValueReader().parse(list(id, 125_001))).toThrow('limit of 125000 numbers')
+    expect(new ValueReader().parse(list('0.1234567890123456', 125_001))).toHaveLength(125_001)
+    const reader = new ValueReader(5000)
+    reader.parse(list(id, 1000))
+    expect(() => reader.parse('1')).toThrow('read together')
   })
 })
 

@@ -7,6 +7,7 @@ import type { InProcessClient, InProcessServer } from '../../../mcp/upstream/con
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import { anonymousContext } from '../../../model/principal.ts'
 import { isObject } from '../../../std/is-object.ts'
+import { exactNumberLimit, JsonLimitError } from '../../../std/json-budget.ts'
 import { pause } from '../../../std/pause.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { operationContext } from '../../../operations/registry.ts'
@@ -52,7 +53,8 @@ export class ExposedServer {
     this.#clients.add(client)
     return {
       receive: (text, call) => {
-        const message = parseExact(text) as Message
+        const message = parseMessage(client, text)
+        if (message === null) return
         const { id, method, params } = message
         if (method === 'notifications/cancelled') calls.get(params?.requestId)?.abort()
         if (id === undefined || method === undefined) return
@@ -165,6 +167,19 @@ export class ExposedServer {
         await pause(500, { clock })
       }
     }
+  }
+}
+
+/** Null if the message is over the budget. A request then gets an error. */
+function parseMessage(client: InProcessClient, text: string): Message | null {
+  try {
+    return parseExact(text, exactNumberLimit()) as Message
+  } catch (error) {
+    if (!(error instanceof JsonLimitError)) throw error
+    const { id } = JSON.parse(text) as Message
+    const message = `the request ${error.message}`
+    if (id !== undefined) send(client, { id, error: { code: rpcCodes.invalidParams, message } })
+    return null
   }
 }
 
