@@ -8,7 +8,7 @@ import { ExactNumber } from '../std/exact-json.ts'
 import { Budget, ValueError } from './budget.ts'
 import { findOverload, libraryCosts, Namespace } from './functions/table.ts'
 import { applyOperator, keyIn } from './operators.ts'
-import { checkKey, checkLength, computable, isMap, keysOf, newMap, valueAt } from './value.ts'
+import { checkKey, checkLength, isMap, keysOf, newMap, valueAt } from './value.ts'
 
 /** The budget of the evaluation in progress. Evaluation is synchronous, so nodes in one process can share it. */
 export const meter = { budget: new Budget() }
@@ -45,7 +45,7 @@ const hidesType = (value: unknown): value is Record<string, unknown> =>
 /** The functions that pass a value on. A number keeps its digits until an operator or another function computes with it. */
 const keepsDigits = new Set(['dyn', 'of', 'toJson'])
 
-const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? computable(value) : value)
+const toOperand = (value: unknown): unknown => (value instanceof ExactNumber ? value.computable : value)
 
 function asMap(object: Record<string, unknown>, budget: Budget): unknown {
   return budget.once(object, () =>
@@ -60,7 +60,7 @@ export function instrument(evaluator: Evaluator): void {
   const run = evaluator.run.bind(evaluator)
   const typeOf = evaluator.debugType.bind(evaluator)
   evaluator.debugType = (value) =>
-    typeOf(value instanceof ExactNumber ? computable(value) : hidesType(value) ? {} : value)
+    typeOf(value instanceof ExactNumber ? value.computable : hidesType(value) ? {} : value)
   // The library would list a map's keys to guess its element type, and keep every type that it finds for good.
   evaluator.debugTypeDeep = evaluator.debugType
 
@@ -122,6 +122,7 @@ export function instrument(evaluator: Evaluator): void {
 
   function negate(value: unknown, node: ASTNode): unknown {
     if (!(value instanceof ExactNumber)) return (node as unknown as Required<Internals>).handle(value, node, evaluator)
+    meter.budget.charge(value.text.length / 16)
     return new ExactNumber(value.text.startsWith('-') ? value.text.slice(1) : `-${value.text}`)
   }
 

@@ -30,7 +30,7 @@ export function kindOf(value: unknown): string {
   if (value instanceof Duration) return 'duration'
   if (value instanceof UnsignedInt) return 'uint'
   if (value instanceof Optional) return 'optional'
-  if (value instanceof ExactNumber) return kindOf(computable(value))
+  if (value instanceof ExactNumber) return kindOf(value.computable)
   const names: Record<string, string> = { bigint: 'int', number: 'double', boolean: 'bool', object: 'type' }
   return names[typeof value] ?? typeof value
 }
@@ -49,14 +49,11 @@ export function valueAt(map: CelMap, key: unknown): unknown {
 
 /** JavaScript would turn any other key into text, at a cost that nothing bounds. */
 export function checkKey(key: unknown, budget: Budget): void {
+  if (key instanceof ExactNumber) return checkKey(key.text, budget)
   if (typeof key === 'string') {
     if (key.length > nameLengthMax) throw new ValueError(`a key exceeds the limit of ${nameLengthMax} characters`)
     budget.charge(key.length * costPerCharacter)
-  } else if (
-    typeof key === 'object' &&
-    key !== null &&
-    !(key instanceof UnsignedInt || key instanceof Date || key instanceof ExactNumber)
-  )
+  } else if (typeof key === 'object' && key !== null && !(key instanceof UnsignedInt || key instanceof Date))
     throw new ValueError(`a key must be a string, a number or a bool, but is a ${kindOf(key)}`)
 }
 
@@ -125,12 +122,8 @@ export const numberOf = (value: unknown): number | bigint | null =>
     : value instanceof UnsignedInt
       ? value.value
       : value instanceof ExactNumber
-        ? computable(value)
+        ? value.computable
         : null
-
-/** An integer of up to 256 bits stays exact. Any other number is computed with as a double. */
-export const computable = (value: ExactNumber): number | bigint =>
-  /^-?\d{1,78}$/.test(value.text) ? BigInt(value.text) : Number(value.text)
 
 /** A string as it is, and any other JSON value as JSON. Throws ValueError. */
 export function toText(value: unknown): string {
@@ -151,7 +144,10 @@ export function toJson(value: unknown, budget: Budget, depth = 0): unknown {
   if (typeof value !== 'object' || value === null) return value ?? null
   if (Array.isArray(value)) return listToJson(value, budget, depth)
   if (isMap(value)) return mapToJson(value, budget, depth)
-  if (value instanceof ExactNumber) return value
+  if (value instanceof ExactNumber) {
+    budget.charge(value.text.length / 16)
+    return value
+  }
   if (value instanceof Optional) return value.hasValue() ? toJson(value.value(), budget, depth + 1) : null
   if (value instanceof UnsignedInt) return exactNumber(value.value)
   if (value instanceof Uint8Array) {

@@ -39,6 +39,8 @@ export function parseFields(
 ): [string, unknown][] {
   const countExact = exactNumberLimit()
   const parse = (name: string, text: string): unknown =>
-    exactNumbers === true ? refusingOverBudget(name.slice(0, 100), () => parseExact(text, countExact)) : JSON.parse(text)
+    exactNumbers === true
+      ? refusingOverBudget(name.slice(0, 100), () => parseExact(text, countExact))
+      : JSON.parse(text)
   return fields.map(([name, text]) => [name, rawFields.includes(name) ? new RawJson(text) : parse(name, text)])
 }

@@ -9,14 +9,20 @@ let printing: { hasMarker: boolean } | null = null
 export class ExactNumber {
   /** A JSON number. */
   readonly text: string
+  #computable: number | bigint | undefined
 
   constructor(text: string) {
     this.text = text
   }
 
+  /** An integer of up to 256 bits stays exact, and any other number becomes a double. Converting is slow, so it is done once. */
+  get computable(): number | bigint {
+    return (this.#computable ??= /^-?\d{1,78}$/.test(this.text) ? BigInt(this.text) : Number(this.text))
+  }
+
   /** The nearest finite double. */
   get approximation(): number {
-    return Math.max(-Number.MAX_VALUE, Math.min(Number.MAX_VALUE, Number(this.text)))
+    return Math.max(-Number.MAX_VALUE, Math.min(Number.MAX_VALUE, Number(this.computable)))
   }
 
   toString(): string {

@@ -28,7 +28,13 @@ export class JsonLimitError extends Error {
   }
 }
 
-const units = { bytes: 'bytes', values: 'values', depth: 'levels of nesting', name: 'characters in a key', exactNumbers: 'numbers that a 64-bit float cannot hold' }
+const units = {
+  bytes: 'bytes',
+  values: 'values',
+  depth: 'levels of nesting',
+  name: 'characters in a key',
+  exactNumbers: 'numbers that a 64-bit float cannot hold',
+}
 
 /** An ExactNumber takes about as much time and memory as this many other values. */
 export const valuesPerExactNumber = 8

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { compileExpression } from '../../../src/expressions/expression.ts'
 import { ValueReader } from '../../../src/features/workflows/core/value-reader.ts'
 import { ExactNumber, parseExact, stringifyExact } from '../../../src/std/exact-json.ts'
@@ -58,6 +58,25 @@ describe('expressions', () => {
     ['type(v.id) == int', 'true'],
   ])('%s is %s', (source, expected) => {
     expect(stringifyExact(compileExpression(source).evaluate({ v }))).toBe(expected)
+  })
+
+  const long = () => ({ n: new ExactNumber(`0.${'1'.repeat(1_000_000)}`) })
+
+  it.each([
+    ['-n < 0', 'cost limit'],
+    ['size([n].distinct()) == 1', 'cost limit'],
+    ['size([{"a": [n]}].distinct()) == 1', 'cost limit'],
+    ['size({n: 1}) == 1', 'a key exceeds the limit'],
+  ])('charges %s for the digits of a long number', (source, message) => {
+    expect(() => compileExpression(`lists.range(300).all(i, ${source})`).evaluate(long())).toThrow(message)
+  })
+
+  it('converts a long number once, however often it is read', () => {
+    const digits = '7'.repeat(78)
+    const convert = vi.spyOn(globalThis, 'BigInt')
+    onTestFinished(() => convert.mockRestore())
+    expect(compileExpression('lists.range(9).all(i, n > 0)').evaluate({ n: new ExactNumber(digits) })).toBe(true)
+    expect(convert.mock.calls.filter(([value]) => value === digits)).toHaveLength(1)
   })
 })
 

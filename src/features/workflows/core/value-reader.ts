@@ -1,6 +1,13 @@
 /** Parses stored values within the shared budget, and counts the work. */
 import { ValueError } from '../../../expressions/budget.ts'
-import { exactNumberLimit, jsonBudget, JsonLimitError, measureJson, valuesPerExactNumber, type JsonBudget } from '../../../std/json-budget.ts'
+import {
+  exactNumberLimit,
+  jsonBudget,
+  JsonLimitError,
+  measureJson,
+  valuesPerExactNumber,
+  type JsonBudget,
+} from '../../../std/json-budget.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import { parseExact } from '../../../std/exact-json.ts'
 
@@ -25,7 +32,10 @@ export class ValueReader {
       if (this.work > this.#workMax)
         throw new ValueError(`the values that are read together exceed the limit of ${this.#workMax} values`)
       this.work += text.length / 64
-      const values = measureJson(text, { ...storedBudget, values: Math.max(0, Math.min(storedBudget.values, this.#valuesLeft)) })
+      const values = measureJson(text, {
+        ...storedBudget,
+        values: Math.max(0, Math.min(storedBudget.values, this.#valuesLeft)),
+      })
       this.work += values
       this.#valuesLeft -= values
       const countExact = exactNumberLimit()
