@@ -216,6 +216,16 @@ describe('run retry', () => {
       expect(cluster.tables.definitions.size).toBe(1)
     })
 
+    it("is refused to an operator, whose steps would act as the run's principal", async () => {
+      const as = (id, role) => ({ principal: { id, roles: [role] } })
+      await cluster.apply({ steps: { a: { tool: 'fail' } } })
+      const { id } = await cluster.call('workflow.run', { name: 'w', wait: true }, as('key:a', 'operator'))
+      const input = { id, version: 'latest', dryRun: true }
+      await expect(cluster.call('run.retry', input, as('key:b', 'operator'))).rejects.toMatchObject({ code: 'denied' })
+      for (const allowed of [as('key:a', 'operator'), as('key:c', 'admin')])
+        expect((await cluster.call('run.retry', input, allowed)).rerun).toEqual(['a'])
+    })
+
     it('reaches a mended child', async () => {
       const changed = { tool: 'changed' }
       await cluster.apply({ name: 'child', steps: { changed, last: broken } })

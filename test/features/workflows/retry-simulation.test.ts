@@ -36,13 +36,13 @@ async function simulate(seed) {
   await cluster.apply(definition)
   let token = 0
   cluster.serve = () => ({ structuredContent: { token: ++token }, isError: random.below(100) < 12 })
+  const ids = []
+  for (let count = 0; count < 3; count++) ids.push((await cluster.call('workflow.run', { name: 'w' })).id)
   onRoute(cluster, (target, owner) => {
     if (target === owner || random.below(100) >= 12 || nodes.some(({ backlog }) => backlog)) return
     cluster.freeze(target)
     cluster.after(random.below(9000), () => cluster.thaw(target))
   })
-  const ids = []
-  for (let count = 0; count < 3; count++) ids.push((await cluster.call('workflow.run', { name: 'w' })).id)
 
   const violations = []
   for (let round = 0; round < 4; round++) {
@@ -56,7 +56,10 @@ async function simulate(seed) {
     await cluster.advance(12_000)
     violations.push(...ids.flatMap((id) => violationsOf(cluster, id, definition)))
     const failed = ids.filter((id) => round < 3 && tables.runs.get(id).progress.status !== 'succeeded')
-    const retried = failed.map((id) => cluster.invoke('run.retry', { id }))
+    // The node that took the request may freeze before it answers.
+    const retried = failed.map((id) =>
+      cluster.invoke('run.retry', { id }).catch((error) => error.code === 'outcome-unknown' || violations.push(error)),
+    )
     await cluster.advance(15_000)
     await Promise.all(retried)
   }

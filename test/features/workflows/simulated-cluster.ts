@@ -185,7 +185,7 @@ export class SimulatedCluster {
     Object.assign(process, { services, operations: new OperationRegistry() })
     const allows = ({ principal }, permission) =>
       principal === null ||
-      principal.roles.includes('admin') ||
+      principal.roles.some((role) => role === 'admin' || role === 'operator') ||
       (permission === 'read' && principal.roles.includes('viewer'))
     process.operations.handleAfter([checkOwnership({ allows }, process.operations)])
     handleWorkflows(process.operations, options.state, load)

@@ -68,6 +68,7 @@ export class RunControls {
     this.#refuseChild(id, 'retry')
     const found = this.#runs.find(id)
     if (!canRetry(found.run)) throw conflict(`cannot retry run ${id}: its status is ${found.run.progress.status}`)
+    if (version !== undefined) this.#runs.authorizeRedefinition(found.spec, context.request)
     const latest = version === undefined ? null : { inputs: parseExact(await blobs.text(id, found.spec.inputs)) }
     const { rerun, inputs, plan: planWith } = prepareRetry(this.#runtime, found, { keep, latest })
     if (dryRun === true) return { ...(await this.#runs.show(id, { values: false })), rerun }

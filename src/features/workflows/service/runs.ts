@@ -23,7 +23,7 @@ import { printExact } from '../../../std/exact-json.ts'
 import { scopedKey } from '../../../operations/scoped-key.ts'
 
 /** Whether a principal may read or operate the runs of others. */
-export type RunAccess = (principal: Principal, permission: 'read' | 'operate') => boolean
+export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
 
 type RunFilter = {
   readonly workflow?: string | undefined
@@ -168,6 +168,15 @@ export class RunService {
   authorize(id: string, { principal }: RequestContext, permission: 'read' | 'operate'): void {
     const { spec } = this.find(id)
     if (principal !== null && !isRunOf(spec, principal) && !this.#access(principal, permission)) throw runNotFound(id)
+  }
+
+  /** Steps act as the principal that started the run, so nobody else may choose new steps for it, except an admin. */
+  authorizeRedefinition(spec: RunSpec, { principal }: RequestContext): void {
+    if (principal === null || isRunOf(spec, principal) || this.#access(principal, 'admin')) return
+    throw new OperatingError(
+      'denied',
+      `run ${spec.id} acts as the principal that started it; only that principal or an admin may retry it on the latest definition`,
+    )
   }
 
   find(id: string): { spec: RunSpec; run: Run } {
