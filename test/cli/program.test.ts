@@ -121,7 +121,7 @@ describe('failures', () => {
     ['outcome-unknown', exitCodes.outcomeUnknown],
     ['denied', exitCodes.denied],
     ['bad-config', exitCodes.badUsage],
-  ] as const)('%s ends with %d', (code, exit) => expect(exitCodeOf[code]).toBe(exit))
+  ] as const)('%s exits with %d', (code, exit) => expect(exitCodeOf[code]).toBe(exit))
 
   it('an unreachable node exits with 4, and says what to do', async () => {
     const { code, stderr } = await run(['status', '--url', 'http://127.0.0.1:1'])

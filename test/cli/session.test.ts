@@ -50,7 +50,7 @@ describe('session close', () => {
     [404, 'not-found', 3],
     [503, 'no-leader', 4],
     [504, 'outcome-unknown', 5],
-  ] as const)('that is answered %i is %s, so %i', async (status, errorCode, code) => {
+  ] as const)('maps the response %i (%s) to exit code %i', async (status, errorCode, code) => {
     node.answers.set('DELETE /v1/sessions/a%2Fb', refuse(status, errorCode))
     expect(await runAgainst(url, ['session', 'close', 'a/b'])).toMatchObject({ code })
   })

@@ -54,7 +54,7 @@ describe('start of a node that joins', () => {
     ['wrong-cluster', 1],
     ['duplicate-node', 1],
     ['bad-config', 2],
-  ] as const)('ends of %s with %i', async (code, exit) => {
+  ] as const)('exits on %s with %i', async (code, exit) => {
     const startNode: StartNode = () =>
       Promise.reject(new OperatingError(code, 'cannot join through a:1: refused: it is so'))
     const { stderr, ...ended } = await runAgainst('', joins, { startNode })

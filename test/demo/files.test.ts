@@ -196,7 +196,7 @@ describe('the files server', () => {
     expect(structured['matches']).toHaveLength(2)
   })
 
-  it.runIf(process.platform === 'linux')('stops a search that is cancelled, and serves on', async () => {
+  it.runIf(process.platform === 'linux')('stops a cancelled search, and keeps serving', async () => {
     const folder = path.join(sandbox, 'many')
     await mkdir(folder)
     const files = Array.from({ length: 1500 }, (_, index) => path.join(folder, `${index}.txt`))

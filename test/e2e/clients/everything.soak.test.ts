@@ -159,7 +159,7 @@ function timeless(value: unknown): unknown {
 }
 
 describe('server-everything through two nodes', () => {
-  it.each(Object.entries(actions))('gives the SDK client what it gives directly: %s', async (_name, act) => {
+  it.each(Object.entries(actions))('gives the SDK client the same as a direct connection: %s', async (_name, act) => {
     const [one, two] = [await directly(), await through()]
     try {
       expect(timeless(await act(two))).toEqual(timeless(await act(one)))

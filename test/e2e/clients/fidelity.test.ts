@@ -201,19 +201,22 @@ describe.each(named(ways.filter(({ through }) => through.prefix === undefined)))
 describe('a list that has extra entries for one client', () => {
   const sessions = ways.filter(({ name }) => /^Streamable HTTP to an? (HTTP|stdio|HTTP\+SSE) server$/.test(name))
 
-  it.each(named(sessions))('waits for no server, which has it told later: %s', async (_name, { through }) => {
-    const capabilities = '{"roots":{"conditional":true,"opensAfterMs":3000}}'
-    const client = await ScriptedClient.open({ connect: through.connect, prefix: '', run: 'once', capabilities })
-    await client.listen()
-    const from = performance.now()
-    expect(await itemsAt(client, 'tools/list', 'tools')).not.toContain(conditional)
-    recordDuration(performance.now() - from, listedMs)
-    await client.saw('notifications/tools/list_changed')
-    expect(await itemsAt(client, 'tools/list', 'tools')).toContain(conditional)
-    await client.request('"end"', 'tools/call', script([{ answer: '{}' }]))
-    expect(client.transcript.filter(({ text }) => text.includes('tools/list_changed'))).toHaveLength(1)
-    await client.close()
-  })
+  it.each(named(sessions))(
+    'does not wait for a slow server, and announces the list later: %s',
+    async (_name, { through }) => {
+      const capabilities = '{"roots":{"conditional":true,"opensAfterMs":3000}}'
+      const client = await ScriptedClient.open({ connect: through.connect, prefix: '', run: 'once', capabilities })
+      await client.listen()
+      const from = performance.now()
+      expect(await itemsAt(client, 'tools/list', 'tools')).not.toContain(conditional)
+      recordDuration(performance.now() - from, listedMs)
+      await client.saw('notifications/tools/list_changed')
+      expect(await itemsAt(client, 'tools/list', 'tools')).toContain(conditional)
+      await client.request('"end"', 'tools/call', script([{ answer: '{}' }]))
+      expect(client.transcript.filter(({ text }) => text.includes('tools/list_changed'))).toHaveLength(1)
+      await client.close()
+    },
+  )
 })
 
 describe('a call whose stream the server breaks permanently', () => {

@@ -33,20 +33,25 @@ afterAll(async () => {
 })
 
 describe('the listings of a server whose only node is gone', () => {
-  it.each(['SIGTERM', 'SIGKILL'] as const)('stays or goes as configured after %s, and comes back', async (signal) => {
-    const [third, before] = [cluster.node('n3'), changes.hidden]
-    await third.kill(signal)
-    await waitFor('the hidden one to go', async () => !(await shownBesideKept()).includes('hidden'))
-    await waitFor('the word of it', () => changes.hidden === before + 1)
-    await expect(clients.get('kept')?.callTool({ name: 'pid' })).rejects.toThrow('failed on node n3 (its node is down)')
-    const isReady = third.restart()
-    await waitFor('the hidden one to be back', async () => (await shownBesideKept()).includes('hidden'), 60_000)
-    await isReady
-    await waitFor('the word of that', () => changes.hidden === before + 2)
-    // The other server may be ready before this one, whose tools stayed listed.
-    await waitFor('a call', isKeptAnswering, 60_000)
-    expect(changes).toEqual({ kept: 0, hidden: before + 2 })
-  })
+  it.each(['SIGTERM', 'SIGKILL'] as const)(
+    'stays listed or is hidden as configured after %s, and comes back',
+    async (signal) => {
+      const [third, before] = [cluster.node('n3'), changes.hidden]
+      await third.kill(signal)
+      await waitFor('the hidden one to go', async () => !(await shownBesideKept()).includes('hidden'))
+      await waitFor('the word of it', () => changes.hidden === before + 1)
+      await expect(clients.get('kept')?.callTool({ name: 'pid' })).rejects.toThrow(
+        'failed on node n3 (its node is down)',
+      )
+      const isReady = third.restart()
+      await waitFor('the hidden one to be back', async () => (await shownBesideKept()).includes('hidden'), 60_000)
+      await isReady
+      await waitFor('the word of that', () => changes.hidden === before + 2)
+      // The other server may be ready before this one, whose tools stayed listed.
+      await waitFor('a call', isKeptAnswering, 60_000)
+      expect(changes).toEqual({ kept: 0, hidden: before + 2 })
+    },
+  )
 })
 
 function onThird(startsAfterS: number): Readonly<Record<string, unknown>> {

@@ -74,7 +74,7 @@ describe('a node whose files are damaged while it is down', () => {
     ['snapshot', 'flip', { isSeen: true }],
   ]
   it.each(bySuite(cases.slice(0, 1), cases))(
-    'has lost nothing, and counts again: %s, %s',
+    'loses nothing, and counts toward the quorum again: %s, %s',
     async (kind, how, { isSeen }) => {
       await writeMany(40)
       const target = cluster.nodes[random.below(3)]

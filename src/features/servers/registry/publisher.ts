@@ -12,7 +12,7 @@ import type { Log } from '../../../std/log/log.ts'
 import { CommandReconciler } from '../../../state/command-reconciler.ts'
 import { coalescingMs } from './coalescing.ts'
 
-/** Brings what the cluster knows of this node (its directory entry, its replicas) to what is true here. */
+/** Reconciles the cluster's record of this node (its directory entry and replicas) with the local state. */
 export class Publisher {
   readonly #options: PublisherOptions
   readonly #replicas = new Map<ServerName, Replica>()
@@ -28,7 +28,7 @@ export class Publisher {
     })
   }
 
-  /** The cluster knows this process, or can not be told of it while disks are full. */
+  /** Whether this process is registered, or cannot be because disks are full. */
   get isDone(): boolean {
     const { state, member } = this.#options
     const { node, generation } = member
@@ -36,29 +36,29 @@ export class Publisher {
     return isKnown || this.#reconciler.isDiskFull
   }
 
-  /** What is to be known of one server of this node from now on. */
+  /** Sets the desired record for one of this node's servers. */
   setReplica(replica: Replica): void {
-    // Through UTF-8, as the log keeps it: half a character would come back as another text, and differ for ever.
+    // Round-trip through UTF-8, as the log does. A split surrogate pair would never equal its stored form.
     const reason = Buffer.from(replica.reason.slice(0, reasonLengthMax)).toString()
     this.#replicas.set(replica.server, { ...replica, reason })
     this.trigger()
   }
 
-  /** After a change of the state, or when a leader appears. */
+  /** Call after a change of the state, or when a leader appears. */
   trigger(): void {
     this.#reconciler.trigger()
   }
 
   /**
-   * Says that this node is down, for as long as `timeoutMs` at most (0: not at all), and proposes nothing afterwards. What was
-   * proposed before comes into the state before this does.
+   * Marks this node as down, waiting at most `timeoutMs` (0 skips it), and stops proposing. Earlier proposals are
+   * applied first.
    */
   async stop(timeoutMs: number): Promise<void> {
     this.#reconciler.stop()
     if (timeoutMs === 0) return
     const { member, propose } = this.#options
     const { node, generation } = member
-    // Best effort: without a leader the next one says so, once gossip has missed this node.
+    // Best effort: without a leader, the next one marks this node as down once gossip reports it dead.
     await propose({ kind: 'member-down', node, generation }, timeoutMs).catch(() => undefined)
   }
 
@@ -66,7 +66,7 @@ export class Publisher {
     const { state, member, servers } = this.#options
     const { node } = member
     const agreed = state.members().find((other) => other.node === node)
-    // Alone: only when it is in the state is all there that earlier generations published.
+    // Propose it alone: the records of earlier generations are all visible only once it is applied.
     if (!sameValue(agreed, member)) return [{ kind: 'member-set', member }]
     for (const server of this.#replicas.keys()) if (!servers.has(server)) this.#replicas.delete(server)
     const own = state.replicas().filter((replica) => replica.node === node)
@@ -98,7 +98,7 @@ export class Publisher {
 export type PublisherOptions = {
   readonly member: Member
   readonly state: StateReader
-  /** Those that are configured here, whether or not anything was said of them yet, and what clients may see of an offer. */
+  /** The servers configured here, whether or not they are published yet, and the filter for their listings. */
   readonly servers: { has(server: ServerName): boolean; allowed(server: ServerName, offer: Offer): Offer }
   readonly propose: (command: Command, timeoutMs: number) => Promise<CommandResult>
   readonly clock: Clock
@@ -106,7 +106,7 @@ export type PublisherOptions = {
   readonly log: Log
 }
 
-/** Of what servers say when they fail, so much is replicated. */
+/** How much of a server's failure message is replicated. */
 const reasonLengthMax = 500
 /** Each batch that is applied makes every node rebuild its catalog, so changes are proposed together. */
 const batchMax = 512

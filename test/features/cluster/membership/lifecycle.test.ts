@@ -74,7 +74,7 @@ describe('the lifecycle of a node', () => {
   })
 
   it.each(rows.filter(([phase, , , next]) => phase === next))(
-    '%s is the same object, when %s',
+    '%s returns the same object, when %s',
     (phase, _, observed) => {
       const state = { phase, sinceMs }
       expect(nextState(state, observed, limitMs)).toBe(state)

@@ -76,13 +76,13 @@ describe('drain and leave requests', () => {
     ['drain', 'drain'],
     ['undrain', null],
     ['leave', 'leave'],
-  ] as const)('%s is made known to all', async (verb, drain) => {
+  ] as const)('%s is replicated', async (verb, drain) => {
     const { commands, did } = makeCommands({})
     await commands[verb]('n2', limits)
     expect(did).toEqual([{ kind: 'member-drain', node: 'n2', drain }])
   })
 
-  it.each(['drain', 'undrain', 'leave'] as const)('%s of a node that nobody knows is not found', async (verb) => {
+  it.each(['drain', 'undrain', 'leave'] as const)('%s of an unknown node is not found', async (verb) => {
     const { commands, did } = makeCommands({ gossip: { n9: 'left' } })
     for (const id of ['n8', 'n9']) await expect(commands[verb](id, limits)).rejects.toMatchObject({ code: 'not-found' })
     expect(did).toEqual([])
@@ -96,7 +96,7 @@ describe('drain and leave requests', () => {
     })
   })
 
-  it.each(['drain', 'leave'] as const)('%s of a dead node is refused, with what to do', async (verb) => {
+  it.each(['drain', 'leave'] as const)('%s of a dead node is refused with advice', async (verb) => {
     const { commands, did } = makeCommands({ gossip: { n2: 'dead', n3: 'alive' } })
     await expect(commands[verb]('n2', limits)).rejects.toMatchObject({
       code: 'change-refused',
@@ -279,7 +279,7 @@ describe('this node', () => {
   })
 
   it.each(['dead', 'suspect'] as const)(
-    'stays while one of two others is %s: the rest could decide nothing',
+    'is refused while one of two others is %s, because the rest would have no quorum',
     async (n3) => {
       const { commands, did } = makeCommands({ gossip: { n2: 'alive', n3 } })
       await expect(commands.leaveConfiguration(1000)).rejects.toMatchObject({ code: 'change-refused' })
