@@ -358,6 +358,10 @@ describe('an invalid configuration is refused with key, line and remedy', () => 
     )
   })
 
+  it('YAML that is too deep for the parser names the limit', () => {
+    expect(refusal(`a: ${'['.repeat(20_000)}${']'.repeat(20_000)}`)).toContain('the limit is 64 levels')
+  })
+
   it('aliases that would fill the memory are refused', () => {
     const levels = Array.from({ length: 12 }, (_, i) => `x${i}: &x${i} [${`*x${i - 1}, `.repeat(9)}]`).slice(1)
     expect(refusal(`x0: &x0 [a]\n${levels.join('\n')}`)).toContain('is too deep or too large')

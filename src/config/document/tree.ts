@@ -18,7 +18,7 @@ export type MapNode = { kind: 'map'; line: number; entries: Map<string, TreeNode
 export type TreeNode = ScalarNode | ListNode | MapNode
 
 /** The limits apply after aliases are expanded. */
-const depthMax = 64
+export const depthMax = 64
 const valuesMax = 200_000
 const charactersMax = 16_000_000
 /** The parsers build a syntax tree before the first value is counted, so the tokens of the text are counted before that. */

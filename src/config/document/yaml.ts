@@ -3,7 +3,16 @@ import { closest } from 'fastest-levenshtein'
 import { isAlias, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, parseDocument, visit } from 'yaml'
 import type { Alias, Node, Scalar, YAMLError, YAMLMap } from 'yaml'
 import { describePasted, pastedHint } from './pasted.ts'
-import { checkTokens, mapNode, scalarNode, type MapNode, type Path, type TreeBuilder, type TreeNode } from './tree.ts'
+import {
+  checkTokens,
+  depthMax,
+  mapNode,
+  scalarNode,
+  type MapNode,
+  type Path,
+  type TreeBuilder,
+  type TreeNode,
+} from './tree.ts'
 
 export function readYaml(text: string, builder: TreeBuilder): TreeNode {
   checkTokens(new Lexer().lex(text))
@@ -144,6 +153,7 @@ class YamlReader {
 /** The parser's message without the source text that it quotes, which may be a secret. */
 function describeError({ code, message }: YAMLError): string {
   if (code === 'TAG_RESOLVE_FAILED') return 'quote a string that starts with "!"'
+  if (code === 'RESOURCE_EXHAUSTION') return `the document is too deep: the limit is ${depthMax} levels`
   if (code === 'MULTIPLE_DOCS') return 'expected one document; remove the "---" separator'
   if (code === 'BAD_ALIAS') return 'quote a string that starts with "*" or "&"'
   if (code === 'BAD_DQ_ESCAPE') return 'invalid escape sequence; use single quotes around a Windows path'
