@@ -51,6 +51,7 @@ it.each([undefined, '{"code":-32000,"message":"slow down"}'])(
 it('run_workflow does not report a run that has started as refused', async () => {
   const runs = {
     start: () => Promise.resolve('r1'),
+    expired: () => undefined,
     settled: () => Promise.resolve(),
     show: () => Promise.reject(new OperatingError('no-quorum', 'cannot fetch the stored value', { retry: 'after' })),
   }
