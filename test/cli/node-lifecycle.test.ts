@@ -59,7 +59,7 @@ describe('node drain', () => {
     ],
     ['comes too late for a node that has left', 1, n1, 'error: n2 has already left; it is too late to cancel'],
     [
-      'comes too late for a node that only gossip lists still',
+      'comes too late for a node that only gossip still lists',
       1,
       { ...n2, raft: 'none', draining: 'no' },
       'error: n2 has already left; it is too late to cancel',

@@ -77,8 +77,8 @@ describe('snapshot save', () => {
   })
 
   it.each([
-    ['is cut short on its way', { cutAt: 100 }, 4],
-    ['is not what was sent', {}, 1],
+    ['is truncated in transit', { cutAt: 100 }, 4],
+    ['differs from what was sent', {}, 1],
   ])('leaves no file and keeps an existing one when it %s', async (_, how, exit) => {
     const bytes = savedSnapshot(50)
     if (!('cutAt' in how)) flip(bytes, bytes.length - 5)
@@ -126,8 +126,8 @@ describe('snapshot save', () => {
 describe('snapshot inspect', () => {
   it.each([
     ['a folder', () => Promise.resolve(dir)],
-    ['a device without an end', () => Promise.resolve('/dev/zero')],
-    ['a pipe that nobody writes to', () => pipe()],
+    ['an endless device', () => Promise.resolve('/dev/zero')],
+    ['a pipe without a writer', () => pipe()],
   ])('reads nothing of %s', async (_, make) => {
     const file = await make()
     const { code, stdout, stderr } = await run('inspect', file)

@@ -230,7 +230,7 @@ describe('server-initiated requests and cancellations', () => {
     await waitFor('both', () => streams.size === 2)
     await under.bridge.take('{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":"1"}}')
     await waitFor('the end of the one that was meant', () => streams.get('1')?.closed)
-    // A cancelled request would report nothing.
+    // Request 1 must still be live: a cancelled request would not report its broken stream.
     streams.get(1)?.destroy()
     expect(await answered(under)).toMatchObject([{ id: 1, error: { code: rpcCodes.outcomeUnknown } }])
   })

@@ -131,13 +131,13 @@ describe('client limits', () => {
   const whole = `${head('POST /', { 'Content-Length': '2' })}\r\nab`
 
   it.each<[string, Partial<HttpLimits>, string, string[]]>([
-    ['one that says nothing', soonWithHeaders, '', ['408']],
-    ['one whose headers do not end', soonWithHeaders, head('GET /'), ['408']],
-    ['one whose second headers do not end', soonWithHeaders, `${whole}${head('GET /')}`, ['200', '408']],
-    ['one whose body does not end', soonWithAll, `${head('POST /', { 'Content-Length': '10' })}\r\nab`, ['408']],
-    ['one that has its answer and says nothing more', soon, whole, ['200']],
-    ['one whose headers are too large', {}, head('GET /', { X: 'x'.repeat(32_768) }), ['431']],
-    ['one that speaks something else', {}, 'EHLO localhost\r\n', ['400']],
+    ['a silent client', soonWithHeaders, '', ['408']],
+    ['unfinished headers', soonWithHeaders, head('GET /'), ['408']],
+    ['unfinished headers of a second request', soonWithHeaders, `${whole}${head('GET /')}`, ['200', '408']],
+    ['an unfinished body', soonWithAll, `${head('POST /', { 'Content-Length': '10' })}\r\nab`, ['408']],
+    ['an idle client after its response', soon, whole, ['200']],
+    ['headers that are too large', {}, head('GET /', { X: 'x'.repeat(32_768) }), ['431']],
+    ['another protocol', {}, 'EHLO localhost\r\n', ['400']],
   ])('close a connection after a timeout: %s', async (_, limits, sent, expected) => {
     listener = new HttpListener({ ...options, limits })
     listener.serve((req, res) => req.resume().on('end', () => res.end()))

@@ -95,7 +95,7 @@ describe('a drain under load', () => {
 describe('a call that never ends', () => {
   it('gets an unknown outcome at the drain timeout, on the receiving and on the executing node', async () => {
     const [near, far] = await Promise.all([openSession(node('n1').mcpUrl), openSession(node('n3').mcpUrl)])
-    // The load runs only on n1. n2's replica drains too, and the first to arrive is chosen in turn.
+    // Drain n2 first, so that both calls run on n1 instead of being balanced over the two replicas.
     const began = performance.now()
     await cli(['node', 'drain', 'n2', '--url', node('n3').url])
     const direct = callTool(node('n1').mcpUrl, near.session, 'web__hang')

@@ -181,8 +181,8 @@ describe('opening a session', () => {
   })
 
   it.each<[string, Partial<SessionOpening>]>([
-    ['says more of itself', { clientInfo: asJsonText(`"${'x'.repeat(4095)}"`) }],
-    ['can do more', { capabilities: asJsonText(`"${'x'.repeat(4095)}"`) }],
+    ['sends more client info', { clientInfo: asJsonText(`"${'x'.repeat(4095)}"`) }],
+    ['declares more capabilities', { capabilities: asJsonText(`"${'x'.repeat(4095)}"`) }],
   ])('is a bad request when its client %s than a record holds', async (_, given) => {
     const world = new World()
     expect(await codeOf(world.sessions.open(opening(s1, given)))).toBe('bad-request')

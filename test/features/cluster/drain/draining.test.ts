@@ -181,7 +181,7 @@ describe('a drain', () => {
   it.each<[string, (parts: ReturnType<typeof makeDraining>) => void]>([
     ['a request is in flight', ({ traffic }) => traffic.begin()],
     ['a client has a session', ({ world }) => (world.sessions = 1)],
-    ['a call of another node has ended just now', ({ traffic }) => void traffic.during(() => Promise.resolve())],
+    ['a forwarded call has just ended', ({ traffic }) => void traffic.during(() => Promise.resolve())],
   ])('of a stopping process waits while %s', async (_, prepare) => {
     const parts = makeDraining()
     prepare(parts)

@@ -218,8 +218,8 @@ describe("autopilot's driver", () => {
   })
 
   it.each([
-    ['by its own word', (leader: Leader) => leader.said.set('1', 'draining')],
-    ['by what the nodes agree on', (leader: Leader) => leader.drains.set('1' as NodeId, 'leave')],
+    ['according to gossip', (leader: Leader) => leader.said.set('1', 'draining')],
+    ['according to the replicated state', (leader: Leader) => leader.drains.set('1' as NodeId, 'leave')],
   ])('leaves decisions to others while its node is draining, %s', async (_, drain) => {
     const leader = new Leader('1 2 | 3')
     drain(leader)

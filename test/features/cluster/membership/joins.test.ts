@@ -188,10 +188,10 @@ describe('a member that receives a join request', () => {
 
   it.each<[string, Partial<Record<Step, (ErrorCode | 'lost')[]>>]>([
     ['the leader dies before anything is done', { barrier: ['no-leader', 'no-quorum', 'timeout'] }],
-    ['nobody knows whether the token was used', { propose: ['lost', 'outcome-unknown'] }],
+    ['the token use has an unknown outcome', { propose: ['lost', 'outcome-unknown'] }],
     ['another change is under way', { change: ['change-under-way', 'change-under-way'] }],
-    ['nobody knows whether the change was made', { change: ['lost'] }],
-    ['another try of the same join was first', { change: ['change-refused'] }],
+    ['the change has an unknown outcome', { change: ['lost'] }],
+    ['another attempt of the same join won', { change: ['change-refused'] }],
   ])('completes it when %s', async (_, next) => {
     const asked = new Asked()
     const token = asked.token()
@@ -258,7 +258,7 @@ describe('a join is refused, with advice on both sides,', () => {
       false,
     ],
     [
-      'with a token that nobody made',
+      'with a forged token',
       () => makeJoinToken(ClusterSecret.from('a secret that somebody made up by himself'), clusterId).text,
       {},
       'token-refused',
@@ -266,7 +266,7 @@ describe('a join is refused, with advice on both sides,', () => {
       false,
     ],
     [
-      'with no common version of the wire',
+      'with no common wire version',
       (asked) => asked.token(),
       { versions: { min: wireVersions.max + 1, max: wireVersions.max + 2 } },
       'incompatible-version',

@@ -72,7 +72,7 @@ describe('a transfer of leadership', () => {
   it.each<[string, RaftStatus | null, NodeId | null, string]>([
     ['no leader is known', statusOf(null), null, 'no-leader'],
     ['the cluster has not formed', null, null, 'no-leader'],
-    ['the target is no voter', statusOf(n1), 'n9' as NodeId, 'change-refused'],
+    ['the target is not a voter', statusOf(n1), 'n9' as NodeId, 'change-refused'],
     ['there is no other voter', statusOf(n1, [n1]), null, 'change-refused'],
   ])('is refused when %s', async (_, status, to, code) => {
     const { leadership, handed } = makeLeadership(status)

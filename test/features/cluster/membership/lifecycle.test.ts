@@ -18,19 +18,19 @@ const busy: Observation = { ...quiet, inFlight: 1 }
 
 type Row = readonly [Phase, string, Observation, Phase]
 const rows: readonly Row[] = [
-  ['serving', 'nobody wants anything', { ...quiet, desired: null }, 'serving'],
-  ['serving', 'it is to drain', quiet, 'draining'],
-  ['serving', 'it is to leave', { ...quiet, desired: 'leave' }, 'draining'],
-  ['serving', 'it is to stop', { ...quiet, desired: 'stop' }, 'draining'],
+  ['serving', 'nothing is requested', { ...quiet, desired: null }, 'serving'],
+  ['serving', 'a drain is requested', quiet, 'draining'],
+  ['serving', 'a leave is requested', { ...quiet, desired: 'leave' }, 'draining'],
+  ['serving', 'a stop is requested', { ...quiet, desired: 'stop' }, 'draining'],
 
-  ['draining', 'nothing is in flight, nor was lately', quiet, 'drained'],
+  ['draining', 'there was no recent traffic', quiet, 'drained'],
   ['draining', 'a call is in flight', busy, 'draining'],
   ['draining', 'a call has ended 999 ms ago', { ...quiet, lastEndMs: 99_501 }, 'draining'],
   ['draining', 'a call has ended a second ago', { ...quiet, lastEndMs: 99_500 }, 'drained'],
   ['draining', 'a session has been there from the start', { ...quiet, sessions: 1 }, 'draining'],
   ['draining', 'a session did nothing for a second', { ...quiet, sessions: 1, nowMs: 101_000 }, 'drained'],
   ['draining', 'it leads', { ...quiet, nowMs: 103_000, mustTransferLeadership: true }, 'draining'],
-  ['draining', 'it leads and is to leave', { ...quiet, desired: 'leave', mustTransferLeadership: true }, 'draining'],
+  ['draining', 'it leads and must leave', { ...quiet, desired: 'leave', mustTransferLeadership: true }, 'draining'],
   [
     'draining',
     'it leads and stops, which hands over too',
@@ -40,7 +40,7 @@ const rows: readonly Row[] = [
   ['draining', 'three quarters of the time are not over', { ...busy, nowMs: 114_999 }, 'draining'],
   ['draining', 'three quarters of the time are over', { ...busy, nowMs: 115_000 }, 'closing'],
   ['draining', 'all the time is over', { ...busy, nowMs: 120_000, mustTransferLeadership: true }, 'drained'],
-  ['draining', 'it is taken back', { ...busy, desired: null }, 'serving'],
+  ['draining', 'it is cancelled', { ...busy, desired: null }, 'serving'],
 
   ['closing', 'a call is in flight', { ...busy, nowMs: 119_999 }, 'closing'],
   [
@@ -49,22 +49,22 @@ const rows: readonly Row[] = [
     { ...quiet, nowMs: 116_000, lastEndMs: 116_000, sessions: 9 },
     'drained',
   ],
-  ['closing', 'it leads still', { ...quiet, nowMs: 116_000, mustTransferLeadership: true }, 'closing'],
+  ['closing', 'it still leads', { ...quiet, nowMs: 116_000, mustTransferLeadership: true }, 'closing'],
   ['closing', 'the time is over', { ...busy, nowMs: 120_000 }, 'drained'],
-  ['closing', 'it is taken back', { ...busy, nowMs: 116_000, desired: null }, 'serving'],
+  ['closing', 'it is cancelled', { ...busy, nowMs: 116_000, desired: null }, 'serving'],
 
-  ['drained', 'it is to stay', { ...busy, nowMs: 500_000 }, 'drained'],
-  ['drained', 'it is to stop', { ...quiet, desired: 'stop' }, 'drained'],
-  ['drained', 'it is to leave', { ...quiet, desired: 'leave' }, 'leaving'],
-  ['drained', 'it is taken back', { ...quiet, desired: null }, 'serving'],
+  ['drained', 'no leave is requested', { ...busy, nowMs: 500_000 }, 'drained'],
+  ['drained', 'a stop is requested', { ...quiet, desired: 'stop' }, 'drained'],
+  ['drained', 'a leave is requested', { ...quiet, desired: 'leave' }, 'leaving'],
+  ['drained', 'it is cancelled', { ...quiet, desired: null }, 'serving'],
 
-  ['leaving', 'it is taken back too late', { ...quiet, desired: null }, 'leaving'],
-  ['leaving', 'it is taken back where it was refused', { ...quiet, desired: null, canCancelLeave: true }, 'serving'],
-  ['leaving', 'it is to drain only, and leaving was refused', { ...quiet, canCancelLeave: true }, 'drained'],
-  ['leaving', 'it is to drain only, too late', quiet, 'leaving'],
+  ['leaving', 'it is cancelled too late', { ...quiet, desired: null }, 'leaving'],
+  ['leaving', 'it is cancelled after a refusal', { ...quiet, desired: null, canCancelLeave: true }, 'serving'],
+  ['leaving', 'only a drain is requested, and the removal was refused', { ...quiet, canCancelLeave: true }, 'drained'],
+  ['leaving', 'only a drain is requested, too late', quiet, 'leaving'],
   ['leaving', 'it was refused', { ...quiet, desired: 'leave', canCancelLeave: true }, 'leaving'],
-  ['leaving', 'it was refused, and is to stop', { ...quiet, desired: 'stop', canCancelLeave: true }, 'leaving'],
-  ['leaving', 'it is to stop', { ...quiet, desired: 'stop' }, 'leaving'],
+  ['leaving', 'it was refused, and a stop is requested', { ...quiet, desired: 'stop', canCancelLeave: true }, 'leaving'],
+  ['leaving', 'a stop is requested', { ...quiet, desired: 'stop' }, 'leaving'],
 ]
 
 describe('the lifecycle of a node', () => {

@@ -139,7 +139,7 @@ describe('the view of members', () => {
       { cpu: 4, gpu: 0, memoryBytes: 2 ** 34 },
     ],
     ['one amount', { 'capacity.cpu': '4' }, { cpu: 4, gpu: null, memoryBytes: null }],
-    ['what is no amount', { 'capacity.cpu': '-1', 'capacity.gpu': '', 'capacity.memoryBytes': '16GiB' }, null],
+    ['an invalid amount', { 'capacity.cpu': '-1', 'capacity.gpu': '', 'capacity.memoryBytes': '16GiB' }, null],
   ])('shows the capacity that a node gossips: %s', (_, state, capacity) => {
     const [, n2] = memberViews(sources({ gossiped: { n2: { status: 'alive', state } } }))
     expect(n2?.capacity).toEqual(capacity)
@@ -152,7 +152,7 @@ describe('the view of members', () => {
       'Raft counts it as a voter, and it is dead',
     ],
     [
-      'gone and a learner',
+      'departed and a learner',
       { gossiped: { n2: { status: 'left' } }, learners: ['n2'] },
       'Raft counts it as a learner, and it has left',
     ],
@@ -167,11 +167,11 @@ describe('the view of members', () => {
       'it is alive by gossip, and the leader of Raft hears nothing from it',
     ],
     [
-      'alive, and a voter by its own word only',
+      'alive, and a voter only according to gossip',
       { gossiped: { n2: { status: 'alive', state: { role: 'voter' } } } },
       'it says that it is a voter, and Raft does not count it',
     ],
-    ['alive beside the log', { gossiped: { n2: { status: 'alive', state: { role: 'gossip' } } } }, null],
+    ['alive without the log', { gossiped: { n2: { status: 'alive', state: { role: 'gossip' } } } }, null],
     ['dead and removed', { gossiped: { n2: { status: 'dead' } } }, null],
     ['alive and a voter', { gossiped: { n2: { status: 'alive' } }, voters: ['n1', 'n2'] }, null],
     ['alive before the cluster forms', { gossiped: { n2: { status: 'dead' } }, isFormed: false }, null],
