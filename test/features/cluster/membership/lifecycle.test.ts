@@ -63,7 +63,12 @@ const rows: readonly Row[] = [
   ['leaving', 'only a drain is requested, and the removal was refused', { ...quiet, canCancelLeave: true }, 'drained'],
   ['leaving', 'only a drain is requested, too late', quiet, 'leaving'],
   ['leaving', 'it was refused', { ...quiet, desired: 'leave', canCancelLeave: true }, 'leaving'],
-  ['leaving', 'it was refused, and a stop is requested', { ...quiet, desired: 'stop', canCancelLeave: true }, 'leaving'],
+  [
+    'leaving',
+    'it was refused, and a stop is requested',
+    { ...quiet, desired: 'stop', canCancelLeave: true },
+    'leaving',
+  ],
   ['leaving', 'a stop is requested', { ...quiet, desired: 'stop' }, 'leaving'],
 ]
 
