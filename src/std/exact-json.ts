@@ -87,7 +87,19 @@ export function fitsDouble(text: string): boolean {
   return printed === text || (Number.isFinite(value) && significantDigits(printed) === significantDigits(text))
 }
 
-const significantDigits = (text: string): string => text.replaceAll(/[eE].*|\D/g, '').replaceAll(/^0+|0+$/g, '')
+/** The digits of a number without its point, exponent and outer zeros. This runs for every long number, so it avoids patterns. */
+function significantDigits(text: string): string {
+  let end = Math.max(text.indexOf('e'), text.indexOf('E'))
+  if (end === -1) end = text.length
+  let start = 0
+  while (start < end && text.charCodeAt(start) <= zero) start += 1
+  while (end > start && text.charCodeAt(end - 1) <= zero) end -= 1
+  const point = text.indexOf('.', start)
+  return point === -1 || point >= end ? text.slice(start, end) : text.slice(start, point) + text.slice(point + 1, end)
+}
+
+/** The code of "0". Those of "-" and "." are smaller. */
+const zero = 48
 
 function revive(value: unknown): unknown {
   if (typeof value === 'string') return value.startsWith(marker) ? new ExactNumber(value.slice(marker.length)) : value
