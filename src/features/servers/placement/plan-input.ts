@@ -1,4 +1,6 @@
+import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Member } from '../../../model/member.ts'
+import type { Replica } from '../../../model/replica.ts'
 import type { Registry, RegistryEntry } from '../registry/registry.ts'
 import type { Placement, PlanNode, PlanServer } from './core/model.ts'
 
@@ -46,6 +48,18 @@ export function onRolloutTargets(server: PlanServer, entry?: RegistryEntry, plac
   const allowed = new Set([...rollout.targets, ...leaving])
   const reason = `not chosen for version ${rollout.version}`
   return { ...server, exclusion: (node) => server.exclusion(node) ?? (allowed.has(node.id) ? null : reason) }
+}
+
+/**
+ * Whether a move would lose state that callers rely on beyond a session. That holds for a stdio server with writing tools if it has
+ * one replica, or if each principal has its own. Other replicas already differ between sessions, and a move waits for those.
+ */
+export function holdsState(
+  { policy, placement }: Pick<RegistryEntry, 'policy' | 'placement'>,
+  replicas: Iterable<Pick<Replica, 'offer'>>,
+): boolean {
+  if (policy.transport !== 'stdio' || (placement.replicas !== 1 && policy.affinity !== 'principal')) return false
+  return writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
 }
 
 const unwanted = { replicas: 0, spread: null, leaseMs: 0, resources: {}, toolResources: [], exclusion: () => null }

@@ -13,7 +13,7 @@ import { Liveness, type Contact } from './core/liveness.ts'
 import type { PlanInput, PlanNode } from './core/model.ts'
 import { failureMemoryMs, plan } from './core/planner.ts'
 import { leaseWaitMs } from './leases.ts'
-import { onRolloutTargets, planNode, planServers, withFixedReplicas } from './plan-input.ts'
+import { holdsState, onRolloutTargets, planNode, planServers, withFixedReplicas } from './plan-input.ts'
 import type { placementState } from './state.ts'
 
 /** Runs the planner and the rollouts on the leader whenever their input changes, commits the result, and cleans up after lost nodes. */
@@ -98,6 +98,10 @@ export class Scheduler {
       // Older nodes would keep sending new sessions to a leaving replica.
       hasSessions: (server, node) =>
         placement.featureLevel >= 3 && (pins ??= new Set(allPins())).has(`${server}/${node}`),
+      holdsState: (server) => {
+        const entry = registry.entries.get(server)
+        return entry !== undefined && holdsState(entry, replicas().get(server)?.values() ?? [])
+      },
       hasLeaseEnded: () => false,
     }
   }

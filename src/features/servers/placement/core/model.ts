@@ -68,6 +68,8 @@ export type PlanInput = {
   isReady(server: string, node: string): boolean
   /** Whether a live session is pinned to the replica. */
   hasSessions?(server: string, node: string): boolean
+  /** Whether the server's processes hold state that outlives sessions. It then never moves for balance. */
+  holdsState?(server: string): boolean
   /** Whether the lease of a `stopping` replica has certainly ended. */
   hasLeaseEnded(server: string, assignment: Assignment): boolean
 }

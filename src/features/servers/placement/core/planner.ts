@@ -85,7 +85,7 @@ class Draft {
     return { assignments: this.#all(), failures: this.#failures, pending }
   }
 
-  /** Moves at most one replica of a healthy server. Moving an exclusive one would interrupt it, so it stays. */
+  /** Moves at most one replica of a healthy server. One that a move would interrupt, or that would lose its state, stays. */
   rebalance(): Placement {
     const all = this.#all()
     const isSettled = all.length > 0 && all.every((each) => each.state === 'active' && this.#isReady(each))
@@ -98,6 +98,7 @@ class Draft {
     const rank = this.#pool.ranking(this.#server, siblings)
     // Load follows the replica, so moving for load alone would never settle.
     if (compareRanks({ ...rank(to), load: 0 }, { ...rank(from), load: 0 }) >= 0) return this.#before
+    if (this.#input.holdsState?.(this.#server.name) === true) return this.#before
     this.#put({ ...worst, state: 'leaving', reason: `moving to ${to.id} for balance` })
     this.#assign(to, `moved from ${from.id} for balance`)
     return { ...this.#before, assignments: this.#all() }
