@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import type { Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
-import { mebibytes } from '../../features/servers/volumes/core/image.ts'
+import { sizeText } from '../../features/servers/volumes/core/image.ts'
 import { volumeDelete, volumeExport, volumeImport, volumeList } from '../../features/servers/volumes/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
@@ -45,8 +45,8 @@ async function list({ terminal, client, options }: Invocation): Promise<void> {
   if (options.json) return printJson(terminal, { volumes })
   printRows(terminal, volumes, [
     { title: 'SERVER', text: ({ name }) => name },
-    { title: 'SIZE', text: ({ bytes }) => mebibytes(bytes) },
-    { title: 'LIMIT', text: ({ bytesMax }) => (bytesMax === null ? 'unused' : mebibytes(bytesMax)) },
+    { title: 'SIZE', text: ({ bytes }) => sizeText(bytes) },
+    { title: 'LIMIT', text: ({ bytesMax }) => (bytesMax === null ? 'unused' : sizeText(bytesMax)) },
     { title: 'ENTRIES', text: ({ entries }) => String(entries) },
     { title: 'CHECKPOINT', text: ({ checkpointAt }) => timeText(checkpointAt) },
     { title: 'PROBLEM', text: ({ problem }) => problem ?? '-', max: 80 },
@@ -79,7 +79,7 @@ async function importFrom({ terminal, client, options, name, file }: Invocation)
     client.call(volumeImport, { name, archive: { [Symbol.asyncIterator]: () => counted(read(), show) } }, transfer),
   )
   if (options.json) printJson(terminal, volume)
-  else say(terminal, `the volume of server ${name} now holds ${mebibytes(volume.bytes)} in ${volume.entries} entries`)
+  else say(terminal, `the volume of server ${name} now holds ${sizeText(volume.bytes)} in ${volume.entries} ${volume.entries === 1 ? 'entry' : 'entries'}`)
 }
 
 async function remove({ terminal, client, options, name }: Invocation): Promise<void> {

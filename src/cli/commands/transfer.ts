@@ -3,7 +3,7 @@ import { createWriteStream } from 'node:fs'
 import { rename, rm, stat } from 'node:fs/promises'
 import path from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { mebibytes } from '../../features/servers/volumes/core/image.ts'
+import { sizeText } from '../../features/servers/volumes/core/image.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { NodeOptions } from '../command.ts'
 import { withProgressLine } from '../printers/progress-line.ts'
@@ -53,7 +53,7 @@ export async function* counted(
   let [bytes, shown] = [0, 0]
   for await (const part of parts) {
     bytes += part.length
-    if (bytes - shown >= 2 ** 20) show(mebibytes((shown = bytes)))
+    if (bytes - shown >= 2 ** 20) show(sizeText((shown = bytes)))
     yield part
   }
 }

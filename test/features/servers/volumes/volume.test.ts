@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { Header } from 'tar/header'
 import { describe, expect, it, vi } from 'vitest'
-import { chunkBytes } from '../../../../src/features/servers/volumes/core/image.ts'
+import { chunkBytes, sizeText } from '../../../../src/features/servers/volumes/core/image.ts'
 import { VolumeDirectory } from '../../../../src/features/servers/volumes/directory.ts'
 import { volumesState } from '../../../../src/features/servers/volumes/state.ts'
 import { exportVolume, importVolume } from '../../../../src/features/servers/volumes/transfers.ts'
@@ -341,4 +341,8 @@ describe('an archive', () => {
     await expect(upload(data, MiB)).rejects.toThrow(reason)
     expect(record()).toBe(before)
   })
+})
+
+it('states the size of a small volume without rounding it to zero', () => {
+  expect([0, 70, 3072, 2 ** 20].map(sizeText)).toEqual(['0 B', '70 B', '3 KiB', '1 MiB'])
 })

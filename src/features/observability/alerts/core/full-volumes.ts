@@ -1,7 +1,7 @@
 /** The `volume_full` alert rule. */
 import type { Condition } from './tracker.ts'
 import type { VolumeView } from '../../../servers/volumes/operations.ts'
-import { limits, mebibytes } from '../../../servers/volumes/core/image.ts'
+import { limits, sizeText } from '../../../servers/volumes/core/image.ts'
 
 export function volumesFull(
   volumes: readonly (readonly [string, VolumeView])[],
@@ -14,7 +14,7 @@ export function volumesFull(
     if (bytesMax === null) return []
     if (full) return alert(`cannot store writes: ${problem}`)
     if (bytes * 100 >= bytesMax * thresholdPercent)
-      return alert(`uses ${mebibytes(bytes)} of the ${mebibytes(bytesMax)} of its volume`)
+      return alert(`uses ${sizeText(bytes)} of the ${sizeText(bytesMax)} of its volume`)
     if (entries * 100 < limits.entries * thresholdPercent) return []
     return alert(`has ${entries} of at most ${limits.entries} files in its volume`)
   })

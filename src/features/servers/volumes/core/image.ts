@@ -140,10 +140,15 @@ export function pathProblem(path: string): string | null {
 export const quotedPath = (path: string): string =>
   JSON.stringify(path.length > 200 ? `${path.slice(0, 200)}...` : path)
 
-export const mebibytes = (bytes: number): string => `${Number((bytes / 2 ** 20).toFixed(2))} MiB`
+/** Never rounds a small volume down to zero, which would read as lost data. */
+export function sizeText(bytes: number): string {
+  if (bytes < 2 ** 10) return `${bytes} B`
+  const [unit, power] = bytes < 2 ** 20 ? ['KiB', 10] : ['MiB', 20]
+  return `${Number((bytes / 2 ** power).toFixed(2))} ${unit}`
+}
 
 /** Why the usage does not fit, or null. */
 export function overflowOf({ bytes, entries }: Usage, bytesMax: number): string | null {
   if (entries > limits.entries) return `it has more than ${limits.entries} files, directories and links`
-  return bytes > bytesMax ? `its files take ${mebibytes(bytes)}, and volume.bytesMax is ${mebibytes(bytesMax)}` : null
+  return bytes > bytesMax ? `its files take ${sizeText(bytes)}, and volume.bytesMax is ${sizeText(bytesMax)}` : null
 }
