@@ -5,6 +5,7 @@ import type { Parts } from './parts.ts'
 
 /** Serves `config reload` and, with `node.watchConfig`, reloads when the file changes. */
 export function startReload({
+  node,
   reloader,
   operations,
   config,
@@ -12,7 +13,7 @@ export function startReload({
   clock,
   log,
 }: Parts<'reloader' | 'operations'>): void {
-  operations.register(configReload, () => reloader.reload())
+  operations.register(configReload, () => ({ node, ...reloader.reload() }))
   reloader.handle(['log.level'], (next) => () => log.setLevel?.(next.log.level))
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()

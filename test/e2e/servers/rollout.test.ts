@@ -21,12 +21,13 @@ const crashing = ['-e', 'console.error("unknown flag --prot"); process.exit(2)']
 /** Runs the echo server after a statement. */
 const after = (statement: string) => ['-e', `${statement}; import(${JSON.stringify(echo.args[0])})`]
 
-const cli = (...args: string[]) =>
+const quorate = (node: LocalNode, ...args: string[]) =>
   new Promise<{ code: unknown; stdout: string; stderr: string }>((resolve) =>
-    execFile(process.execPath, [builtCli, '--url', n2.url, 'server', ...args], (error, stdout, stderr) =>
+    execFile(process.execPath, [builtCli, '--url', node.url, ...args], (error, stdout, stderr) =>
       resolve({ code: error?.code ?? 0, stdout, stderr }),
     ),
   )
+const cli = (...args: string[]) => quorate(n2, 'server', ...args)
 
 async function add(name: string, entry: object, count = 1) {
   const { status, body } = await api(n1, 'POST /servers', { name, ...echo, ...entry })
@@ -221,6 +222,51 @@ it('keeps the old process when a reloaded file cannot start, and replaces it whe
   })
   expect(await variablesOf('filed')).toContain('FIXED')
   await api(n1, 'PATCH /servers/filed', { disabled: true })
+})
+
+it.each([
+  ['shared', {}],
+  ['exclusive', { placement: { exclusive: true } }],
+])('makes config reload fail if the new process fails (%s)', async (name, settings) => {
+  const reload = (entry: object, ...flags: string[]) => {
+    editConfig(n1, (config) => ((config.mcpServers ??= {})[name] = { ...echo, ...settings, ...entry }))
+    return quorate(n1, 'config', 'reload', ...flags)
+  }
+  await reload({})
+  await hostsOf(n1, name)
+  const bad = await reload({ args: ['-e', `setTimeout(() => { ${crashing[1]} }, 500)`] })
+  expect(bad).toMatchObject({ code: 1, stdout: `changed\t${name}\n` })
+  expect(bad.stderr).toContain(`server ${name} still runs its previous definition on n1`)
+  await hostsOf(n1, name)
+  expect((await call(n1, `${name}__pid`)).status).toBe(200)
+  expect((await reload({ env: { FIXED: '1' } })).code).toBe(0)
+  expect(await variablesOf(name)).toContain('FIXED')
+  expect((await reload({ args: crashing }, '--no-wait')).code).toBe(0)
+  editConfig(n1, (config) => delete config.mcpServers[name])
+  await api(n1, 'POST /config/reload')
+})
+
+it('rebalances a read-only stdio server, but not the only replica of one that writes', async () => {
+  const drained = [n2, n3]
+  for (const node of drained) {
+    await waitFor('the drain to start', async () => (await api(n1, `POST /nodes/${node.id}/drain`, {})).status < 300)
+    await waitFor('the drain', async () => (await fetch(`${node.url}/readyz`)).status === 503)
+  }
+  const single = { ...echo, placement: { replicas: 1 } }
+  const register = async (entry: { name: string }) => {
+    await waitFor('the registration', async () => (await api(n1, 'POST /servers', { ...single, ...entry })).status < 500)
+    expect(await hostsOf(n1, entry.name)).toEqual(['n1'])
+  }
+  for (const name of ['writer-a', 'writer-b']) await register({ name })
+  const { tools } = (await api(n1, 'GET /tools')).body
+  const own = tools.flatMap(({ name }) => (name.startsWith('writer-a__') ? [name.slice('writer-a__'.length)] : []))
+  await register({ name: 'z-reader', tools: Object.fromEntries(own.map((tool) => [tool, { readOnly: true }])) })
+  const pids = async () => [await pidOf(n1, 'writer-a'), await pidOf(n1, 'writer-b')]
+  const before = await pids()
+  for (const node of drained) await api(n1, `DELETE /nodes/${node.id}/drain`)
+  await hostsOf(n1, 'z-reader', 1, 'n1')
+  expect(await pids()).toEqual(before)
+  for (const name of ['writer-a', 'writer-b', 'z-reader']) await remove(name)
 })
 
 describe('sessions', () => {

@@ -11,6 +11,7 @@ export const configReload = defineOperation({
   path: '/v1/config/reload',
   input: z.strictObject({}),
   output: z.object({
+    node: z.string().optional().describe('The node that reloaded. Absent up to 0.2.0.'),
     file: z.string(),
     added: names.describe('Servers that are new in the file.'),
     changed: names,

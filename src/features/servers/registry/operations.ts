@@ -4,7 +4,7 @@ import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 import type { View } from '../../../operations/operation.ts'
-import { rolloutView, updatePlan } from '../rollout/operations.ts'
+import { replacementView, rolloutView, updatePlan } from '../rollout/operations.ts'
 import { volumeSummary } from '../volumes/operations.ts'
 
 export const upstreamStates = ['starting', 'ready', 'failed'] as const
@@ -88,6 +88,7 @@ export const serverShow = defineOperation({
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
     updating: z.boolean().describe('A rollout is running, or a replica that is shown as ready is being replaced.'),
+    replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
     volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
   }),

@@ -51,7 +51,9 @@ export class ServerQueries {
     const entry = registry.entries.get(name)
     // Each node replaces its own process after a reload or a rollback, and only it knows how that went.
     const mayReplace = entry?.source === 'file' || entry?.rollout !== undefined
-    const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? ready : []].flat() as NodeId[])
+    // An exclusive replica is not ready between a failed replacement and the return of its old process.
+    const hosts = entry?.source === 'file' && entry.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
+    const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
     const [replacements, shown, definition, isRestarting, listProblems] = await Promise.all([
       diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
@@ -69,6 +71,7 @@ export class ServerQueries {
     return {
       ...shown,
       rollout,
+      replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
       volume: record || settings ? volumeView(record, settings) : null,
       definition,
       updating,

@@ -14,6 +14,12 @@ export const rolloutView = z.object({
 })
 export type RolloutView = View<typeof rolloutView>
 
+export const replacementView = z.object({
+  node: z.string(),
+  state: z.enum(['none', 'starting', 'draining', 'failed']),
+  failure: z.object({ reason: z.string(), stderr: z.array(z.string()).readonly() }).nullable(),
+})
+
 export const updatePlan = z.object({
   changes: z
     .array(z.object({ key: z.string(), from: z.unknown(), to: z.unknown() }))
