@@ -92,6 +92,7 @@ function startScheduler(
   consensus.onNews(() => scheduler.trigger())
   registry.onChange(() => scheduler.trigger())
   placement.watch(() => scheduler.trigger())
+  parts.sessions.onEnded(() => scheduler.sessionsEnded())
   consensus.onStatus(() => scheduler.observe())
   peers.onLinked(() => scheduler.observe())
   peers.gossip.onChange(({ key }) => key === drainingKey && scheduler.observe())

@@ -319,6 +319,8 @@ describe('sessions', () => {
     await waitFor('the drain', async () => (await fetch(`${n2.url}/readyz`)).status === 503)
     await expectIntact()
     await api(n1, 'DELETE /nodes/n2/drain')
+    // Once the planner has seen the node return, only the end of the sessions can finish the move.
+    await serverWhen(n1, 'moved', ({ replicas }) => replicas.every(({ placement }) => !placement.includes('draining')))
     for (const { end } of sessions) await end()
     expect(await hostsOf(n1, 'moved', 2, 'n1')).toEqual(['n2', 'n3'])
     for (const name of ['moved', 'ballast']) await remove(name)

@@ -27,6 +27,8 @@ export class Scheduler {
   #term = 0
   /** When this node first saw each revocation, on its monotonic clock. */
   #revokedAt = new Map<string, number>()
+  /** Whether the last plan found a leaving replica. */
+  #isMoving = false
 
   constructor(options: SchedulerOptions) {
     this.#options = options
@@ -45,6 +47,11 @@ export class Scheduler {
     const raft = this.#options.raft()
     if (raft?.role !== 'leader' || !this.#options.placement.isEnabled) return
     if (raft.term !== this.#term || !sameValue(this.#contacts, this.#contactsOf(raft))) this.trigger()
+  }
+
+  /** A move may have been waiting for one of them. */
+  sessionsEnded(): void {
+    if (this.#isMoving) this.trigger()
   }
 
   stop(): void {
@@ -111,6 +118,7 @@ export class Scheduler {
     if (placement.tables.placements.size === 0 && planServers(registry, []).length === 0) return
     const input = this.#planInput(nodes)
     const { servers, placements } = input
+    this.#isMoving = [...placements.values()].some(({ assignments }) => assignments.some(({ state }) => state === 'leaving'))
     const revokedBefore = this.#revokedAt
     this.#revokedAt = new Map()
     const planned = plan({
