@@ -13,6 +13,8 @@ export type RoutingPolicy = Pick<
   readonly hasEndpoints: boolean
   /** The server has `placement.replicas`, so a lost replica is replaced on another node. */
   readonly isRescheduled: boolean
+  /** The lease that must end before a lost replica is replaced; 0 unless the server is exclusive. */
+  readonly leaseMs: number
   /** `auto` remains only where it can apply: on a stdio server without its own `loadBalancing`. */
   readonly affinity: Affinity
 }
@@ -37,6 +39,7 @@ export const defaultRoutingPolicy: RoutingPolicy = {
   tools: new Map(),
   hasEndpoints: false,
   isRescheduled: false,
+  leaseMs: 0,
   affinity: 'none',
 }
 
@@ -52,6 +55,7 @@ export function routingPolicyOf(server: ServerPolicy | ConfiguredServer): Routin
     tools: new Map(Object.entries(server.tools)),
     hasEndpoints: server.endpoints.length > 1,
     isRescheduled: server.placement.replicas !== null,
+    leaseMs: server.placement.exclusive ? server.placement.leaseMs : 0,
     affinity: effectiveAffinity(server),
   }
 }

@@ -79,7 +79,11 @@ async function importFrom({ terminal, client, options, name, file }: Invocation)
     client.call(volumeImport, { name, archive: { [Symbol.asyncIterator]: () => counted(read(), show) } }, transfer),
   )
   if (options.json) printJson(terminal, volume)
-  else say(terminal, `the volume of server ${name} now holds ${sizeText(volume.bytes)} in ${volume.entries} ${volume.entries === 1 ? 'entry' : 'entries'}`)
+  else
+    say(
+      terminal,
+      `the volume of server ${name} now holds ${sizeText(volume.bytes)} in ${volume.entries} ${volume.entries === 1 ? 'entry' : 'entries'}`,
+    )
 }
 
 async function remove({ terminal, client, options, name }: Invocation): Promise<void> {

@@ -114,7 +114,7 @@ export class Attempts implements RouteRequest {
     if (this.failure?.kind !== 'unknown' && route.isStarting && nowMs - startedAt < this.#startWaitMs) return true
     if (policy.retry.maxAttempts === 1 || route.downSinceMs === null || !(this.#isRepeatable || policy.isRescheduled))
       return false
-    return nowMs - route.downSinceMs < Math.min(replicaWaitMs, this.configuredMs)
+    return nowMs - route.downSinceMs < Math.min(replicaWaitMs + policy.leaseMs, this.configuredMs)
   }
 }
 

@@ -254,7 +254,10 @@ it('rebalances a read-only stdio server, but not the only replica of one that wr
   }
   const single = { ...echo, placement: { replicas: 1 } }
   const register = async (entry: { name: string }) => {
-    await waitFor('the registration', async () => (await api(n1, 'POST /servers', { ...single, ...entry })).status < 500)
+    await waitFor(
+      'the registration',
+      async () => (await api(n1, 'POST /servers', { ...single, ...entry })).status < 500,
+    )
     expect(await hostsOf(n1, entry.name)).toEqual(['n1'])
   }
   for (const name of ['writer-a', 'writer-b']) await register({ name })

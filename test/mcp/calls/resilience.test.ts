@@ -315,6 +315,13 @@ describe('retries', () => {
     expect(world.now).toBe(15_000)
   })
 
+  it('wait out the lease of an exclusive server as well', async () => {
+    const world = simulate({ nodes: ['a'], policy: { isRescheduled: true, leaseMs: 10_000 } })
+    world.down = ['a']
+    await world.call('write')
+    expect(world.now).toBe(25_000)
+  })
+
   it('do not apply to callOn, while stages do', async () => {
     const world = simulate()
     const ends = []

@@ -59,7 +59,9 @@ export function holdsState(
   replicas: Iterable<Pick<Replica, 'offer'>>,
 ): boolean {
   if (policy.transport !== 'stdio' || (placement.replicas !== 1 && policy.affinity !== 'principal')) return false
-  return writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
+  return (
+    writingTools(replicas, (tool) => (Object.hasOwn(policy.tools, tool) ? policy.tools[tool] : undefined)).length > 0
+  )
 }
 
 const unwanted = { replicas: 0, spread: null, leaseMs: 0, resources: {}, toolResources: [], exclusion: () => null }

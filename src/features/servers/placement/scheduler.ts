@@ -118,7 +118,9 @@ export class Scheduler {
     if (placement.tables.placements.size === 0 && planServers(registry, []).length === 0) return
     const input = this.#planInput(nodes)
     const { servers, placements } = input
-    this.#isMoving = [...placements.values()].some(({ assignments }) => assignments.some(({ state }) => state === 'leaving'))
+    this.#isMoving = [...placements.values()].some(({ assignments }) =>
+      assignments.some(({ state }) => state === 'leaving'),
+    )
     const revokedBefore = this.#revokedAt
     this.#revokedAt = new Map()
     const planned = plan({
