@@ -69,7 +69,7 @@ const reloadableKeys = [
 ]
 
 function startScheduler(
-  parts: Parts<'consensus' | 'cluster' | 'drainingMembers' | 'draining' | 'servers' | 'peers'>,
+  parts: Parts<'consensus' | 'cluster' | 'drainingMembers' | 'sessions' | 'draining' | 'servers' | 'peers'>,
 ): void {
   const { consensus, cluster, peers, stops, clock, random, log } = parts
   const { registry, placement, replicas } = parts.servers
