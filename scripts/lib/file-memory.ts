@@ -59,6 +59,7 @@ export async function measureFileMemory(mebibytes: number): Promise<string[][]> 
       const start = performance.now()
       await pass(place, mebibytes * MiB)
       const growth = cluster.nodes.map((node, at) => (statusMiB(node, 'VmHWM') - (before[at] ?? 0)).toFixed(0))
+      console.error(`measured step.${place}: ${growth.join(', ')} MiB`)
       rows.push(
         [`${mebibytes} MiB through step.${place}, s`, ((performance.now() - start) / 1000).toFixed(1), ''],
         ['peak RSS growth of n1, n2, n3, MiB', growth.join(', '), 'under 64'],

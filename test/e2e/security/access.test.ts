@@ -109,14 +109,22 @@ it('leaves no operation open to a request without a credential or without a role
   )
   expect(routes.length).toBeGreaterThan(60)
   routes.push('POST /mcp', 'GET /mcp/echo', 'DELETE /mcp/group/g', 'GET /sse', 'POST /messages')
+  const signed = ['POST /v1/signals/x/x/x', 'GET /v1/step-files/x/x', 'PUT /v1/step-files/x/x']
   const notRefused = async (who, status) => {
     const answers = await Promise.all(routes.map((route) => send(who, route, route.startsWith('P') ? {} : undefined)))
-    return routes.filter((_, at) => answers[at].status !== status).sort()
+    // A signed URL takes no key, and refuses an invalid signature.
+    return routes.filter((route, at) => answers[at].status !== (signed.includes(route) ? 404 : status)).sort()
   }
   expect(await notRefused(null, 401)).toEqual(['GET /readyz'])
   expect(await notRefused('wrong', 401)).toEqual(['GET /readyz'])
   expect(await notRefused('nobody', 403)).toEqual(['GET /readyz', 'GET /v1/whoami'])
-  expect((await send('nobody', 'GET /v1/whoami')).body.operations.sort()).toEqual(['auth.whoami', 'node.ready'])
+  expect((await send('nobody', 'GET /v1/whoami')).body.operations.sort()).toEqual([
+    'auth.whoami',
+    'node.ready',
+    'signal.receive',
+    'step-file.get',
+    'step-file.put',
+  ])
   expect((await send(null, 'GET /healthz')).status).toBe(200)
 })
 
