@@ -5,7 +5,6 @@ import { mkdir, open, readdir, readFile, rename, rm, stat, type FileHandle } fro
 import path from 'node:path'
 import { syncFolder } from '../cluster/storage/sync-folder.ts'
 import { OperatingError } from '../model/operating-error.ts'
-import { buffersUsed } from '../std/buffer-garbage.ts'
 import { readRange } from '../std/read-range.ts'
 import { answersGroup, groupOf, hashOf, isBlobKey, prefixOf } from './keys.ts'
 import type { BlobKey, Parts, StoredBlob } from './keys.ts'
@@ -48,7 +47,6 @@ export class BlobFiles {
         hash.update(part)
         bytes += part.length
         await handle.writeFile(part).catch(failed)
-        buffersUsed(part.length)
       }
       const key = prefix + hash.digest('hex')
       if (expected !== undefined && key !== expected) return null
@@ -82,7 +80,6 @@ export class BlobFiles {
 
   /** Not verified. Empty if the blob is missing. */
   readRange(key: BlobKey, offset: number, length: number): Promise<Uint8Array> {
-    buffersUsed(length)
     return readRange(this.#pathOf(key), offset, length).catch(() => new Uint8Array())
   }
 
