@@ -7,13 +7,17 @@ import type { Parts } from './parts.ts'
 export function startReload({
   node,
   reloader,
+  servers,
   operations,
   config,
   stops,
   clock,
   log,
-}: Parts<'reloader' | 'operations'>): void {
-  operations.register(configReload, () => ({ node, ...reloader.reload() }))
+}: Parts<'reloader' | 'operations' | 'servers'>): void {
+  const { supervisor } = servers.runner
+  const replacing = (): string[] =>
+    supervisor.names().filter((name) => supervisor.attempt(name)?.spec.source === 'file')
+  operations.register(configReload, () => ({ node, ...reloader.reload(), replacing: replacing() }))
   reloader.handle(['log.level'], (next) => () => log.setLevel?.(next.log.level))
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()

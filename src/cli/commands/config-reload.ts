@@ -42,8 +42,11 @@ function printReload(terminal: Terminal, result: Reloaded): void {
 }
 
 /** Throws if the node keeps the old process of a changed server. The node bounds each start. */
-async function awaitReplacements(terminal: Terminal, client: ApiClient, { node, changed }: Reloaded): Promise<void> {
-  if (node === undefined) return
+async function awaitReplacements(
+  terminal: Terminal,
+  client: ApiClient,
+  { node, replacing = [] }: Reloaded,
+): Promise<void> {
   const replacementOf = async (name: string): Promise<Replacement | undefined> => {
     try {
       return (await client.call(serverShow, { name })).replacements.find((each) => each.node === node)
@@ -55,7 +58,7 @@ async function awaitReplacements(terminal: Terminal, client: ApiClient, { node, 
     }
   }
   const failures: string[] = []
-  for (const name of changed) {
+  for (const name of replacing) {
     let replacement = await replacementOf(name)
     if (replacement?.state === 'starting') say(terminal, `waiting for the new process of server ${name} to be healthy`)
     while (replacement?.state === 'starting') {

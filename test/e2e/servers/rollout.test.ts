@@ -239,6 +239,7 @@ it.each([
   expect(bad.stderr).toContain(`server ${name} still runs its previous definition on n1`)
   await hostsOf(n1, name)
   expect((await call(n1, `${name}__pid`)).status).toBe(200)
+  expect(await quorate(n1, 'config', 'reload')).toMatchObject({ code: 1, stdout: '' })
   expect((await reload({ env: { FIXED: '1' } })).code).toBe(0)
   expect(await variablesOf(name)).toContain('FIXED')
   expect((await reload({ args: crashing }, '--no-wait')).code).toBe(0)

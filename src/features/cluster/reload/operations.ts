@@ -16,6 +16,9 @@ export const configReload = defineOperation({
     added: names.describe('Servers that are new in the file.'),
     changed: names,
     removed: names,
+    replacing: names
+      .optional()
+      .describe('Servers whose definition in the file is not in force yet, also from earlier reloads.'),
     settings: names.describe('Other keys that changed.'),
     warnings: names,
   }),
