@@ -48,6 +48,19 @@ describe('a signal step', () => {
     expect(cluster.keys()).toEqual(['order', 'ship'])
   })
 
+  it.each([
+    ['small', 1, {}],
+    ['large', 50_000, {}],
+    ['sealed', 1, { inputs: { properties: { token: { writeOnly: true, default: 'a long secret' } } } }],
+  ])('acknowledges a %s repeat whose members come in another order', async (_, length, more) => {
+    const id = await cluster.start({ ...payment, ...more })
+    const note = 'x'.repeat(length)
+    await signal(id, { note, amount: 1, payer: { b: [1, 2], a: 0 } })
+    await signal(id, { amount: 1, payer: { a: 0, b: [1, 2] }, note })
+    await expect(signal(id, { amount: 1, payer: { a: 0, b: [2, 1] }, note })).rejects.toThrow('other data')
+    expect(Object.keys((await cluster.reach(id)).steps.paid.output)).toEqual(['note', 'amount', 'payer'])
+  })
+
   it('refuses a signal after its timeout', async () => {
     const { id, error } = await cluster.run({ steps: { paid: { signal: {}, timeoutMs: '2m' } } })
     expect(error).toMatchObject({ code: 'timeout', message: 'the signal timed out after 120000 ms' })

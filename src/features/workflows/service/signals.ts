@@ -4,6 +4,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { stringifyJson } from '../../../std/json-budget.ts'
+import { jsonIdentity } from '../../../std/json-identity.ts'
 import { isJson } from '../../../std/json-syntax.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { ValueReader } from '../core/value-reader.ts'
@@ -52,6 +53,9 @@ export class RunSignals {
     const record = tables.tasks.get(`${id}/${task}`)
     // The step may have timed out in an update that was in flight.
     if (result === 'accepted' && signalOf(run, task, record) !== undefined) return { repeated: false }
+    const earlier = result === 'other-data' ? signalOf(run, task, record) : undefined
+    // The state compares text, and a sender that serializes its data again may order the members differently.
+    if (earlier !== undefined && identityOf(await blobs.text(id, earlier)) === identityOf(text)) return { repeated: true }
     const reasons: Partial<Record<typeof result, string>> = {
       'other-data': 'it has already received a signal with other data',
       'stale-url': 'the run was retried after this URL was issued, and the step now has another URL',
@@ -95,6 +99,10 @@ export function checkedData({ checkData }: InputAction, task: string, data: unkn
   )
   checkValue('data', checked)
   return checked
+}
+
+function identityOf(json: string): string {
+  return jsonIdentity(new ValueReader().parse(json), () => {})
 }
 
 function parseBody(body: string): unknown {
