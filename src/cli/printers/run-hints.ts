@@ -47,8 +47,10 @@ function decisions({ id, steps }: RunView): string[] {
 
 function ownCommands(run: RunView): string[] {
   const commands = decisions(run)
+  // Resolving a step ends the pause that it caused. A signal or an approval ends no pause.
+  if (run.status === 'paused' && !commands.some((command) => command.startsWith('run resolve ')))
+    return [`run resume ${run.id}`, ...commands]
   if (commands.length > 0) return commands
-  if (run.status === 'paused') return [`run resume ${run.id}`]
   if (!['failed', 'compensated', 'compensation-failed'].includes(run.status)) return []
   return [`run retry ${run.id}${hasBadExpression(run) ? ' --latest' : ''}`]
 }
