@@ -95,6 +95,50 @@ describe('warnings of a definition', () => {
     expect(warningsOf(step)).toEqual([])
   })
 
+  const amount = '{ type: object, properties: { amount: { type: number } } }'
+  const readerOf = (source, expression) =>
+    warningsOf(`{ tool: db__open, when: ${JSON.stringify(expression)} }\n  src: ${source}`)
+  const writer = (out) => `{ tool: db__open, arguments: { to: '\${{ step.dir }}' }, files: { out: ${out} } }`
+
+  it.each([
+    ['{ value: 1 }', 'steps.src.status == "success"', 'steps.src.status is never "success"; it is one of succeeded,'],
+    ['{ value: 1 }', `'Failed' != steps["src"].status`, 'steps["src"].status is never "Failed"'],
+    ['{ value: 1 }', 'steps.src.status in ["failed", "error"]', 'steps.src.status is never "error"'],
+    ['{ value: 1 }', 'run.status == "canceled"', 'run.status is never "canceled"'],
+    ['{ value: 1 }', 'steps.src.error.mesage == ""', 'steps.src.error has no field "mesage"; did you mean "message"?'],
+    ['{ approval: {} }', 'steps.src.output.amount > 1', 'has no field "amount"; it has approved, by, comment, data'],
+    [`{ approval: { schema: ${amount} } }`, 'steps.src.output.data.amont > 1', 'did you mean "amount"?'],
+    [`{ signal: { schema: ${amount} } }`, 'steps.src.output.data.amount > 1', 'has no field "data"; it has amount'],
+    [writer('[a.csv]'), 'steps.src.files["b.csv"].bytes > 1', 'files has no field "b.csv"; did you mean "a.csv"?'],
+    ['{ tool: db__open }', 'steps.src.files["a.csv"].bytes > 1', 'steps.src.files has no field "a.csv"'],
+  ])('after %s, warns of %s', (source, expression, warning) => {
+    expect(readerOf(source, expression)).toEqual([expect.stringContaining(warning)])
+  })
+
+  it.each([
+    ['{ value: 1 }', 'steps.src.status in ["failed", "skipped"] || run.status != "running"'],
+    ['{ value: {} }', 'steps.src.output.status == "done" && steps.src.output.run.status == "done"'],
+    ['{ value: 1 }', 'steps.src.status == "compensation-" + "failed" || steps.src.error.code == "timeout"'],
+    ['{ approval: {} }', 'steps.src.output.approved && steps.src.output.data.any'],
+    ['{ signal: {} }', 'steps.src.output.any'],
+    [writer('[a.csv]'), 'steps.src.files["a.csv"].bytes > 1'],
+    [writer("['${{ inputs.name }}.csv']"), 'steps.src.files["a.csv"].bytes > 1'],
+  ])('after %s, finds nothing in %s', (source, expression) => {
+    expect(readerOf(source, expression)).toEqual([])
+  })
+
+  it('checks the error that retry.when reads', () => {
+    expect(warningsOf(`{ tool: db__open, retry: { when: 'error.mesage == "busy"' } }`)).toEqual([
+      'line 5: steps.s.retry.when: error has no field "mesage"; did you mean "message"?',
+    ])
+  })
+
+  it('warns of a file in step.dir that no step could read', () => {
+    const step = (files) => `{ tool: db__open, arguments: { path: '\${{ step.dir }}/a.csv' }${files} }`
+    expect(warningsOf(step(''))).toEqual([expect.stringContaining('step.dir starts empty and is deleted')])
+    expect(warningsOf(step(', files: { out: [a.csv] }'))).toEqual([])
+  })
+
   it('checks the defaults of inputs', () => {
     expect(warningsOf('{ tool: db__open }', '{ version: { type: string, default: 3.10 } }')).toEqual([
       'line 2: inputs.properties.version.default: expected string, found number; put it in quotes',

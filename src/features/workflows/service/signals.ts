@@ -55,7 +55,8 @@ export class RunSignals {
     if (result === 'accepted' && signalOf(run, task, record) !== undefined) return { repeated: false }
     const earlier = result === 'other-data' ? signalOf(run, task, record) : undefined
     // The state compares text, and a sender that serializes its data again may order the members differently.
-    if (earlier !== undefined && identityOf(await blobs.text(id, earlier)) === identityOf(text)) return { repeated: true }
+    if (earlier !== undefined && identityOf(await blobs.text(id, earlier)) === identityOf(text))
+      return { repeated: true }
     const reasons: Partial<Record<typeof result, string>> = {
       'other-data': 'it has already received a signal with other data',
       'stale-url': 'the run was retried after this URL was issued, and the step now has another URL',

@@ -4,14 +4,19 @@ import { compileExpression } from '../../../expressions/expression.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { Path, Problem } from '../definition/problems.ts'
 import { expressionSources, quoteStepNames } from '../definition/template.ts'
-import { follow, type Schema } from './shape.ts'
+import { follow, objectWith, type Schema } from './shape.ts'
+import { statusProblems } from './statuses.ts'
 
 export type Sources = {
   readonly inputs: Schema | undefined
   readonly stepNames: ReadonlySet<string>
   /** The schema of `steps.NAME.output`, or with `isOwn`, of `output` within that step. */
   readonly outputOf: (step: string, isOwn: boolean) => Schema | undefined
+  /** The schema of `steps.NAME.files`. */
+  readonly filesOf: (step: string) => Schema | undefined
 }
+
+const errorSchema = objectWith(['code', 'message'])
 
 /** The places, relative to a step or to the definition, whose text is an expression even without braces. */
 const barePlace =
@@ -31,11 +36,13 @@ export function* checkReferences(value: unknown, path: Path, sources: Sources): 
       yield { path, message: 'this is passed as text; write an expression as ${{ ... }}' }
     return
   }
-  for (const source of hasBraces ? expressionSources(value) : [value])
+  for (const source of hasBraces ? expressionSources(value) : [value]) {
     for (const reference of referencesOf(source, sources.stepNames)) {
       const { problem } = resolve(reference, String(path[1]), sources)
       if (problem !== undefined) yield { path, message: problem }
     }
+    for (const message of statusProblems(source)) yield { path, message }
+  }
 }
 
 /** The schema of an expression that is a single reference, such as `${{ inputs.year }}`. */
@@ -46,7 +53,7 @@ export function schemaOfExpression(text: string, sources: Sources): Schema | und
 
 function referencesOf(source: string, stepNames: ReadonlySet<string>): string[][] {
   const references: string[][] = []
-  if (!/\b(?:inputs|output)\b/.test(source)) return references
+  if (!/\b(?:inputs|output|error|files)\b/.test(source)) return references
   try {
     compileExpression(quoteStepNames(source, stepNames), (variable, keys) => references.push([variable, ...keys]))
   } catch (error) {
@@ -59,7 +66,11 @@ function referencesOf(source: string, stepNames: ReadonlySet<string>): string[][
 function resolve([variable, ...keys]: string[], ownStep: string, sources: Sources): ReturnType<typeof follow> {
   if (variable === 'inputs') return follow(sources.inputs ?? {}, 'inputs', keys)
   if (variable === 'output') return follow(sources.outputOf(ownStep, true) ?? {}, 'output', keys)
+  if (variable === 'error') return follow(errorSchema, 'error', keys)
+  if (variable !== 'steps') return {}
   const [step = '', field, ...rest] = keys
-  if (variable !== 'steps' || field !== 'output') return {}
-  return follow(sources.outputOf(step, false) ?? {}, `steps.${step}.output`, rest)
+  const name = `steps.${step}.${field}`
+  if (field === 'error') return follow(errorSchema, name, rest)
+  if (field === 'files') return follow(sources.filesOf(step) ?? {}, name, rest)
+  return field === 'output' ? follow(sources.outputOf(step, false) ?? {}, name, rest) : {}
 }

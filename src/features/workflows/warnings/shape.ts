@@ -26,6 +26,11 @@ export function declaredKeys(schema: Schema): ReadonlySet<string> | null {
   return keys.length === 0 && schema.additionalProperties !== false ? null : new Set([...keys, ...requiredKeys(schema)])
 }
 
+/** The schema of an object that has these members, of any type, and no others. */
+export function objectWith(keys: readonly string[]): Schema {
+  return { properties: Object.fromEntries(keys.map((key) => [key, {}])), additionalProperties: false }
+}
+
 function requiredKeys({ required }: Schema): string[] {
   return Array.isArray(required) ? required.filter((key) => typeof key === 'string') : []
 }

@@ -11,7 +11,7 @@ import { suggest, type Path, type Problem } from '../definition/problems.ts'
 import type { Definition, StepDefinition } from '../definition/schema.ts'
 import { limits } from '../limits.ts'
 import { checkReferences, schemaOfExpression, type Sources } from './references.ts'
-import { checkShape, type Schema, type ShapeContext } from './shape.ts'
+import { checkShape, objectWith, type Schema, type ShapeContext } from './shape.ts'
 import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
@@ -27,6 +27,8 @@ type Written = Pick<ParsedDocument, 'lines' | 'spellings' | 'warnings'>
 type Use = { readonly path: Path; readonly call: StepDefinition }
 
 const warningsMax = 50
+/** A file in `step.dir`. The directory itself may be meant as scratch space. */
+const fileInStepDir = /\$\{\{\s*step\.dir\s*(?:\}\}\/|\+)/
 
 /** Without `surroundings`, only the file itself is checked. With `written`, each warning names its line. */
 export function workflowWarnings(workflow: CompiledWorkflow, surroundings?: Surroundings, written?: Written): string[] {
@@ -42,10 +44,12 @@ export function workflowWarnings(workflow: CompiledWorkflow, surroundings?: Surr
 function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, written?: Written): Generator<Problem> {
   const { definition } = workflow
   const { inputs, schedule, ...rest } = definition
+  const stepNamed = (name: string): StepDefinition | undefined => definition.steps[name] ?? definition.finally?.[name]
   const sources: Sources = {
     inputs,
     stepNames: new Set(workflow.steps.keys()),
-    outputOf: (step, isOwn) => outputSchema(definition.steps[step] ?? definition.finally?.[step], isOwn, surroundings),
+    outputOf: (step, isOwn) => outputSchema(stepNamed(step), isOwn, surroundings),
+    filesOf: (step) => filesSchema(stepNamed(step)),
   }
   const numbers = new Set<string>()
   const context: ShapeContext = {
@@ -59,6 +63,12 @@ function* findProblems(workflow: CompiledWorkflow, surroundings?: Surroundings, 
   const cron = scheduleOf(definition)
   const misreading = cron && scheduleWarning(cron)
   if (misreading !== null) yield { path: ['schedule'], message: misreading }
+  for (const { path, call } of usesOf(definition))
+    if (call.files === undefined && fileInStepDir.test(JSON.stringify(call.arguments ?? null)))
+      yield {
+        path: [...path, 'arguments'],
+        message: 'step.dir starts empty and is deleted after the call; list the file in files.in or files.out',
+      }
   if (surroundings !== undefined)
     for (const use of usesOf(definition)) yield* checkUse(use, workflow, surroundings, context)
   for (const { path, text } of written?.warnings ?? []) yield { path, message: text }
@@ -133,6 +143,9 @@ function outputSchema(
   surroundings?: Surroundings,
 ): Schema | undefined {
   if (step?.forEach !== undefined && !isOwn) return { type: 'array' }
+  if (step?.signal !== undefined) return step.signal.schema
+  if (step?.approval !== undefined)
+    return { properties: { approved: {}, by: {}, comment: {}, data: step.approval.schema ?? {} } }
   if (step?.workflow !== undefined) {
     const { outputs } = surroundings?.workflow(step.workflow) ?? {}
     return isObject(outputs)
@@ -141,6 +154,12 @@ function outputSchema(
   }
   const schema = step?.tool === undefined ? undefined : surroundings?.tool(step.tool)?.outputSchema
   return isObject(schema) ? schema : undefined
+}
+
+function filesSchema(step: StepDefinition | undefined): Schema | undefined {
+  if (step?.forEach !== undefined) return { type: 'array' }
+  const names = step?.files?.out ?? []
+  return typeof names === 'string' || names.some((name) => name.includes('${{')) ? undefined : objectWith(names)
 }
 
 function* checkDefaults(schema: Schema, path: Path, context: ShapeContext): Generator<Problem> {
