@@ -185,6 +185,20 @@ describe('obstacles in a plan', () => {
     expect(obstacles({ replicasOf: failed, mayRead: () => false })).toEqual(['server db is not available'])
     expect(obstacles({ replicasOf: failed, mayRead: () => false, mayCall: () => false })).toEqual([])
   })
+
+  it('do not claim that a tool is missing when the role may be hiding it', () => {
+    const workflow = parseWorkflow('name: w\nsteps: { s: { tool: db__query } }')
+    const visibleCatalog = () => ({ all: { tools: { entries: [], find: () => undefined } } })
+    const warningsFor = (mayRead) =>
+      workflowWarnings(workflow, {
+        ...surroundings,
+        ...makeInspector({ visibleCatalog, mayRead: () => mayRead }).toolsFor(caller),
+      })
+    expect(warningsFor(true)).toEqual(['steps.s.tool: no server offers the tool "db__query"'])
+    expect(warningsFor(false)).toEqual([
+      'steps.s.tool: no server offers the tool "db__query", or your roles do not allow it',
+    ])
+  })
 })
 
 it('reports the time for which calls held resources', async () => {

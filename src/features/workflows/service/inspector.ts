@@ -9,7 +9,7 @@ import type { Surroundings } from '../warnings/warnings.ts'
 
 export type Inspector = {
   /** The tools that the caller can see. */
-  toolsFor(caller: RequestContext): Pick<Surroundings, 'tool' | 'toolNames'>
+  toolsFor(caller: RequestContext): Pick<Surroundings, 'tool' | 'toolNames' | 'mayHideTools'>
   /** Why a run that the caller starts now could not call the tool. */
   obstaclesOf(tool: string, caller: RequestContext): string[]
   /** The resources that the tool's server declares for a call. */
@@ -55,6 +55,7 @@ export function makeInspector(parts: InspectorParts): Inspector {
       const { tools } = parts.visibleCatalog(caller).all
       const parsed = new Map<string, object>()
       return {
+        mayHideTools: !parts.mayRead(caller),
         toolNames: () => new Set(tools.entries.map(({ name }) => name)),
         tool(name) {
           const entry = tools.find(name)

@@ -16,6 +16,8 @@ import { scheduleOf, scheduleWarning } from '../definition/schedule.ts'
 
 /** What the cluster offers, as far as the caller may see it. */
 export type Surroundings = {
+  /** The caller sees only the tools that its roles allow. */
+  readonly mayHideTools?: boolean
   readonly toolNames: () => ReadonlySet<string>
   /** Undefined if no server offers the tool. */
   readonly tool: (name: string) => { readonly inputSchema?: unknown; readonly outputSchema?: unknown } | undefined
@@ -114,10 +116,11 @@ function* checkUse(
   } else if (call.tool !== undefined) {
     const { tool } = call
     const offered = surroundings.tool(tool)
+    const hidden = surroundings.mayHideTools === true ? ', or your roles do not allow it' : ''
     if (offered === undefined)
       yield {
         path: [...path, 'tool'],
-        message: `no server offers the tool "${tool}"${suggest(tool, surroundings.toolNames())}`,
+        message: `no server offers the tool "${tool}"${hidden}${suggest(tool, surroundings.toolNames())}`,
       }
     for (const missing of missingRequirements(tool, workflow, surroundings))
       yield {
