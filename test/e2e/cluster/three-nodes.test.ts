@@ -58,15 +58,18 @@ describe('three nodes', () => {
     await client.close()
   })
 
-  it('spread the calls of a server over the nodes that offer it', async () => {
-    const client = await connectClient(cluster.node('n3').mcpUrl)
+  it('spread sessions over the replicas of a server, and keep each session on one', async () => {
     const pids = new Set<string>()
-    for (let n = 0; n < 6; n += 1) {
-      const { structuredContent } = await client.callTool({ name: 'echo__pid', arguments: {} })
-      pids.add(JSON.stringify(structuredContent))
+    for (let session = 0; session < 24 && pids.size < 2; session += 1) {
+      const client = await connectClient(cluster.node('n3').mcpUrl)
+      const own = new Set<string>()
+      for (let n = 0; n < 3; n += 1)
+        own.add(JSON.stringify((await client.callTool({ name: 'echo__pid', arguments: {} })).structuredContent))
+      await client.close()
+      expect(own.size).toBe(1)
+      for (const pid of own) pids.add(pid)
     }
     expect(pids.size).toBe(2)
-    await client.close()
   })
 
   it('deliver every progress notification of a forwarded call in order, then the result', async () => {
