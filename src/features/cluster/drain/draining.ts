@@ -117,15 +117,15 @@ export class Draining {
   #observe(): Observation {
     const { clock, traffic, sessions, successors } = this.#options
     const { lastEndMs } = traffic
-    const isMoving = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
-    const inFlight = traffic.active + Number(isMoving)
+    const isMovingReplicas = this.phase === 'draining' && this.#options.hasReplicasToMove?.() === true
     const mustTransferLeadership = successors().length > 0
     const nowMs = clock.monotonic()
     const canCancelLeave = !this.#mayBeRemoved
     return {
       nowMs,
       desired: this.#desired(),
-      inFlight,
+      inFlight: traffic.active,
+      isMovingReplicas,
       lastEndMs,
       sessions: sessions(),
       mustTransferLeadership,

@@ -19,7 +19,7 @@ export type DesiredState = 'drain' | 'leave' | 'stop'
 
 export type LifecycleState = {
   readonly phase: Phase
-  /** When the node began to drain. */
+  /** When the drain timeout began. */
   readonly sinceMs: number
 }
 
@@ -29,7 +29,9 @@ export type Observation = {
   readonly desired: DesiredState | null
   /** Client requests and forwarded calls that have not ended. */
   readonly inFlight: number
-  /** When the last of them ended. -Infinity if none has. */
+  /** A replica here waits for its replacement or for its sessions, so other nodes still send it new calls. */
+  readonly isMovingReplicas: boolean
+  /** When the last request or call ended. -Infinity if none has. */
   readonly lastEndMs: number
   /** Client sessions, which may call at any time. */
   readonly sessions: number
@@ -52,7 +54,10 @@ export function nextState(state: LifecycleState, observed: Observation, limitMs:
   if (phase === 'drained') return desired === 'leave' ? { ...state, phase: 'leaving' } : state
   if (nowMs >= endMs(state, observed, limitMs)) return { ...state, phase: 'drained' }
   const isClosing = phase === 'draining' && nowMs >= state.sinceMs + limitMs * closingShare
-  return isClosing ? { ...state, phase: 'closing' } : state
+  if (!isClosing) return state
+  // Calls were routed here until now, so they get the whole timeout. A stopping process has only its supervisor's grace period.
+  const restartsTimeout = observed.isMovingReplicas && desired !== 'stop'
+  return { phase: 'closing', sinceMs: restartsTimeout ? nowMs : state.sinceMs }
 }
 
 /** The delay until time alone may cause a transition. Null if it cannot. */
@@ -65,8 +70,9 @@ export function nextCheckInMs(state: LifecycleState, observed: Observation, limi
 /** When the node will be drained if nothing else changes. */
 function endMs({ phase, sinceMs }: LifecycleState, observed: Observation, limitMs: number): number {
   const latestMs = sinceMs + limitMs
+  const isBusy = observed.inFlight > 0 || (phase === 'draining' && observed.isMovingReplicas)
   // A stopping process transfers leadership again at shutdown, so its drain does not wait for the transfer.
-  if (observed.inFlight > 0 || (observed.mustTransferLeadership && observed.desired !== 'stop')) return latestMs
+  if (isBusy || (observed.mustTransferLeadership && observed.desired !== 'stop')) return latestMs
   if (phase === 'closing') return observed.nowMs
   // A client with a session or a recent request may not have noticed the drain yet.
   const quietSinceMs = Math.max(observed.lastEndMs, observed.sessions > 0 ? sinceMs : -Infinity)

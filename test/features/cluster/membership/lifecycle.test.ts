@@ -9,6 +9,7 @@ const quiet: Observation = {
   nowMs: 100_500,
   desired: 'drain',
   inFlight: 0,
+  isMovingReplicas: false,
   lastEndMs: -Infinity,
   sessions: 0,
   mustTransferLeadership: false,
@@ -104,5 +105,20 @@ describe('the lifecycle of a node', () => {
     ['draining', 'drain', { inFlight: 1, nowMs: 300_000 }, 0],
   ])('%s with desired state %s and %o is checked again in %s ms', (phase, desired, more, expected) => {
     expect(nextCheckInMs({ phase, sinceMs }, { ...quiet, desired, ...more }, limitMs)).toBe(expected)
+  })
+})
+
+describe('a node that served a moving replica until it closed', () => {
+  const closed = (desired: DesiredState) =>
+    nextState({ phase: 'draining', sinceMs }, { ...busy, desired, isMovingReplicas: true, nowMs: 115_000 }, limitMs)
+  const phaseAt = (desired: DesiredState, nowMs: number) =>
+    nextState(closed(desired), { ...busy, desired, nowMs }, limitMs).phase
+
+  it('gives the calls that it accepted the whole timeout', () => {
+    expect([phaseAt('drain', 134_999), phaseAt('drain', 135_000)]).toEqual(['closing', 'drained'])
+  })
+
+  it('keeps the first deadline if its process is stopping', () => {
+    expect(phaseAt('stop', 120_000)).toBe('drained')
   })
 })
