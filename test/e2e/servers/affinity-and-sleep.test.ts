@@ -118,7 +118,7 @@ describe('the published memory server', () => {
       affinity: 'principal',
       placement: { where: { node: 'n1' } },
     })
-    expect((await call(n2, 'mine__create_entities', note('kept'))).status).toBe(200)
+    expect(await call(n2, 'mine__create_entities', note('kept'))).toMatchObject({ status: 200 })
     await api(n1, 'PATCH /servers/mine', { placement: { where: null } })
     for (const node of cluster.nodes) await hostsOf(node, 'mine', 3)
     for (const node of sixNodes()) expect(await readThrough(node, 'mine')).toEqual(['kept'])

@@ -32,9 +32,11 @@ export async function awaitStartingOwners(
 ): Promise<void> {
   const { catalog, isStarting, clock } = ports
   const startedAt = clock.monotonic()
+  // The scope is as old as this catalog, so a server that is published during the catch-up is not outside it.
+  const published = catalog().servers
   // The server may have just been added through another node.
-  if (unknown.scope.naming !== 'always' || definedOwners(ports, unknown).length === 0) await ports.catchUp()
-  const owners = definedOwners(ports, unknown).filter(({ name }) => isStarting(name))
+  if (unknown.scope.naming !== 'always' || definedOwners(ports, unknown, published).length === 0) await ports.catchUp()
+  const owners = definedOwners(ports, unknown, published).filter(({ name }) => isStarting(name))
   const isListed = (): boolean =>
     owners.some(({ name }) => catalog().servers.get(name)?.[unknown.list].find(unknown.name) !== undefined)
   const isAwaited = (owner: (typeof owners)[number]): boolean =>
@@ -43,10 +45,10 @@ export async function awaitStartingOwners(
 }
 
 function definedOwners(
-  { catalog, defined }: StartingOwnersPorts,
+  { defined }: StartingOwnersPorts,
   { scope, name }: UnknownName,
+  published: Catalog['servers'],
 ): Pick<ServerPolicy, 'name' | 'timeoutMs'>[] {
-  const published = catalog().servers
   const inScope = [...defined().values()]
     .map(({ policy }) => policy)
     .filter((server) => scope.servers.has(server.name) || !published.has(server.name))
