@@ -38,7 +38,7 @@ describe('the package that is packed from an unbuilt clone', () => {
 
   it.each([
     ['publint', ['run', '--strict']],
-    ['attw', ['--profile', 'esm-only', '--entrypoints', '.']],
+    ['attw', ['--profile', 'esm-only']],
   ])('passes %s', (tool, args) => {
     const { status, stdout } = spawnSync(path.join(repositoryRoot, 'node_modules/.bin', tool), [...args, tarball], {
       encoding: 'utf8',

@@ -21,6 +21,10 @@ it('waits for a server whose first replica is published while the node catches u
       },
     },
   }
-  await awaitStartingOwners(ports, { scope: { servers: new Map(), naming: 'always' }, list: 'tools', name: 'new__tool' })
+  await awaitStartingOwners(ports, {
+    scope: { servers: new Map(), naming: 'always' },
+    list: 'tools',
+    name: 'new__tool',
+  })
   expect(polls).toBe(3)
 })
