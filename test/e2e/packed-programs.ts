@@ -10,11 +10,8 @@ const inRepository = (file: string) => path.join(repositoryRoot, file)
 
 /** Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the errors. */
 export async function compilePrograms(app: string): Promise<string> {
-  for (const name of ['zod', '@modelcontextprotocol/sdk', '@types/node']) {
-    const link = path.join(app, 'node_modules', name)
-    mkdirSync(path.dirname(link), { recursive: true })
-    symlinkSync(inRepository(`node_modules/${name}`), link)
-  }
+  mkdirSync(path.join(app, 'node_modules/@types'), { recursive: true })
+  symlinkSync(inRepository('node_modules/@types/node'), path.join(app, 'node_modules/@types/node'))
   cpSync(inRepository('examples/library'), app, { recursive: true })
   cpSync(inRepository('test/library/types.fixture.ts'), path.join(app, 'types.ts'))
   for (const page of ['README.md', 'docs/library.md', 'docs/embedding.md']) {
