@@ -63,7 +63,7 @@ function readBytes(incoming: IncomingMessage, bytesMax: number, allowance: BodyA
       } catch (error) {
         isSettled = true
         buffer.clear()
-        reject(error as Error)
+        reject(error)
       }
     })
     incoming.on('end', () => {

@@ -31,14 +31,16 @@ const methods = {
   'tasks/result': () => ({ content: [], structuredContent: { loss: 0.25 } }),
   'tasks/cancel': (params, url) => Object.assign(taskOf(params, url) ?? {}, { status: 'cancelled' }),
 }
-const jobs = createServer(async (request, response) => {
+const jobs = createServer((request, response) => void serveJob(request, response))
+
+async function serveJob(request, response) {
   if (request.method !== 'POST') return void response.writeHead(405).end()
   const { id, method, params } = await json(request)
   if (id === undefined) return void response.writeHead(202).end()
   const result = methods[method]?.(params, request.url)
   const answer = result ? { result } : { error: { code: method in methods ? -32_602 : -32_601, message: 'not found' } }
   response.setHeader('content-type', 'application/json').end(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
-})
+}
 
 const stdio = (file, node) => ({
   command: process.execPath,

@@ -45,7 +45,7 @@ export class Probation {
         try {
           resolve(turn())
         } catch (error) {
-          reject(error as Error)
+          reject(error)
         }
         const isStalled = clock.monotonic() - startedAt >= stallMs
         if (!isStalled) turnMarks.delete(target.run)
