@@ -110,6 +110,13 @@ export class Draining {
     this.#drained.resolve()
   }
 
+  /** The outcome of the last call is still on its way to the caller. Entering `drained` now would abandon that call. */
+  #workEnded(): void {
+    if (this.phase !== 'closing') return this.reconcile()
+    this.#timer?.cancel()
+    this.#timer = this.#options.clock.after(0, () => this.reconcile())
+  }
+
   #next(): LifecycleState {
     return nextState(this.#state, this.#observe(), this.#options.limitMs)
   }
@@ -142,7 +149,7 @@ export class Draining {
     const before = this.#state.phase
     this.#state = state
     const { phase } = state
-    traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.reconcile() : null)
+    traffic.listen(phase === 'draining' || phase === 'closing' ? () => this.#workEnded() : null)
     log.info(`node-${phase}`, { before, wish: this.#desired(), inFlight: traffic.active, limitMs })
     if (statusIn[phase] !== statusIn[before]) publish(statusIn[phase])
     if (before === 'leaving') {

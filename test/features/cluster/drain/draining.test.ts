@@ -75,6 +75,18 @@ describe('a drain', () => {
     expect(did.at(-1)).toBe('say serving')
   })
 
+  it('lets the outcome of its last call reach the caller before it abandons calls', () => {
+    const { clock, traffic, world, did, draining } = makeDraining()
+    traffic.begin()
+    world.wanted = 'drain'
+    draining.reconcile()
+    clock.advance(limitMs * 0.75)
+    traffic.end()
+    expect(did).not.toContain('abandon')
+    clock.advance(1)
+    expect([draining.phase, did.at(-1)]).toEqual(['drained', 'abandon'])
+  })
+
   it('accepts no calls in the last quarter of its timeout, and ends at the timeout', () => {
     const { clock, traffic, world, did, draining } = makeDraining()
     traffic.begin()
