@@ -1,20 +1,21 @@
 /** The frame around every page: navigation, connection state and keyboard handling. */
 import type { VNode } from 'preact'
-import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks'
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { ConnectionBanner, connectionOf } from './components/connection.tsx'
 import { Toast } from './components/forms.tsx'
 import { Icon } from './components/icon.tsx'
 import { Page } from './components/layout.tsx'
+import { Navigation, type Section } from './components/navigation.tsx'
 import { Badge, Empty, ErrorNotice } from './components/status.tsx'
-import { ClusterContext, onClusterEvents, useCluster } from './client/cluster.ts'
+import { ClusterContext, onClusterEvents } from './client/cluster.ts'
 import { followEvents, isVisible } from './client/live.ts'
 import { useQuery, type Query } from './client/query.ts'
 import { link, route } from './client/router.ts'
 import { apiKey, identity, may, signOut } from './client/session.ts'
 import { theme, toggleTheme } from './client/theme.ts'
-import { sectionGroups, type Section } from './pages/sections.ts'
+import { sectionGroups } from './pages/sections.ts'
 
-const sections = Object.values(sectionGroups).flat()
+const sections = sectionGroups.flatMap((group) => group.sections)
 
 export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
   const status = useQuery('cluster.status', {}, { ...onClusterEvents, everyMs: 2000 })
@@ -27,6 +28,7 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
       ? (sections.find(({ needs }) => may(needs)) ?? sections[0])
       : sections.find((each) => each.path === path)
   const main = useRef<HTMLElement>(null)
+  const [isMenuOpen, setMenuOpen] = useState(false)
   const isFollowing = isVisible.value && may('cluster.events')
   useEffect(() => (isFollowing ? followEvents() : undefined), [isFollowing])
   useLayoutEffect(() => main.current?.focus({ preventScroll: true }), [path, id])
@@ -40,7 +42,11 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
   return (
     <ClusterContext.Provider value={{ status, alerts, isStale: heartbeat.error !== undefined }}>
       <div class="shell">
-        <header class="sidebar">
+        <header
+          class={isMenuOpen ? 'sidebar open' : 'sidebar'}
+          onClick={({ target }) => (target as Element).closest('a') && setMenuOpen(false)}
+          onKeyDown={({ key }) => key === 'Escape' && setMenuOpen(false)}
+        >
           <button type="button" class="skip" onClick={() => main.current?.focus()}>
             Skip to content
           </button>
@@ -48,7 +54,11 @@ export function Shell({ whoami }: { whoami: Query<unknown> }): VNode {
             <Icon name="cluster" />
             Quorate
           </a>
-          <Navigation current={section} />
+          <button type="button" class="menu" aria-expanded={isMenuOpen} onClick={() => setMenuOpen(!isMenuOpen)}>
+            <Icon name="menu" />
+            Menu
+          </button>
+          <Navigation groups={sectionGroups} current={section} />
           <div class="account">
             <div class="row">
               <Badge
@@ -90,33 +100,6 @@ function Content({ section, id }: { section?: Section; id: string }): VNode {
         <a href={link('')}>Go to the start page</a>
       </Empty>
     </Page>
-  )
-}
-
-function Navigation({ current }: { current?: Section }): VNode {
-  const firing = useCluster().alerts.data?.alerts.filter(({ state }) => state === 'firing').length ?? 0
-  const groups = Object.entries(sectionGroups).map(([title, all]) => ({
-    title,
-    items: all.filter(({ needs }) => may(needs)),
-  }))
-  return (
-    <nav aria-label="Sections">
-      {groups.map(
-        ({ title, items }) =>
-          items.length > 0 && (
-            <div key={title}>
-              <small>{title}</small>
-              {items.map(({ path, icon }) => (
-                <a key={path} href={link(path)} aria-current={path === current?.path ? 'page' : undefined}>
-                  <Icon name={icon} />
-                  {path}
-                  {path === 'alerts' && firing > 0 && <span class="badge bad">{firing}</span>}
-                </a>
-              ))}
-            </div>
-          ),
-      )}
-    </nav>
   )
 }
 
