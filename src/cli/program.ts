@@ -26,8 +26,15 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
   const context: CommandContext = { terminal, version, run: (chosen) => (work = chosen) }
   const program = makeProgram(context)
   // A node would otherwise load every client command and keep it in memory.
-  const addCommands = args[0] === 'start' ? addStart : (await import('./commands.ts')).addCommands
-  addCommands(program, context, startNode)
+  if (args[0] === 'start' && !args.includes('--help') && !args.includes('-h')) addStart(program, context, startNode)
+  else {
+    const [{ addCommands }, { addGuidance }] = await Promise.all([
+      import('./commands.ts'),
+      import('./help/guidance.ts'),
+    ])
+    addCommands(program, context, startNode)
+    addGuidance(program, context)
+  }
   try {
     await program.parseAsync(args, { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()

@@ -2,8 +2,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
-import { addCommands } from '../../src/cli/commands.ts'
-import { makeProgram } from '../../src/cli/program.ts'
+import { parse } from './command-tree.ts'
 
 const resolve = (file: string) => path.join(repositoryRoot, file)
 const read = (file: string) => readFileSync(resolve(file), 'utf8')
@@ -56,13 +55,6 @@ it('reaches every page from the README', () => {
   expect(pages.filter((page) => !reached.has(page))).toEqual([])
 })
 
-/** Shell words up to a comment, pipe or redirection. */
-function argumentsOf(line: string) {
-  const words = captures(line, /((?:'[^']*'|"(?:\\.|[^"\\])*"|\S)+)/g)
-  const end = words.findIndex((word) => /^(?:[#|&;]|\d?>|<+$|<<)/.test(word))
-  return words.slice(0, end === -1 ? undefined : end).map((word) => word.replace(/^(['"])(.*)\1$/, '$2'))
-}
-
 /** Skips synopses, which have [optional] parts or a|b alternatives. */
 function commands(pattern: RegExp) {
   const lines = pages.flatMap((page) => captures(read(page).replaceAll(/\\\n\s*/g, ''), pattern))
@@ -89,25 +81,3 @@ it.each(mentions)('knows the command and options in: quorate %s', async (line) =
     /^$|^Usage:|^error: (?:missing required|required option|option .* argument missing)/,
   )
 })
-
-async function parse(words: string) {
-  const works: unknown[] = []
-  const said: string[] = []
-  const write = (text: string): void => void said.push(text)
-  const never = new AbortController().signal
-  const terminal = {
-    stdout: { write },
-    stderr: { write },
-    stdin: (async function* () {})(),
-    env: {},
-    self: 'quorate',
-    unread: never,
-    interrupted: never,
-    insisted: never,
-  }
-  const context = { terminal, version: '1', run: (work: unknown) => void works.push(work) }
-  const program = makeProgram(context)
-  addCommands(program, context, () => Promise.reject(new Error('not asked for')))
-  await program.parseAsync(argumentsOf(words), { from: 'user' }).catch((error: unknown) => said.push(String(error)))
-  return { actions: works.length, output: said.join('') }
-}

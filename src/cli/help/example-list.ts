@@ -1,0 +1,139 @@
+/** Examples for `--help`, in the order of the commands. A command can also declare its own with `withExamples`. */
+export const programExamples = [
+  'dev # Run a local cluster',
+  "server add memory --volume -e 'MEMORY_FILE_PATH=${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # Add a published server",
+  'tool call memory__read_graph',
+  'server add --help # Show the options and examples of a command',
+]
+
+export const commandExamples = `
+init # Three nodes on this machine
+init prod --hosts n1.example.org,n2.example.org,n3.example.org
+start --config n1/cluster.yaml
+start --join n1.example.org:6271 --token-file join.token # Join a running cluster
+dev
+dev --config .cursor/mcp.json # Serve the servers in a client's file
+stdio --url http://127.0.0.1:6270,http://127.0.0.1:6280
+stdio --path /mcp/files # Only one server, with its own tool names
+status
+version
+server list
+server list --health failed
+server show memory
+server add docs https://mcp.example.org/mcp # A hosted server
+server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
+server add notes --file .mcp.json # The entry "notes" in a client's file
+server update memory --set timeoutMs=5000
+server update docs --replicas 2 --dry-run
+server enable memory
+server disable memory
+server restart memory --rolling
+server history memory
+server rollback memory # Return to the last healthy version
+server rollback memory 3
+server remove memory
+server logs memory --follow
+server headroom
+server login tracker
+server login tracker --no-browser --paste # On a machine without a browser
+server logout tracker
+server credentials tracker
+server diff tracker
+server approve tracker --all
+server unpin tracker
+server volume list
+server volume export memory memory.tar
+server volume import memory memory.tar
+server volume delete memory
+node list
+node list --watch
+node show n2
+node metrics n2 --match memory
+node drain n2
+node drain n2 --cancel # Send work to the node again
+node leave n4
+node remove n4
+session list
+session close SESSION_ID
+session unmount SESSION_ID files
+session mount SESSION_ID files
+upgrade status
+upgrade finalize
+secret status
+secret rotate new-secret
+token create --expires 30m --out join.token
+token list
+token revoke TOKEN_ID
+key create ada --role operator --expires 30d
+key list
+key revoke ada
+whoami
+audit list --principal ada --since 1h
+audit list --outcome denied
+audit verify
+raft status
+raft transfer n2
+raft add-learner n4 --address n4.example.org:6272 --promote
+raft promote n4
+raft remove n4
+raft recover --config cluster.yaml # Inspect a stopped node; changes nothing
+tool list
+tool search read a file
+tool show sql__query
+tool call sql__query --args '{"sql": "SELECT name FROM products"}'
+resource list
+resource read file:///notes.md --server files
+resource gather --domain sales
+resource resolve customer
+prompt list
+prompt get docs__summarize --args '{"topic": "pricing"}'
+query 'Which products sold best last month?'
+workflow apply report.yaml
+workflow list
+workflow show report
+workflow delete report
+workflow pause report
+workflow resume report
+workflow plan report.yaml --mermaid
+workflow run report --input year=2026
+workflow run report.yaml --detach # Apply the file, start a run and print its id
+workflow lint report.yaml
+workflow schema
+run list --workflow report --status failed
+run show RUN_ID
+run download RUN_ID export rows.csv --output rows.csv
+run step RUN_ID export
+run watch RUN_ID
+run report RUN_ID
+run pause RUN_ID
+run resume RUN_ID
+run terminate RUN_ID
+run cancel RUN_ID
+run retry RUN_ID
+run retry RUN_ID --latest --dry-run # See what a retry with the newest definition would do
+run approve RUN_ID --comment 'Checked the totals'
+run reject RUN_ID --comment 'Wrong year'
+run signal RUN_ID trained --data '{"accuracy": 0.93}'
+run resolve RUN_ID charge --outcome succeeded
+run delete RUN_ID
+routing show memory
+routing usage
+alert list --state firing
+alert test
+history show error_rate --from 6h --by server
+kv get greeting
+kv put greeting '"hello"'
+kv put settings '{"retries": 3}' --if-revision 12 # Only if nobody has changed it since
+kv delete greeting
+kv list users/
+kv watch 'users/*'
+snapshot save backup.snap
+snapshot inspect backup.snap
+snapshot restore backup.snap --data-dir data --node-id n1 --secret-file secret
+config validate
+config validate --connect # Also start every server once
+config show --config n1/cluster.yaml
+config reload
+`
+  .trim()
+  .split('\n')

@@ -1,0 +1,22 @@
+/** What helps a user to type the other commands. It reads the finished command tree, so it is added last. */
+import type { Command } from 'commander'
+import type { CommandContext } from '../command.ts'
+import { exitCodes } from '../exit-codes.ts'
+import { commandExamples, programExamples } from './example-list.ts'
+import { distributeExamples, showExamples, withExamples } from './examples.ts'
+
+export function addGuidance(program: Command, context: CommandContext): void {
+  const { terminal, version } = context
+  program
+    .command('version')
+    .description('print the version of this program')
+    .action(() =>
+      context.run(async () => {
+        terminal.stdout.write(`${version}\n`)
+        return exitCodes.done
+      }),
+    )
+  withExamples(program, ...programExamples)
+  distributeExamples(program, commandExamples)
+  showExamples(program, terminal.self)
+}

@@ -1,0 +1,38 @@
+import type { Command } from 'commander'
+import { expect, it } from 'vitest'
+import { commandAt, examplesOf } from '../../src/cli/help/examples.ts'
+import { argumentsOf, commandTree, parse } from './command-tree.ts'
+import { runAgainst } from './fake-node.ts'
+
+const { program } = commandTree()
+const below = (command: Command): Command[] => command.commands.flatMap((each) => [each, ...below(each)])
+const pathOf = (command: Command): string => (command.parent ? `${pathOf(command.parent)} ${command.name()}` : '')
+const leaves = below(program).filter(({ commands }) => commands.length === 0)
+
+it('gives every command an example of that command', () => {
+  const hasOwn = (command: Command) =>
+    examplesOf(command).some((example) => commandAt(program, argumentsOf(example)).command === command)
+  expect(leaves.length).toBeGreaterThan(100)
+  expect(leaves.filter((command) => !hasOwn(command)).map(pathOf)).toEqual([])
+})
+
+const examples = new Set([program, ...below(program)].flatMap(examplesOf).filter((line) => !line.includes('--help')))
+
+it.each([...examples])('accepts the example: quorate %s', async (example) => {
+  expect(await parse(example)).toEqual({ actions: 1, output: '' })
+})
+
+it.each([
+  ['--help', '  # Run a local cluster\n  quorate dev\n'],
+  ['start --help', '  quorate start --config n1/cluster.yaml\n'],
+  ['kv --help', '  quorate kv get greeting\n'],
+  ['server volume export -h', '  quorate server volume export memory memory.tar\n'],
+])('prints examples for: quorate %s', async (line, example) => {
+  const { code, stdout } = await runAgainst('', line.split(' '))
+  expect(code).toBe(0)
+  expect(stdout.split('\nExamples:\n')[1]).toContain(example)
+})
+
+it('prints the version for "quorate version"', async () => {
+  expect(await runAgainst('', ['version'])).toEqual({ code: 0, stdout: '1.2.3\n', stderr: '' })
+})
