@@ -18,7 +18,7 @@ stdio --path /mcp/files # Only one server, with its own tool names
 status
 version
 server list
-server list --health failed
+server list --health unhealthy
 server show memory
 server add docs https://mcp.example.org/mcp # A hosted server
 server add memory --volume -e 'MEMORY_FILE_PATH=\${QUORATE_VOLUME}/memory.jsonl' -- npx -y @modelcontextprotocol/server-memory # A command whose data follows it between nodes
