@@ -190,6 +190,13 @@ alerts:
       enabled: true # default: true
       forMs: 0 # default: 0; unit: ms
       ignore: [] # default: []
+    # The latest failuresMin runs of a workflow failed, within windowMs.
+    run_failed:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
+      failuresMin: 1 # default: 1; unit: runs
+      windowMs: 86400000 # default: 86400000; unit: ms
     # A run has made no progress for thresholdMs, or is paused on a step of unknown outcome.
     run_stuck:
       enabled: true # default: true
@@ -199,6 +206,10 @@ alerts:
   # Receives a JSON POST when an alert fires or resolves.
   webhook:
     url: null # default: none
+    # json, slack, discord, alertmanager or pagerduty.
+    format: json # default: json
+    # The integration key for the format pagerduty.
+    routingKey: null # default: none
     headers: {} # default: {}
     timeoutMs: 10000 # default: 10000; unit: ms
     repeatIntervalMs: 14400000 # default: 14400000; unit: ms

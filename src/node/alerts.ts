@@ -11,6 +11,7 @@ import {
   serversDown,
 } from '../features/observability/alerts/core/rules.ts'
 import type { ResourceObservation } from '../features/observability/alerts/core/rules.ts'
+import { FailedRuns } from '../features/observability/alerts/core/failed-runs.ts'
 import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../features/observability/alerts/core/tracker.ts'
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
@@ -53,6 +54,7 @@ export function startAlerts(
   })
   const shared = new SharedConditions(peers.rpc, clock)
   const stuckRuns = new StuckRuns(cluster.module(workflowState).tables)
+  const failedRuns = new FailedRuns(cluster.module(workflowState).tables)
   const views = serverViewParts(parts)
   const { volumes } = cluster.module(volumesState).tables
   const volumeViews = (): Parameters<typeof volumesFull>[0] =>
@@ -86,6 +88,7 @@ export function startAlerts(
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
+        ...failedRuns.conditions(clock.now(), rules.run_failed),
         ...shared.exchange(own, others, intervalMs),
         ...own,
       ]

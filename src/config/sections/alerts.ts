@@ -1,6 +1,6 @@
 /** The `alerts` section: rules, thresholds and the webhook. */
 import { z } from 'zod'
-import { filled, flag, optionalText, structure, textList, textMap, wholeNumber } from '../keys.ts'
+import { filled, flag, oneOf, optionalText, structure, text, textList, textMap, wholeNumber } from '../keys.ts'
 import { targetHeaders, targetUrl } from './http-target.ts'
 
 const monthMs = 2_592_000_000
@@ -75,6 +75,19 @@ const rules = z.strictObject({
     })
     .prefault({}),
   compensation_failed: z.strictObject(commonKeys(0)).prefault({}),
+  run_failed: z
+    .strictObject({
+      ...commonKeys(0),
+      failuresMin: wholeNumber({
+        default: 1,
+        unit: 'runs',
+        min: 1,
+        max: 1000,
+        about: 'fewest failed runs in a row that count',
+      }),
+      windowMs: milliseconds(86_400_000, 'how long a failed run counts', 1000),
+    })
+    .prefault({}),
   run_stuck: z
     .strictObject({
       ...commonKeys(0),
@@ -83,12 +96,29 @@ const rules = z.strictObject({
     .prefault({}),
 })
 
-const webhook = z.strictObject({
-  url: optionalText({ about: 'where to post alerts', ...targetUrl }),
-  headers: textMap({ about: 'headers of each post', ...targetHeaders }),
-  timeoutMs: milliseconds(10_000, 'time allowed for one post', 100, 120_000),
-  repeatIntervalMs: milliseconds(14_400_000, 'how often a firing alert is posted again', 1000),
-})
+const formats = ['json', 'slack', 'discord', 'alertmanager', 'pagerduty'] as const
+
+const webhook = z
+  .strictObject({
+    url: optionalText({ about: 'where to post alerts', ...targetUrl }),
+    format: text<(typeof formats)[number]>({
+      ...oneOf(formats),
+      default: 'json',
+      about: 'the body that the receiver expects',
+    }),
+    routingKey: optionalText({ about: 'the integration key for the format pagerduty', ...filled }),
+    headers: textMap({ about: 'headers of each post', ...targetHeaders }),
+    timeoutMs: milliseconds(10_000, 'time allowed for one post', 100, 120_000),
+    repeatIntervalMs: milliseconds(14_400_000, 'how often a firing alert is posted again', 1000),
+  })
+  .superRefine(({ url, format, routingKey }, context) => {
+    if (url !== null && format === 'pagerduty' && routingKey === null)
+      context.addIssue({
+        code: 'custom',
+        path: ['format'],
+        message: 'pagerduty needs routingKey, the integration key of an Events API v2 integration',
+      })
+  })
 
 export const alertsSection = z.strictObject({
   enabled: flag({ default: true, about: 'evaluate alert rules' }),

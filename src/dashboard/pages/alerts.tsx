@@ -60,6 +60,7 @@ function subjectLink({ rule, subject }: Alert): string {
     resource_exhaustion: link('nodes', subject.split('/')[0]),
     volume_full: link('servers', subject),
     compensation_failed: link('runs', subject),
+    run_failed: link('runs', undefined, { workflow: subject }),
     run_stuck: link('runs', subject),
   }[rule]
 }

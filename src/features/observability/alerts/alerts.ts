@@ -3,10 +3,11 @@ import type { AlertsConfig } from '../../../config/sections/alerts.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Timer } from '../../../std/clock.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
+import { testNotifications } from './core/formats.ts'
 import { AlertTracker, type Condition } from './core/tracker.ts'
 import { Notifier, type NotifierOptions } from './notifier.ts'
 import { alertList, alertSchema, alertTest, type Alert } from './operations.ts'
-import { postWebhook, testNotification } from './webhook.ts'
+import { postWebhook } from './webhook.ts'
 
 /** Evaluates the rules on this node and reports the result. Nothing here uses Raft, so alerts work without a quorum. */
 export class Alerts {
@@ -75,13 +76,19 @@ export class Alerts {
   }
 
   async #sendTest(signal: AbortSignal): Promise<{ delivered: true }> {
-    const { settings, sender } = this.#options
+    const { settings, sender, clock } = this.#options
     const { webhook } = settings()
     if (webhook.url === null)
       throw new OperatingError('not-configured', `node ${sender.node} has no alert webhook; set alerts.webhook.url`)
-    const failure = await postWebhook(webhook, testNotification(sender), signal)
-    if (failure === null) return { delivered: true }
-    throw new OperatingError('server-failed', `the alert webhook failed (${failure.reason}); check alerts.webhook`)
+    for (const body of testNotifications(sender, webhook, clock.now())) {
+      const failure = await postWebhook(webhook, body, signal)
+      if (failure === null) continue
+      const setting = failure.isPermanent
+        ? `that the receiver takes alerts.webhook.format "${webhook.format}"`
+        : 'alerts.webhook'
+      throw new OperatingError('server-failed', `the alert webhook failed (${failure.reason}); check ${setting}`)
+    }
+    return { delivered: true }
   }
 }
 

@@ -7,9 +7,10 @@ import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Random } from '../../../std/random.ts'
+import { notificationOf, repeatMsOf, type Sender } from './core/formats.ts'
 import { Outbox, type OutboxInput, type SavedOutbox } from './core/outbox.ts'
 import { alertSchema } from './operations.ts'
-import { notificationOf, postWebhook, type Sender } from './webhook.ts'
+import { postWebhook } from './webhook.ts'
 
 /** Delivers the outbox in order and at least once, and keeps it in a file across restarts. */
 export class Notifier {
@@ -32,9 +33,8 @@ export class Notifier {
 
   update(input: Omit<OutboxInput, 'repeatMs' | 'now'>): void {
     const { settings, count, clock, log } = this.#options
-    const { url, repeatIntervalMs } = settings()
-    if (url === null) return
-    const { added, dropped } = this.#outbox.update({ ...input, repeatMs: repeatIntervalMs, now: clock.now() })
+    if (settings().url === null) return
+    const { added, dropped } = this.#outbox.update({ ...input, repeatMs: repeatMsOf(settings()), now: clock.now() })
     if (dropped > 0) {
       count('dropped', dropped)
       log.warn('alert-queue-full', { dropped })
@@ -59,7 +59,7 @@ export class Notifier {
     const backoff = new Backoff({ minMs: 500, maxMs: retryDelayMaxMs }, random)
     for (let alert = queue[0]; alert !== undefined && settings().url !== null; alert = queue[0]) {
       await this.#saving
-      const failure = await postWebhook(settings(), notificationOf(alert, sender), signal)
+      const failure = await postWebhook(settings(), notificationOf(alert, sender, settings(), clock.now()), signal)
       if (signal.aborted) return
       this.#failure = failure?.reason ?? null
       count(failure === null ? 'delivered' : failure.isPermanent ? 'dropped' : 'failed', 1)

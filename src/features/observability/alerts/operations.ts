@@ -12,11 +12,14 @@ const rule = z.enum([
   'run_stuck',
   'volume_full',
   'compensation_failed',
+  'run_failed',
 ])
 
 export const alertSchema = z.object({
   rule,
-  subject: z.string().describe('The cluster name, a node id, a server name, NODE/RESOURCE or a run id.'),
+  subject: z
+    .string()
+    .describe('The cluster name, a node id, a server name, NODE/RESOURCE, a workflow name or a run id.'),
   state: z.enum(['pending', 'firing', 'resolved']),
   severity: z.enum(['critical', 'warning']),
   message: z.string(),

@@ -1,40 +1,21 @@
 /** One delivery to the alert webhook. */
+import { addAbortSignal, type Readable } from 'node:stream'
 import type { AlertsConfig } from '../../../config/sections/alerts.ts'
-import { alertKey } from './core/tracker.ts'
-import type { Alert } from './operations.ts'
+import { redactText } from '../../../model/secrets.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
 
-export type Sender = { readonly cluster: string; readonly node: string }
+type Webhook = AlertsConfig['webhook']
 
 /** `reason` never quotes the URL, whose path is often the credential. */
 export type DeliveryFailure = { readonly reason: string; readonly isPermanent: boolean; readonly retryAfterMs: number }
 
-export function notificationOf(alert: Alert, { cluster, node }: Sender): object {
-  // Chat services show `text`, and read mentions and links between angle brackets.
-  const message = alert.message.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
-  const text = `[${alert.state.toUpperCase()}] ${cluster} ${alert.rule} ${alert.subject}: ${message}`
-  return { dedupKey: `${cluster}/${alertKey(alert)}`, ...alert, cluster, node, text }
-}
-
-export function testNotification({ cluster, node }: Sender): object {
-  const message = `test notification from node ${node}`
-  return {
-    dedupKey: `${cluster}/test/${node}`,
-    rule: 'test',
-    subject: node,
-    state: 'resolved',
-    message,
-    cluster,
-    node,
-    text: `[TEST] ${cluster}: ${message}`,
-  }
-}
-
 /** Resolves with null on a 2xx response. Redirects are not followed, so the headers reach only the configured host. */
 export async function postWebhook(
-  { url, headers, timeoutMs }: AlertsConfig['webhook'],
+  webhook: Webhook,
   body: object,
   signal: AbortSignal,
 ): Promise<DeliveryFailure | null> {
+  const { url, headers, timeoutMs } = webhook
   const { openPool } = await import('../../../net/http-client/http-pool.ts')
   const { origin, pathname, search } = new URL(url ?? '')
   const pool = openPool(origin, { connectTimeout: timeoutMs, headersTimeout: timeoutMs }, process.env)
@@ -48,11 +29,13 @@ export async function postWebhook(
       body: JSON.stringify(body),
       signal,
     })
-    response.body.on('error', () => undefined).resume()
+    response.body.on('error', () => undefined)
     const status = response.statusCode
     if (status < 300) return null
     const retryAfterMs = Number(response.headers['retry-after']) * 1000 || 0
-    return { reason: `HTTP ${status}`, isPermanent: bodyRefusals.includes(status), retryAfterMs }
+    const explanation = await explanationOf(response.body, webhook)
+    const reason = `HTTP ${status}${explanation === '' ? '' : `: ${explanation}`}`
+    return { reason, isPermanent: bodyRefusals.includes(status), retryAfterMs }
   } catch (error) {
     return { reason: (error as NodeJS.ErrnoException).code ?? 'request failed', isPermanent: false, retryAfterMs: 0 }
   } finally {
@@ -62,3 +45,30 @@ export async function postWebhook(
 
 /** These concern one notification, which must not block the rest. Others, such as 401, end once the settings are fixed. */
 const bodyRefusals = [400, 409, 413, 422]
+const readLengthMax = 8192
+const shownLengthMax = 300
+
+/** The start of what the receiver said. It may echo the request, so the webhook's credentials are masked. */
+async function explanationOf(body: Readable, { url, headers, routingKey, timeoutMs }: Webhook): Promise<string> {
+  let text = ''
+  try {
+    for await (const chunk of addAbortSignal(AbortSignal.timeout(timeoutMs), body).setEncoding('utf8')) {
+      text += chunk as string
+      if (text.length > readLengthMax) break
+    }
+  } catch {
+    // A broken body may end in the middle of a secret.
+    return ''
+  }
+  const { pathname, search } = new URL(url ?? '')
+  const values = [search, routingKey ?? '', ...Object.values(headers)].flatMap((value) => [
+    value,
+    ...value.split(/[\s?&=]/),
+  ])
+  // Plain words of the path, such as "webhooks", are no credentials.
+  const secrets = new KnownSecrets([...values, pathname, ...pathname.split('/').filter((part) => /[^a-z]/.test(part))])
+  return redactText(secrets.mask(text.slice(0, 2 * readLengthMax)))
+    .slice(0, shownLengthMax)
+    .replaceAll(/[\s\p{Cc}]+/gu, ' ')
+    .trim()
+}
