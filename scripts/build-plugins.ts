@@ -20,3 +20,15 @@ export function loadOnFirstUse(name: string, target = name): Plugin {
     },
   }
 }
+
+/** Like `loadOnFirstUse`, for one function of a source file that is also built as the CommonJS bundle `target`. */
+export function callOnFirstUse(file: RegExp, name: string, target: string): Plugin {
+  const contents = `export const ${name} = (...args) => require('${target}').${name}(...args)`
+  return {
+    name: `lazy-${name}`,
+    setup(build) {
+      build.onResolve({ filter: /\.cjs$/ }, ({ path }) => (path === target ? { external: true } : undefined))
+      build.onLoad({ filter: file }, () => ({ contents }))
+    },
+  }
+}

@@ -7,7 +7,7 @@ import path from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { buildDashboard } from './build-dashboard.ts'
 import { writeInventory } from './build-inventory.ts'
-import { loadOnFirstUse } from './build-plugins.ts'
+import { callOnFirstUse, loadOnFirstUse } from './build-plugins.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
 const entryPoints = {
@@ -45,7 +45,12 @@ const modules = {
   format: 'esm',
   // The default entry point is a UMD module whose imports a bundler cannot follow.
   alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-  plugins: [loadOnFirstUse('undici', '../vendor/undici.cjs'), loadOnFirstUse('ws'), loadOnFirstUse('pino')],
+  plugins: [
+    loadOnFirstUse('undici', '../vendor/undici.cjs'),
+    loadOnFirstUse('ws'),
+    loadOnFirstUse('pino'),
+    callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
+  ],
   // For packages in CommonJS.
   banner: { js: `import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);` },
 } satisfies BuildOptions
@@ -56,6 +61,11 @@ const [dashboard, ...bundles] = await Promise.all([
   // Threads share no loaded code, so shared chunks would only bring the worker code that it does not use.
   build({ ...modules, entryPoints: { 'consensus/worker': 'src/cluster/consensus/worker.ts' } }),
   build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
-  build({ ...common, entryPoints: { 'vendor/undici': 'undici' }, format: 'cjs', outExtension: { '.js': '.cjs' } }),
+  build({
+    ...common,
+    entryPoints: { 'vendor/undici': 'undici', 'vendor/expressions': 'src/expressions/for-config.ts' },
+    format: 'cjs',
+    outExtension: { '.js': '.cjs' },
+  }),
 ])
 await writeInventory(root, [dashboard, ...bundles.map(({ metafile }) => metafile)])

@@ -17,7 +17,7 @@ const table: Record<string, Folder> = {
   std: { imports: [] },
   model: { imports: ['std'], pure: true },
   'std/log': { imports: ['std', 'model'], packages: ['pino'] },
-  config: { imports: base },
+  config: { imports: [...base, 'expressions'] },
   expressions: { imports: base, packages: ['@marcbachmann/cel-js', 're2js', 'ajv'] },
   'net/wire': { imports: base, packages: ['msgpackr', 'zod'] },
   'net/identity': { imports: base },
@@ -69,7 +69,7 @@ const featureImports: Record<string, readonly string[]> = {
   // Backups cover the files that other features keep beside the log.
   cluster: ['clients/idempotency', 'security/tls'],
   servers: ['cluster', 'clients/sessions'],
-  security: ['cluster/reload', 'servers/registry'],
+  security: ['clients/idempotency', 'cluster/reload', 'servers/registry'],
   workflows: ['observability/tracing'],
   observability: ['cluster', 'clients', 'servers', 'workflows/state'],
   'cluster-state': ['kv', 'cluster/membership', 'clients/sessions', 'servers/registry', 'state-modules.ts'],
