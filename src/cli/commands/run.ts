@@ -19,6 +19,7 @@ import { parseExact } from '../../std/exact-json.ts'
 
 type ListOptions = NodeOptions & {
   readonly key?: string
+  readonly attention?: 'approval' | 'failure'
   workflow?: string
   status?: RunStatus
   limit: string
@@ -50,16 +51,23 @@ export function addRun(program: Command, context: CommandContext): void {
   command('list', operations.runList)
     .option('--workflow <name>', 'only runs of this workflow')
     .addOption(new Option('--status <status>', 'only runs with this status').choices(runStatuses))
+    .addOption(
+      new Option('--attention <reason>', 'only runs that await approval, or failed in the last 24 hours').choices([
+        'approval',
+        'failure',
+      ]),
+    )
     .option('--key <key>', 'only runs that were started with this idempotency key')
     .option('--limit <count>', 'the most runs to list', '100')
     .option('--after <id>', 'continue after this run')
-    .action(({ workflow, status, key, limit, after, ...options }: ListOptions) =>
+    .action(({ workflow, status, attention, key, limit, after, ...options }: ListOptions) =>
       remote(
         options,
         (client) =>
           client.call(operations.runList, {
             workflow,
             status,
+            attention,
             key,
             after,
             limit: wholeNumberOption('--limit', limit, 1),

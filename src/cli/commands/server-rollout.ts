@@ -6,7 +6,7 @@ import type { View } from '../../operations/operation.ts'
 import { pause } from '../../std/pause.ts'
 import { onward, wholeNumberOption } from '../command.ts'
 import { printJson } from '../printers/printers.ts'
-import { printHistory } from '../printers/rollout-printers.ts'
+import { printHistory, printPlan } from '../printers/rollout-printers.ts'
 import { printServers } from '../printers/server-printers.ts'
 import { oneLine, say, warn } from '../printers/terminal.ts'
 import type { Invocation, Verb } from './server.ts'
@@ -15,6 +15,7 @@ export function addRolloutVerbs(verb: Verb): void {
   verb('history <name>', 'list the last ten versions of a registered server', history)
   verb('rollback <name>', 'return a registered server to an earlier version', rollback)
     .argument('[version]', 'a version from "server history" (default: the last healthy one)')
+    .option('--dry-run', 'show what would change, and change nothing')
     .option('--no-wait', 'do not wait for the rollout')
 }
 
@@ -33,9 +34,15 @@ async function history({ terminal, client, options, name }: Invocation): Promise
 async function rollback(invocation: Invocation): Promise<void> {
   const { terminal, client, options, name, target } = invocation
   const version = target[0] === undefined ? undefined : wholeNumberOption('the version', target[0], 1)
-  const changed = await client.call(serverRollback, { name, version })
-  const { restored, rolloutId } = changed
+  const changed = await client.call(serverRollback, { name, version, dryRun: options.dryRun })
+  const { restored, rolloutId, plan } = changed
   for (const warning of changed.warnings) warn(terminal, warning)
+  if (plan !== undefined) {
+    if (options.json) printJson(terminal, changed)
+    else printPlan(terminal, plan)
+    if (plan.problem !== null) throw new OperatingError('conflict', `server ${name} could not run: ${plan.problem}`)
+    return say(terminal, `dry run: server ${name} would return to version ${restored}`)
+  }
   const as = changed.version === restored ? '' : ` as version ${changed.version}`
   say(terminal, `server ${name} returns to version ${restored}${as}`)
   if (!options.wait) return options.json ? printJson(terminal, changed) : undefined

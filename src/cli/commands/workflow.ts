@@ -45,9 +45,8 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     remote(options, async (client) => {
       const shown = await client.call(operations.workflowShow, { name })
       if (options.json === true) return printJson(terminal, shown)
-      // In the bundle, a dynamically imported CommonJS package has only a default export.
-      const { stringify } = (await import('yaml')).default
-      terminal.stdout.write(harmless(terminal.stdout, stringify(shown.definition, { lineWidth: 0 })))
+      const { printDefinition } = await import('../../features/workflows/definition/print.ts')
+      terminal.stdout.write(harmless(terminal.stdout, printDefinition(shown.definition)))
     }),
   )
   command('delete <name>', 'delete a workflow and its schedule; its runs continue').action(
@@ -85,6 +84,9 @@ export function addWorkflow(program: Command, context: CommandContext): void {
     .action((target: string, options: RunOptions) => context.run(() => run(context, target, options)))
   command('lint <file...>', 'check workflow files; needs no node').action((files: string[], options: NodeOptions) =>
     context.run(() => lint(terminal, files, options)),
+  )
+  command('validate <file...>', "check workflow files against the cluster's tools, and store nothing").action(
+    (files: string[], options: NodeOptions) => remote(options, (client) => validate(terminal, client, files, options)),
   )
   printsJson(workflow.command('schema').description('print the JSON Schema of workflow files; needs no node')).action(
     () =>
@@ -141,6 +143,24 @@ async function lint(terminal: Terminal, files: readonly string[], options: NodeO
     else say(terminal, `${file}: workflow ${definition.name} is valid (steps: ${steps.size})`)
   }
   return exitCodes.done
+}
+
+async function validate(
+  terminal: Terminal,
+  client: ApiClient,
+  files: readonly string[],
+  options: NodeOptions,
+): Promise<void> {
+  for (const file of files) {
+    const { text, workflow } = await readWorkflowFile(terminal, file)
+    const { name } = workflow.definition
+    const result = await client.call(operations.workflowValidate, { name, definition: text })
+    for (const warning of result.warnings) warn(terminal, `${file}: ${warning}`)
+    if (options.json === true) printJson(terminal, result)
+    const problems = result.problems.map(({ line, path, message }) => `\n  line ${line}: ${path}: ${message}`)
+    if (!result.valid) throw new OperatingError('bad-request', `${file}: invalid workflow:${problems.join('')}`)
+    if (options.json !== true) say(terminal, `${file}: workflow ${name} is valid (steps: ${workflow.steps.size})`)
+  }
 }
 
 async function plan(terminal: Terminal, client: ApiClient, target: string, options: PlanOptions): Promise<void> {

@@ -98,6 +98,7 @@ workflow plan report.yaml --mermaid
 workflow run report --input year=2026
 workflow run report.yaml --detach # Apply the file, start a run and print its id
 workflow lint report.yaml
+workflow validate report.yaml
 workflow schema
 run list --workflow report --status failed
 run show RUN_ID

@@ -71,10 +71,11 @@ export function handleWorkflows(
     })
   })
 
-  handle(declared.workflowApply, ({ workflows }, { name, definition }, context) =>
-    workflows.apply(name, definition, context),
+  handle(declared.workflowApply, ({ workflows }, input, context) => workflows.apply(input, context))
+  handle(declared.workflowValidate, ({ workflows }, { name, definition }, { request }) =>
+    workflows.validate(name, definition, request),
   )
-  handle(declared.workflowShow, ({ workflows }, { name }) => workflows.show(name))
+  handle(declared.workflowShow, ({ workflows }, { name, yaml }) => workflows.show(name, { yaml }))
   handle(declared.workflowPlan, ({ workflows }, { name }, { request }) => workflows.plan(name, request))
   handle(declared.workflowDelete, ({ workflows }, { name }, context) => workflows.delete(name, context))
   handle(declared.workflowPause, ({ workflows }, { name }, context) => workflows.pauseSchedule(name, true, context))

@@ -4,10 +4,11 @@ import { consistency } from '../../operations/fields.ts'
 import { defineOperation, type Operation } from '../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../operations/paging.ts'
 import { limits } from './limits.ts'
-import { plan, report, run, runStatus, runSummary, taskDetail, workflowSummary } from './schemas.ts'
+import { plan, report, run, runStatus, runSummary, taskDetail, validation, workflowSummary } from './schemas.ts'
 
 const name = z.string().max(256).describe('The name of the workflow.')
 const id = z.string().max(256).describe('The id of the run.')
+const definition = z.string().describe('YAML or JSON.')
 const step = z.string().max(256).optional().describe('May be left out if only one step qualifies.')
 const comment = z.string().max(1000).optional()
 const output = z.unknown().optional()
@@ -18,10 +19,31 @@ export const workflowApply = defineOperation({
   summary: 'Create or replace a workflow',
   method: 'PUT',
   path: '/v1/workflows/{name}',
-  input: z.strictObject({ name, definition: z.string().describe('YAML or JSON.') }),
+  input: z.strictObject({
+    name,
+    definition,
+    ifDigest: z
+      .string()
+      .min(1)
+      .max(256)
+      .optional()
+      .describe('Apply only if the stored workflow has this `digest`; `none` means that it must not exist.'),
+  }),
   output: workflowSummary.extend({ warnings: z.array(z.string()) }),
   permission: 'operate',
   mutates: true,
+  body: { field: 'definition', format: 'text' },
+})
+
+export const workflowValidate = defineOperation({
+  name: 'workflow.validate',
+  summary: "Check a definition against the cluster's tools and workflows, and store nothing",
+  method: 'POST',
+  path: '/v1/workflows/{name}/validate',
+  input: z.strictObject({ name, definition }),
+  output: validation,
+  permission: 'operate',
+  mutates: false,
   body: { field: 'definition', format: 'text' },
 })
 
@@ -41,8 +63,12 @@ export const workflowShow = defineOperation({
   summary: 'Show a workflow and its definition',
   method: 'GET',
   path: '/v1/workflows/{name}',
-  input: z.strictObject({ name, consistency }),
-  output: workflowSummary.extend({ definition: z.record(z.string(), z.unknown()) }),
+  input: z.strictObject({
+    name,
+    yaml: z.boolean().optional().describe('Also return the definition as YAML.'),
+    consistency,
+  }),
+  output: workflowSummary.extend({ definition: z.record(z.string(), z.unknown()), yaml: z.string().optional() }),
   permission: 'read',
   mutates: false,
 })
@@ -140,6 +166,10 @@ export const runList = defineOperation({
   input: z.strictObject({
     workflow: name.optional(),
     status: runStatus.optional(),
+    attention: z
+      .enum(['approval', 'failure'])
+      .optional()
+      .describe('Only runs that are held up by an approval, or that failed in the last 24 hours.'),
     key: z.string().min(1).max(256).optional().describe('The Idempotency-Key of the start.'),
     ...pageInput,
     consistency,

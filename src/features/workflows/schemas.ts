@@ -48,6 +48,13 @@ export const plan = z.object({
   warnings: z.array(z.string()),
 })
 
+export const validation = z.object({
+  valid: z.boolean(),
+  problems: z.array(z.object({ line: z.int(), path: z.string(), message: z.string() })).describe('The first 20.'),
+  warnings: z.array(z.string()).describe('Probable mistakes in a valid definition. Each starts with its line.'),
+  steps: plan.shape.steps.describe('Empty unless the definition is valid.'),
+})
+
 const task = z.object({
   key: z.string().describe('Names it in approve, reject and resolve, for example `upload[2]:compensate`.'),
   status: z.enum([
@@ -152,6 +159,7 @@ export const report = runSummary.extend({
 
 export type WorkflowView = View<typeof workflowSummary>
 export type StepOutline = View<typeof stepOutline>
+export type Validation = View<typeof validation>
 export type PlanView = View<typeof plan>
 export type TaskView = View<typeof undoableTask>
 export type StepView = View<typeof step>

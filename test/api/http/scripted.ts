@@ -86,6 +86,7 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
     views: scripted,
     nodeCommands: { ...nodes, ...membership },
     leadership: membership,
+    peers: { rpc: { handle: () => undefined } },
     directory: membership,
     cluster: membership,
     tokens,

@@ -84,6 +84,24 @@ afterAll(async () => {
   fixtures.stop()
 })
 
+it('previews a rollback, and refuses a change that is based on an earlier definition', async () => {
+  await add('edited', { placement: { replicas: 1 } })
+  const { revision } = (await api(n2, 'GET /servers/edited')).body
+  const patch = (value) => api(n2, `PATCH /servers/edited?ifRevision=${revision}`, { metadata: { by: value } })
+  const answers = await Promise.all([patch('first'), patch('second')])
+  expect(answers.map(({ status }) => status).sort()).toEqual([200, 412])
+  await serverWhen(n2, 'edited', ({ rollout }) => rollout.status === 'complete')
+  expect((await api(n3, `POST /servers/edited/rollback?ifRevision=${revision}`, {})).status).toBe(412)
+  const preview = await cli('rollback', 'edited', '--dry-run')
+  expect(preview.stdout).toContain('metadata')
+  expect(preview.stderr).toContain('would return to version 1')
+  expect((await api(n1, 'GET /servers/edited')).body).toMatchObject({
+    version: 2,
+    metadata: answers.find(({ status }) => status === 200).body.definition.metadata,
+  })
+  await remove('edited')
+})
+
 describe('a rolling update', () => {
   let hosts: string[]
   beforeAll(async () => void (hosts = await add('two', { placement: { replicas: 2 } }, 2)))

@@ -50,6 +50,33 @@ async function start(name, definition, query = '') {
   return api(n3, `POST /v1/workflows/${name}/runs${query}`)
 }
 
+describe('editing a workflow', { timeout: 120_000 }, () => {
+  it('validates a definition against the catalog without storing it', async () => {
+    expect(await api(n3, 'POST /v1/workflows/draft/validate', { steps: { one: { tol: 'a__act' } } })).toMatchObject({
+      valid: false,
+      problems: [{ line: 1, path: 'steps.one.tol', message: expect.stringContaining('did you mean "tool"') }],
+    })
+    const file = create('draft.yaml', 'name: draft\nsteps:\n  one: { tool: a__akt }')
+    expect(await cli('workflow', 'validate', file)).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(/line 3: .*a__act/),
+    })
+    await expect(api(n3, 'GET /v1/workflows/draft')).rejects.toThrow('404')
+  })
+
+  it('stores only one of two changes that are based on the same definition', async () => {
+    const put = (node, ifDigest, description) =>
+      api(node, `PUT /v1/workflows/contested?ifDigest=${ifDigest}`, { description, steps: { one: act() } })
+    const { digest } = await put(n1, 'none', 'original')
+    await expect(put(n2, 'none', 'again')).rejects.toThrow(/412.*already exists/)
+    const results = await Promise.allSettled([put(n2, digest, 'second'), put(n3, digest, 'third')])
+    expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
+    const { description } = results.find(({ value }) => value).value
+    expect((await api(n1, 'GET /v1/workflows/contested?yaml=true')).yaml).toContain(`description: ${description}\n`)
+    await api(n1, 'DELETE /v1/workflows/contested')
+  })
+})
+
 describe('workflows', { timeout: 120_000 }, () => {
   it('runs a file from the CLI in the order that the tools require, with an approval', async () => {
     const file = create(
@@ -64,6 +91,8 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     const events = (await fetch(`${n2.url}/v1/events`)).body.pipeThrough(new TextDecoderStream())
     const running = cli('workflow', 'run', file, '-i', 'n=21')
     const { id } = await waitFor('the approval', async () => (await api(n1, 'GET /v1/runs?status=waiting')).runs[0])
+    expect((await cli('run', 'list', '--attention', 'approval')).stdout).toContain(id)
+    expect((await api(n3, 'GET /v1/runs?attention=failure')).runs).toEqual([])
     await api(n2, `POST /v1/runs/${id}/approve`)
     expect(await running).toEqual({ code: 0, stdout: '{"n":42}\n', stderr: expect.stringMatching(/use +succeeded/) })
     expect(effectsOf(folder, id)).toEqual(['prepare', 'use'])

@@ -1,8 +1,10 @@
 /** Handles the operations on nodes, the Raft configuration and join tokens. */
 import { joinTokenLifetimeDefaultMs, joinTokenUsesDefault } from '../../../model/join-token-limits.ts'
+import type { Rpc } from '../../../net/peers/rpc.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import type { Directory } from './directory.ts'
+import { forwardedTransfer } from './forwarded-transfer.ts'
 import type { Leadership } from './leadership.ts'
 import type { NodeCommands } from './node-commands.ts'
 import {
@@ -29,6 +31,7 @@ export type MembershipHandlerParts = {
   readonly leadership: Pick<Leadership, 'transfer'>
   readonly directory: Pick<Directory, 'introduce'>
   readonly cluster: Pick<Cluster, 'change'>
+  readonly peers: { readonly rpc: Rpc }
   readonly tokens: OperatorTokens
 }
 
@@ -77,8 +80,9 @@ function handleNodes(operations: OperationRegistry, { views, nodeCommands }: Mem
 function handleRaft(operations: OperationRegistry, parts: MembershipHandlerParts): void {
   const { views, leadership, directory, cluster, nodeCommands } = parts
   operations.register(raftStatus, () => views.raft())
-  operations.register(raftTransfer, async ({ to }, { timeoutMs }) => ({
-    leader: await leadership.transfer(to, timeoutMs),
+  const forwarded = forwardedTransfer(leadership, parts.peers.rpc)
+  operations.register(raftTransfer, async ({ to, forward }, { timeoutMs }) => ({
+    leader: await (forward === true ? forwarded(to, timeoutMs) : leadership.transfer(to, timeoutMs)),
   }))
   operations.register(raftAddLearner, async ({ id, address, promote }, { timeoutMs }) => {
     // Record the address first: after an unknown outcome, a retry would be refused because the learner already exists.

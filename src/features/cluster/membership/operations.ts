@@ -96,11 +96,14 @@ export const raftTransfer = defineOperation({
   summary: 'Transfer leadership',
   method: 'POST',
   path: '/v1/raft/transfer',
-  input: z.strictObject({ to: nodeId.nullable().default(null).describe('Default: the most up-to-date voter.') }),
+  input: z.strictObject({
+    to: nodeId.nullable().default(null).describe('Default: the most up-to-date voter.'),
+    forward: z.boolean().optional().describe('Pass the request on if this node is not the leader.'),
+  }),
   output: z.object({ leader: z.string() }),
   permission: 'operate',
   mutates: true,
-  description: 'Only the leader accepts this. Another node returns `not-leader` with the address of the leader.',
+  description: 'Without `forward`, a node that does not lead returns `not-leader` with the address of the leader.',
   ...change,
 })
 

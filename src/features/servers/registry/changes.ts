@@ -5,7 +5,7 @@ import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.
 import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
-import { isActive } from '../rollout/core/model.ts'
+import { isActive, type Rollout } from '../rollout/core/model.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
@@ -44,36 +44,43 @@ export class RegistryChanges {
     return warnings
   }
 
-  /** Applies a JSON merge patch. If another update gets in between, the patch is applied to the result of that one. */
-  async update(name: string, { disabled, force = false, ...patch }: Patch, write: Write): Promise<Changed> {
+  /** Applies a JSON merge patch. If another update gets in between, the patch is applied to its result, unless `ifRevision` is set. */
+  async update(name: string, { disabled, force = false, ifRevision, ...patch }: Patch, write: Write): Promise<Changed> {
     const { state } = this.#registry
     const { timeoutMs } = write
     checkInput(patch)
     if (disabled !== undefined && Object.keys(patch).length === 0) {
+      if (ifRevision !== undefined) await state.barrier(timeoutMs).then(() => this.registered(name, ifRevision))
       if ((await state.propose('setDisabled', { name, disabled }, { timeoutMs })) === 'not-found') throw notFound(name)
       return { warnings: [], rolloutId: null }
     }
     await state.barrier(timeoutMs)
-    return untilCurrent(name, async () => this.#commit(await this.#patched(name, patch, { disabled, force }), write))
+    return untilCurrent(name, async () =>
+      this.#commit(await this.#patched(name, patch, { disabled, force, ifRevision }), write),
+    )
   }
 
   /** Validates an update as `update` does, and commits nothing. */
-  async preview(name: string, { disabled, force = false, ...patch }: Patch, { timeoutMs }: Write): Promise<Revision> {
+  async preview(
+    name: string,
+    { disabled, force = false, ifRevision, ...patch }: Patch,
+    { timeoutMs }: Write,
+  ): Promise<Revision> {
     checkInput(patch)
     await this.#registry.state.barrier(timeoutMs)
-    return this.#patched(name, patch, { disabled, force })
+    return this.#patched(name, patch, { disabled, force, ifRevision })
   }
 
   /** Ends an unfinished update, or rolls out an earlier definition as a new version. */
-  async rollback(name: string, version: number | undefined, write: Write): Promise<Changed & { restored: number }> {
+  async rollback(name: string, { version, ifRevision }: Target, write: Write): Promise<Changed & { restored: number }> {
     const registry = this.#registry
     const { state } = registry
     await state.requireLevel(3, 'server rollback')
     await state.barrier(write.timeoutMs)
     return untilCurrent(name, async () => {
-      const entry = this.registered(name)
-      const { rollout } = entry
-      if (isActive(rollout) && rollout.kind === 'update' && (version ?? rollout.previous) === rollout.previous) {
+      const entry = this.registered(name, ifRevision)
+      const rollout = updateToEnd(entry, version)
+      if (rollout !== undefined) {
         const failure = rollout.failure ?? { node: null, reason: 'rolled back on request' }
         const decided = [{ name, revision: rollout.revision, decision: { kind: 'abort', failure } } as const]
         const [isApplied] = await state.propose('decideRollouts', decided, { timeoutMs: write.timeoutMs })
@@ -86,11 +93,29 @@ export class RegistryChanges {
     })
   }
 
-  /** Throws unless the API defines the server. */
-  registered(name: string): RegistryEntry {
+  /** Validates a rollback, and commits nothing. */
+  async previewRollback(name: string, target: Target, write: Write): Promise<Revision & { restored: number }> {
+    const registry = this.#registry
+    const { state } = registry
+    await state.requireLevel(3, 'server rollback')
+    await state.barrier(write.timeoutMs)
+    const entry = this.registered(name, target.ifRevision)
+    const version = updateToEnd(entry, target.version)?.previous ?? target.version
+    const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
+    const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
+    return { ...revision, restored: earlier.version }
+  }
+
+  /** Throws unless the API defines the server, and its definition has `ifRevision`. */
+  registered(name: string, ifRevision?: number): RegistryEntry {
     const entry = this.#registry.entries.get(name)
     if (entry === undefined) throw notFound(name)
     if (entry.source !== 'api') throw notRegistered(name)
+    const { revision } = entry
+    if (ifRevision !== undefined && ifRevision !== revision) {
+      const message = `server "${name}" was changed after it was read; review the current definition and repeat the change`
+      throw new OperatingError('revision-mismatch', message, { details: { revision } })
+    }
     return entry
   }
 
@@ -113,7 +138,8 @@ export class RegistryChanges {
   }
 
   async #patched(name: string, patch: Entry, flags: Flags): Promise<Revision> {
-    const revision = await this.#revise(this.registered(name), (stored) => mergePatch(stored, patch), flags)
+    const entry = this.registered(name, flags.ifRevision)
+    const revision = await this.#revise(entry, (stored) => mergePatch(stored, patch), flags)
     const redirected = redirectedCredentials(revision.stored, revision.written, patch)
     if (redirected.length === 0) return revision
     throw new OperatingError(
@@ -172,7 +198,9 @@ export class RegistryChanges {
 }
 
 type Entry = Readonly<Record<string, unknown>>
-type Flags = { readonly disabled?: boolean | undefined; readonly force?: boolean | undefined }
+type Condition = { readonly ifRevision?: number | undefined }
+type Target = Condition & { readonly version?: number | undefined }
+type Flags = Condition & { readonly disabled?: boolean | undefined; readonly force?: boolean | undefined }
 type Patch = Entry & Flags
 type Write = Pick<OperationContext, 'timeoutMs' | 'idempotencyKey' | 'request'>
 type Changed = { readonly warnings: readonly string[]; readonly rolloutId: number | null }
@@ -210,6 +238,12 @@ async function untilCurrent<Result>(name: string, change: () => Promise<Result |
     if (result !== null) return result
   }
   throw new OperatingError('conflict', `server "${name}" is being updated by others; try again`, { retry: 'after' })
+}
+
+/** The unfinished update that a rollback to `version` ends. */
+function updateToEnd({ rollout }: RegistryEntry, version: number | undefined): Rollout | undefined {
+  const isUpdating = isActive(rollout) && rollout.kind === 'update'
+  return isUpdating && (version ?? rollout.previous) === rollout.previous ? rollout : undefined
 }
 
 function rollbackTarget(entry: RegistryEntry, history: readonly Version[], wanted: number | undefined): Version {

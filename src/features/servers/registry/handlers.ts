@@ -58,8 +58,13 @@ export function handleServerChanges(
     if (patch.disabled === true) await withdrawn(name, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
   })
-  operations.register(serverRollback, async ({ name, version }, context) => {
-    const changed = await changes.rollback(name, version, context)
+  operations.register(serverRollback, async ({ name, dryRun, ...target }, context) => {
+    if (dryRun === true) {
+      const { restored, ...revision } = await changes.previewRollback(name, target, context)
+      const plan = planUpdate(views, revision)
+      return { ...(await show(queries, name, revision.warnings)), rolloutId: null, restored, plan }
+    }
+    const changed = await changes.rollback(name, target, context)
     return { ...changed, ...(await show(queries, name, changed.warnings)) }
   })
   operations.register(serverHistory, async ({ name }) => {

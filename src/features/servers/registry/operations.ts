@@ -84,6 +84,7 @@ export const serverShow = defineOperation({
   input: z.strictObject({ name: z.string() }),
   output: server.extend({
     definition: jsonMap.nullable().describe('The entry with its secrets masked.'),
+    revision: z.int().nullable().describe('Changes with the definition. Null unless the server was registered.'),
     problems: z
       .array(z.object({ node: z.string(), message: z.string() }))
       .describe('Failed lists of up to five replicas, and entries that were omitted or repaired.'),
@@ -103,6 +104,8 @@ const entryKey = (type: string, description: string): z.ZodOptional =>
 const disabled = z.boolean().optional()
 const changedServer = serverShow.output
 const rolloutId = z.int().nullable().describe('The rollout that this request started or ended, if any.')
+const dryRun = z.boolean().optional().describe('Change nothing, and return the `plan`.')
+const ifRevision = z.int().min(1).optional().describe('Apply only if the definition still has this `revision`.')
 const named = z.strictObject({ name: z.string() })
 
 export const serverAdd = defineOperation({
@@ -138,11 +141,12 @@ export const serverUpdate = defineOperation({
     'The body is a JSON merge patch of the entry. A server from a file accepts only `disabled`. The response does not wait for the rollout.',
   method: 'PATCH',
   path: '/v1/servers/{name}',
-  query: ['dryRun', 'force'],
+  query: ['dryRun', 'force', 'ifRevision'],
   input: z.looseObject({
     name: z.string(),
     disabled,
-    dryRun: z.boolean().optional().describe('Change nothing, and return the `plan`.'),
+    dryRun,
+    ifRevision,
     force: z.boolean().optional().describe('Replace all replicas at once, with no health gate and no rollback.'),
   }),
   output: changedServer.extend({ rolloutId: rolloutId.optional(), plan: updatePlan.optional() }),
@@ -155,10 +159,17 @@ export const serverRollback = defineOperation({
   summary: 'Return a registered server to an earlier version',
   method: 'POST',
   path: '/v1/servers/{name}/rollback',
+  query: ['dryRun', 'ifRevision'],
   input: named.extend({
     version: integerBetween(1, 1_000_000_000).optional().describe('By default, the last healthy earlier version.'),
+    dryRun,
+    ifRevision,
   }),
-  output: changedServer.extend({ rolloutId, restored: z.int().describe('The version whose definition is used.') }),
+  output: changedServer.extend({
+    rolloutId,
+    restored: z.int().describe('The version whose definition is used.'),
+    plan: updatePlan.optional(),
+  }),
   permission: 'operate',
   mutates: true,
 })

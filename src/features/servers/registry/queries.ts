@@ -54,6 +54,8 @@ export class ServerQueries {
     // An exclusive replica is not ready between a failed replacement and the return of its old process.
     const hosts = entry?.source === 'file' && entry.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
+    // Read in the same turn as the definition, so that the two belong together.
+    const revision = entry?.source === 'api' ? entry.revision : null
     const [replacements, shown, definition, isRestarting, listProblems] = await Promise.all([
       diagnostics.replacements(name as ServerName, [...replacing].filter(reachable).slice(0, replacementsAskedMax)),
       this.#withStderr(view),
@@ -74,6 +76,7 @@ export class ServerQueries {
       replacements: [...replacements].flatMap(([node, each]) => (each.state === 'none' ? [] : [{ node, ...each }])),
       volume: record || settings ? volumeView(record, settings) : null,
       definition,
+      revision,
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
       warnings,

@@ -16,6 +16,7 @@ import { isRunOf, runNotFound } from '../run-owner.ts'
 import type { ReportView, RunSummary, RunView, TaskView } from '../schemas.ts'
 import { isFinished, tasksOf, type Run, type RunSpec, type RunStatus } from '../state/records.ts'
 import { parseTaskKey } from '../state/task-key.ts'
+import { needsAttention } from '../views/attention.ts'
 import { reportOf, type ResourcesOf } from '../views/report.ts'
 import { maskedRun, maskedTask } from '../views/masked.ts'
 import { loadValues, openOrOmit, payloadsOf, runView, summaryOf, taskView, type RunSnapshot } from '../views/run.ts'
@@ -26,6 +27,7 @@ import { scopedKey } from '../../../operations/scoped-key.ts'
 export type RunAccess = (principal: Principal, permission: 'read' | 'operate' | 'admin') => boolean
 
 type RunFilter = {
+  readonly attention?: 'approval' | 'failure' | undefined
   readonly workflow?: string | undefined
   readonly status?: RunStatus | undefined
   readonly key?: string | undefined
@@ -197,16 +199,18 @@ export class RunService {
   }
 
   list(
-    { workflow, status, key, after, limit }: RunFilter,
+    { workflow, status, attention, key, after, limit }: RunFilter,
     isVisible?: (id: string) => boolean,
   ): { runs: RunSummary[]; next: string | undefined } {
     const { specs, runs } = this.#runtime.tables
-    const isFiltered = [isVisible, workflow, status, key].some((filter) => filter !== undefined)
+    const isFiltered = [isVisible, workflow, status, attention, key].some((filter) => filter !== undefined)
+    const now = this.#runtime.options.clock.now()
     const ids = specs
       .keys({ reverse: true, after, limit: isFiltered ? undefined : limit + 1 })
       .filter((id) => isVisible?.(id) !== false)
       .filter((id) => workflow === undefined || specs.get(id)?.workflow === workflow)
       .filter((id) => status === undefined || runs.get(id)?.progress.status === status)
+      .filter((id) => attention === undefined || needsAttention(attention, runs.get(id), now))
       .filter((id) => key === undefined || wasStartedWith(specs.get(id), key))
     return {
       runs: ids.slice(0, limit).map((id) => this.summary(id)),

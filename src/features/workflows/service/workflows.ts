@@ -6,11 +6,12 @@ import { hashOf } from '../../../blobs/keys.ts'
 import { usesSignalUrl, type CompiledWorkflow } from '../definition/compile.ts'
 import type { Definition } from '../definition/schema.ts'
 import { parseWorkflow } from '../definition/parse.ts'
+import { printDefinition } from '../definition/print.ts'
 import { scheduleOf, upcomingFirings } from '../definition/schedule.ts'
 import { hasSecretInputs } from '../definition/secret-inputs.ts'
 import type { WorkflowRuntime } from '../driver/runtime.ts'
 import { limits } from '../limits.ts'
-import type { PlanView, WorkflowView } from '../schemas.ts'
+import type { PlanView, Validation, WorkflowView } from '../schemas.ts'
 import { tasksOf, type Workflow } from '../state/records.ts'
 import { defaultConcurrencyMax } from '../state/runs.ts'
 import { planOf } from '../views/plan.ts'
@@ -20,6 +21,10 @@ import type { RequestContext } from '../../../model/principal.ts'
 
 /** How many of the latest runs a plan searches for observed durations. */
 const historyMax = 5000
+
+type Apply = { readonly name: string; readonly definition: string; readonly ifDigest?: string | undefined }
+type Checked = { readonly compiled: CompiledWorkflow; readonly findWarnings: () => Promise<string[]> }
+type Shown = WorkflowView & { readonly definition: Record<string, unknown>; readonly yaml?: string }
 
 export class WorkflowService {
   readonly #runtime: WorkflowRuntime
@@ -31,15 +36,12 @@ export class WorkflowService {
   }
 
   async apply(
-    name: string,
-    source: string,
+    { name, definition: source, ifDigest }: Apply,
     { request, timeoutMs }: OperationContext,
   ): Promise<WorkflowView & { warnings: string[] }> {
-    const { state, tools } = this.#runtime.options
-    const document = await parseDocumentOffThread(source)
-    const compiled = await this.#runtime.pacer.run(() =>
-      parseWorkflow(source, { name, document, requires: (tool) => tools.requires(tool) }),
-    )
+    const { state } = this.#runtime.options
+    const { compiled, findWarnings } = await this.#compile(name, source, request)
+    if (ifDigest !== undefined) await state.requireLevel(3, 'a conditional change of a workflow', timeoutMs)
     const [newest] = compiled.level3Uses
     if (newest !== undefined) await state.requireLevel(3, `a workflow with ${newest}`, timeoutMs)
     const needsKey = usesSignalUrl(compiled) || (hasSecretInputs(compiled.definition) && state.featureLevel >= 3)
@@ -48,13 +50,37 @@ export class WorkflowService {
     const text = JSON.stringify(compiled.definition)
     const workflow = { name, digest: hashOf(text), description, steps: compiled.steps.size, concurrencyMax, expose }
     const scheduledBy = schedule === undefined ? null : request
-    const stored = await state.propose('define', { workflow, text, scheduledBy }, { timeoutMs })
+    const stored = await (ifDigest === undefined
+      ? state.propose('define', { workflow, text, scheduledBy }, { timeoutMs })
+      : state.propose('defineIf', { workflow, text, scheduledBy, ifDigest }, { timeoutMs }))
+    if (stored === 'stale') throw changedMeanwhile(name, ifDigest)
     if (stored === null)
       throw new OperatingError('conflict', `the limit of ${limits.workflows} workflows is reached; delete one`)
-    const warnings = await this.#runtime.pacer.run(() =>
-      workflowWarnings(compiled, this.#surroundings(request), document),
-    )
+    const warnings = await findWarnings()
     return { ...this.#appliedView(stored, compiled), warnings }
+  }
+
+  async validate(name: string, source: string, caller: RequestContext): Promise<Validation> {
+    try {
+      const { compiled, findWarnings } = await this.#compile(name, source, caller)
+      const { steps } = planOf(compiled, { latencyOf: () => null, lastRun: new Map() })
+      return { valid: true, problems: [], warnings: await findWarnings(), steps }
+    } catch (error) {
+      const problems = error instanceof OperatingError ? error.details?.['problems'] : undefined
+      if (problems === undefined) throw error
+      return { valid: false, problems: problems as Validation['problems'], warnings: [], steps: {} }
+    }
+  }
+
+  async #compile(name: string, source: string, caller: RequestContext): Promise<Checked> {
+    const { pacer, options } = this.#runtime
+    const document = await parseDocumentOffThread(source)
+    const compiled = await pacer.run(() =>
+      parseWorkflow(source, { name, document, requires: (tool) => options.tools.requires(tool) }),
+    )
+    const findWarnings = (): Promise<string[]> =>
+      pacer.run(() => workflowWarnings(compiled, this.#surroundings(caller), document))
+    return { compiled, findWarnings }
   }
 
   #appliedView(workflow: Workflow, { definition }: CompiledWorkflow): WorkflowView {
@@ -81,10 +107,11 @@ export class WorkflowService {
     }
   }
 
-  show(name: string): WorkflowView & { definition: Record<string, unknown> } {
+  show(name: string, { yaml }: { yaml?: boolean | undefined } = {}): Shown {
     const { definitions, tables } = this.#runtime
     const workflow = definitions.find(name)
-    return { ...this.view(workflow), definition: JSON.parse(tables.definitions.get(workflow.digest) ?? '{}') }
+    const definition = JSON.parse(tables.definitions.get(workflow.digest) ?? '{}') as Shown['definition']
+    return { ...this.view(workflow), definition, ...(yaml === true && { yaml: printDefinition(definition) }) }
   }
 
   async plan(name: string, caller: RequestContext): Promise<PlanView> {
@@ -139,4 +166,12 @@ export class WorkflowService {
     }
     return tools
   }
+}
+
+function changedMeanwhile(name: string, ifDigest: string | undefined): OperatingError {
+  const cause =
+    ifDigest === 'none'
+      ? 'already exists; edit it or choose another name'
+      : 'was changed or deleted after it was read; review the current definition and repeat the change'
+  return new OperatingError('revision-mismatch', `workflow "${name}" ${cause}`)
 }

@@ -18,6 +18,7 @@ export const workflowState = defineModule({
   tables: tableSpecs,
   commands: {
     define,
+    defineIf,
     undefine,
     pauseSchedule,
     fire,
@@ -33,7 +34,7 @@ export const workflowState = defineModule({
     signal: signalRun,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
-  commandLevels: { probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
+  commandLevels: { defineIf: 3, probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
   onRestore: pauseEverything,
 })
 
@@ -65,6 +66,12 @@ function define(context: Context, { workflow, text, scheduledBy }: Define): Work
   if (before !== undefined) countDefinitionUse(context, before.digest, -1)
   admitQueued(context, name)
   return after
+}
+
+/** `define`, if the stored workflow has `ifDigest`. `none` matches a workflow that does not exist. */
+function defineIf(context: Context, input: Define & { readonly ifDigest: string }): Workflow | null | 'stale' {
+  const digest = context.tables.workflows.get(input.workflow.name)?.digest ?? 'none'
+  return digest === input.ifDigest ? define(context, input) : 'stale'
 }
 
 function undefine(context: Context, name: string): boolean {

@@ -106,7 +106,7 @@ it.each(seeds(1000))(
         // Without a working replica an update has no gate, and a bad one would stay.
         () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
         () => (entry().update !== undefined || cluster.nodes.size === 4) && update(patch),
-        () => entry().update !== undefined && cluster.request((changes) => changes.rollback('s', undefined, write)),
+        () => entry().update !== undefined && cluster.request((changes) => changes.rollback('s', {}, write)),
         () => cluster.request((changes) => changes.restart('s', true, write)),
         () => (down === undefined ? cluster.crash(cluster.pick(cluster.ids)) : cluster.start(down)),
         () => cluster.leader !== null && cluster.elect(),
