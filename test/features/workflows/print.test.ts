@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { parseDocument } from '../../../src/config/document/parse.ts'
 import { printDefinition } from '../../../src/features/workflows/definition/print.ts'

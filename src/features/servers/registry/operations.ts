@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { integerBetween, nodeId, timestamp } from '../../../operations/fields.ts'
 import { eventStream } from '../../../operations/streams.ts'
 import { defineOperation } from '../../../operations/operation.ts'
-import type { View } from '../../../operations/operation.ts'
+import type { AuditRule, View } from '../../../operations/operation.ts'
 import { replacementView, rolloutView, updatePlan } from '../rollout/operations.ts'
 import { volumeSummary } from '../volumes/operations.ts'
 
@@ -106,6 +106,10 @@ const changedServer = serverShow.output
 const rolloutId = z.int().nullable().describe('The rollout that this request started or ended, if any.')
 const dryRun = z.boolean().optional().describe('Change nothing, and return the `plan`.')
 const ifRevision = z.int().min(1).optional().describe('Apply only if the definition still has this `revision`.')
+/** The record of a dry run must not read as a change. */
+const marksDryRun: AuditRule = {
+  fields: ({ name, dryRun }) => (dryRun === true ? { target: `${String(name)} (dry run)` } : {}),
+}
 const named = z.strictObject({ name: z.string() })
 
 export const serverAdd = defineOperation({
@@ -142,6 +146,7 @@ export const serverUpdate = defineOperation({
   method: 'PATCH',
   path: '/v1/servers/{name}',
   query: ['dryRun', 'force', 'ifRevision'],
+  audit: marksDryRun,
   input: z.looseObject({
     name: z.string(),
     disabled,
@@ -160,6 +165,7 @@ export const serverRollback = defineOperation({
   method: 'POST',
   path: '/v1/servers/{name}/rollback',
   query: ['dryRun', 'ifRevision'],
+  audit: marksDryRun,
   input: named.extend({
     version: integerBetween(1, 1_000_000_000).optional().describe('By default, the last healthy earlier version.'),
     dryRun,
