@@ -15,6 +15,8 @@ export function isSecretPath(path: Path): boolean {
   if (section === 'mcpServers' && path.length > 3 && (key === 'env' || key === 'headers')) return true
   if (section === 'mcpServers' && key === 'oauth' && (path[3] === 'tokenUrl' || path[3] === 'authorizationUrl'))
     return false
+  if (section === 'mcpServers' && key === 'oauth' && path[3] === 'authorizationParameters')
+    return typeof path[4] === 'string' && isSecretName(path[4])
   return path.some((step, index) => typeof step === 'string' && !isServerName(path, index) && isSecretName(step))
 }
 

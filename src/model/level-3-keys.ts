@@ -11,11 +11,18 @@ const level3Keys: readonly string[] = [
   // Routing and sleep
   'affinity',
   'placement.idleMs',
+  // OAuth. Older nodes accept `redirectUri` and `registrationUrl`, which only affect a login.
+  'link.oauth.resource',
+  'link.oauth.authorizationParameters',
+  'link.oauth.revocationUrl',
+  'link.oauth.clientAuthMethod',
 ]
 
 /** The level-3 keys that a definition sets. */
 export function level3KeysIn(definition: object): string[] {
-  return level3Keys.filter((key) => (valueOf(definition, key.split('.')) ?? null) !== null)
+  return level3Keys
+    .filter((key) => (valueOf(definition, key.split('.')) ?? null) !== null)
+    .map((key) => key.replace(/^link\./, ''))
 }
 
 /** Drops the level-3 keys that are null, so that the result equals what an older node derives from the same entry. */

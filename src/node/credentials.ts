@@ -1,10 +1,12 @@
 import { setMaxListeners } from 'node:events'
+import { Challenges } from '../features/security/credentials/challenges.ts'
 import { targetOf, type Target } from '../features/security/credentials/grant.ts'
 import { handleCredentials } from '../features/security/credentials/handlers.ts'
 import { Logins } from '../features/security/credentials/logins.ts'
 import { OAuthHttp } from '../features/security/credentials/oauth-http.ts'
 import { ServerTokens } from '../features/security/credentials/server-tokens.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
+import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { within } from '../std/within.ts'
 import type { Parts } from './parts.ts'
@@ -26,6 +28,8 @@ export function wireCredentials(
     ['server', 'result'],
   )
   const pending = new Set<Promise<unknown>>()
+  const hostsOf = (server: string): NodeId[] => [...(replicas().get(server)?.values() ?? [])].map((each) => each.node)
+  const challenges = new Challenges(peers.rpc, (server) => [...new Set(hostsOf(server))].filter((id) => id !== node))
 
   upstreams.provideTokens((definition) => {
     const { name: server } = definition
@@ -40,6 +44,7 @@ export function wireCredentials(
         if (result !== 'refreshed') log.warn('oauth-refresh-failed', { server, error })
         if (result === 'login-required') events.publish('server-login-required', { server, node })
       },
+      challenged: (header) => challenges.record(target.key, header),
       track(work) {
         pending.add(work)
         return work.finally(() => pending.delete(work))
@@ -47,13 +52,13 @@ export function wireCredentials(
     })
   })
 
-  const logins = new Logins({ ...ports, registry, httpOf })
+  const logins = new Logins({ ...ports, registry, httpOf, challenges })
   handleCredentials(parts.operations, {
     logins,
     rpc: peers.rpc,
     barrier: () => state.barrier(),
     hostOf(server) {
-      const hosts = [...(replicas().get(server)?.values() ?? [])].map((replica) => replica.node)
+      const hosts = hostsOf(server)
       return hosts.includes(node) ? node : (hosts.find((other) => peers.reachable(other)) ?? node)
     },
   })

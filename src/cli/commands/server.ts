@@ -96,7 +96,7 @@ type Options = NodeOptions &
   Readonly<
     Partial<
       Record<'wait' | 'matrix' | 'follow' | 'all' | 'browser' | 'paste' | 'dryRun' | 'force' | 'rolling', boolean> &
-        Record<'node' | 'limit' | 'port', string>
+        Record<'node' | 'limit' | 'port' | 'redirectUri', string>
     >
   >
 

@@ -15,9 +15,7 @@ export const signInKeys = words(
   'auth authProviderType targetAudience targetServiceAccount scopes oauth_resource headersHelper',
 )
 
-export const clientOAuthKeys = words(
-  'enabled redirectUri callbackPort authServerMetadataUrl registrationUrl tokenParamName audiences',
-)
+export const clientOAuthKeys = words('enabled callbackPort authServerMetadataUrl tokenParamName audiences')
 
 export const clientSettingKeys = words(
   '$schema name version description inputs sandbox powers',

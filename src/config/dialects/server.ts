@@ -1,4 +1,5 @@
 /** Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to reject. */
+import { isLoopbackRedirect } from '../../model/oauth-settings.ts'
 import { walk } from '../document/tree.ts'
 import { namesUnder } from '../schema.ts'
 import { clientOAuthKeys, clientServerKeys, isCommentKey, signInKeys } from './client-keys.ts'
@@ -86,6 +87,15 @@ function translateOAuth(server: MapEditor): void {
   }
   const scopes = oauth.value('scopes')
   if (typeof scopes === 'string') oauth.set('scopes', scopes.split(' ').filter(Boolean))
+  // Claude Code registers this URI for its callback port.
+  const port = oauth.value('callbackPort')
+  if (typeof port === 'number' && !oauth.has('redirectUri')) {
+    oauth.set('redirectUri', `http://localhost:${port}/callback`)
+    oauth.remove('callbackPort')
+  }
+  const redirectUri = oauth.value('redirectUri')
+  if (typeof redirectUri === 'string' && !redirectUri.includes('${') && !isLoopbackRedirect(redirectUri))
+    oauth.ignore(['redirectUri'], 'Quorate can only receive a redirect at an http URL on loopback')
   oauth.ignore(clientOAuthKeys, 'not used by Quorate')
 }
 

@@ -1,6 +1,10 @@
 /** Finds a server's issuer as MCP specifies: its 401 challenge, resource metadata (RFC 9728), issuer metadata (RFC 8414). */
 import { z } from 'zod'
+import { joinScopes, parseChallenge } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { isObject } from '../../../std/is-object.ts'
+import type { LoginHints } from './challenges.ts'
+import { quotable } from './issuer-response.ts'
 import type { OAuthHttp } from './oauth-http.ts'
 
 const url = z.url({ protocol: /^https?$/ })
@@ -13,7 +17,7 @@ const resourceMetadata = z.object({
   scopes_supported: names,
 })
 
-const issuerMetadata = z.object({
+export const issuerMetadata = z.object({
   issuer: url,
   token_endpoint: url,
   authorization_endpoint: optionalUrl,
@@ -24,56 +28,107 @@ const issuerMetadata = z.object({
   code_challenge_methods_supported: names,
   token_endpoint_auth_methods_supported: names,
   authorization_response_iss_parameter_supported: z.boolean().catch(false).optional(),
+  client_id_metadata_document_supported: z.boolean().catch(false).optional(),
 })
 export type IssuerMetadata = z.output<typeof issuerMetadata>
 
-export type Discovered = { readonly metadata: IssuerMetadata; readonly resource: string; readonly scope: string }
+export type Discovered = {
+  readonly metadata: IssuerMetadata
+  readonly resource: string | undefined
+  readonly scope: string
+}
 
-export async function discover(http: OAuthHttp): Promise<Discovered> {
+/** Each setting under `oauth` replaces the discovered value. */
+export async function discover(http: OAuthHttp, hints: LoginHints = {}): Promise<Discovered> {
   const { oauth, urls } = http.target
-  const { issuer, resource, scope } = await describeAny(http, urls)
-  const metadata = oauth.tokenUrl
-    ? {
-        issuer: oauth.issuer ?? issuer,
-        token_endpoint: oauth.tokenUrl,
-        authorization_endpoint: oauth.authorizationUrl ?? undefined,
-        code_challenge_methods_supported: ['S256'],
-      }
+  const { issuer, resource, scope } = await describeAny(http, urls, hints)
+  const found = oauth.tokenUrl
+    ? await metadataBeside(http, oauth.tokenUrl, oauth.issuer ?? issuer)
     : await describeIssuer(http, new URL(oauth.issuer ?? issuer))
-  return { metadata, resource, scope: oauth.scopes?.join(' ') || scope }
+  const metadata = {
+    ...found,
+    ...(oauth.tokenUrl && { token_endpoint: oauth.tokenUrl }),
+    // An operator who names the login page vouches for its PKCE support.
+    ...(oauth.authorizationUrl && {
+      authorization_endpoint: oauth.authorizationUrl,
+      code_challenge_methods_supported: ['S256'],
+    }),
+    ...(oauth.registrationUrl && { registration_endpoint: oauth.registrationUrl }),
+  }
+  return {
+    metadata,
+    resource: oauth.resource === false ? undefined : (oauth.resource ?? resource),
+    scope: joinScopes(oauth.scopes?.join(' ') || scope, hints.addedScope),
+  }
+}
+
+/** With `oauth.tokenUrl`, metadata is optional, and counts only if it describes the issuer that the settings name. */
+async function metadataBeside(http: OAuthHttp, tokenUrl: string, issuer: string): Promise<IssuerMetadata> {
+  const { oauth } = http.target
+  const bare = { issuer, token_endpoint: tokenUrl }
+  const found = await describeIssuer(http, new URL(issuer)).catch(() => undefined)
+  if (found === undefined || oauth.issuer) return found ?? bare
+  const needsLoginPage = oauth.grant !== 'client_credentials' && !oauth.authorizationUrl
+  const isRelated =
+    sameOrigin(found.token_endpoint, tokenUrl) || sameOrigin(found.authorization_endpoint, oauth.authorizationUrl)
+  if (!isRelated && !needsLoginPage) return bare
+  // The server chose this document, so it must not direct the client secret or the tokens to another party.
+  const isOwn = found.token_endpoint === tokenUrl && sameOrigin(issuer, tokenUrl)
+  return isOwn ? found : { ...found, revocation_endpoint: undefined }
 }
 
 type Described = Readonly<Record<'issuer' | 'resource' | 'scope', string>>
 
-async function describeAny(http: OAuthHttp, [first = '', ...others]: readonly string[]): Promise<Described> {
+async function describeAny(
+  http: OAuthHttp,
+  [first = '', ...others]: readonly string[],
+  hints: LoginHints,
+): Promise<Described> {
   try {
-    return await describeServer(http, new URL(first))
+    return await describeServer(http, new URL(first), hints)
   } catch (error) {
     if (others.length === 0) throw error
-    return describeAny(http, others)
+    return describeAny(http, others, hints)
   }
 }
 
-async function describeServer(http: OAuthHttp, server: URL): Promise<Described> {
-  const challenge = await challengeOf(http, server)
-  const named = optionalUrl.parse(parameterOf(challenge, 'resource_metadata'))
+async function describeServer(http: OAuthHttp, server: URL, hints: LoginHints): Promise<Described> {
+  const { name, urls, oauth } = http.target
+  const challenge = parseChallenge(await challengeOf(http, server))
+  const named = optionalUrl.parse(challenge.resourceMetadata ?? hints.resourceMetadata)
   const wellKnown = `${server.origin}/.well-known/oauth-protected-resource`
-  const found = await firstDocument(http, resourceMetadata, [
+  const own = server.origin + pathOf(server)
+  // A configured resource replaces the published one, which then need not be valid.
+  const schema =
+    (oauth.resource ?? null) === null
+      ? resourceMetadata
+      : resourceMetadata.extend({
+          resource: z
+            .unknown()
+            .optional()
+            .transform(() => own),
+        })
+  const { found, invalid } = await firstDocument(http, schema, 'resource', [
     ...(named ? [named] : []),
     wellKnown + pathOf(server),
     wellKnown,
   ])
   // Otherwise a server could obtain a token that is meant for another one.
-  if (found !== undefined && !http.target.urls.some((each) => covers(new URL(found.resource), new URL(each))))
+  if (found !== undefined && !urls.some((each) => covers(new URL(found.resource), new URL(each))))
     throw new OperatingError(
       'server-failed',
-      `the OAuth metadata of server "${http.target.name}" describes another resource at ${new URL(found.resource).origin}; check the server's url`,
+      `the OAuth metadata of server "${name}" describes another resource at ${new URL(found.resource).origin}; check the server's url, or set oauth.resource`,
+    )
+  if (invalid !== undefined && !oauth.issuer && !oauth.tokenUrl)
+    throw new OperatingError(
+      'server-failed',
+      `the OAuth metadata of server "${name}" has ${invalid}; set oauth.resource or oauth.issuer to replace it`,
     )
   return {
     // Servers of revision 2025-03-26 are their own issuer.
     issuer: found?.authorization_servers[0] ?? server.origin,
-    resource: found?.resource ?? server.origin + pathOf(server),
-    scope: parameterOf(challenge, 'scope') ?? found?.scopes_supported?.join(' ') ?? '',
+    resource: found?.resource ?? own,
+    scope: challenge.scope ?? hints.scope ?? found?.scopes_supported?.join(' ') ?? '',
   }
 }
 
@@ -88,36 +143,46 @@ async function challengeOf(http: OAuthHttp, server: URL): Promise<string> {
 
 async function describeIssuer(http: OAuthHttp, issuer: URL): Promise<IssuerMetadata> {
   const [origin, path] = [issuer.origin, pathOf(issuer)]
-  const found = await firstDocument(http, issuerMetadata, [
+  const { found, invalid } = await firstDocument(http, issuerMetadata, 'issuer', [
     `${origin}/.well-known/oauth-authorization-server${path}`,
     `${origin}/.well-known/openid-configuration${path}`,
     `${origin}${path}/.well-known/openid-configuration`,
   ])
+  if (found === undefined)
+    throw new OperatingError(
+      'server-failed',
+      `${origin}${path} publishes ${invalid ? `OAuth metadata with ${invalid}` : 'no OAuth metadata'}; set oauth.issuer or oauth.tokenUrl, or pass a token in headers`,
+    )
   // Multi-tenant issuers report another path than the one requested, so only the origin must match.
-  if (found !== undefined && new URL(found.issuer).origin === origin) return found
-  const problem = found === undefined ? 'publishes no OAuth metadata' : 'publishes the metadata of another issuer'
+  if (sameOrigin(found.issuer, origin) || http.target.oauth.issuer) return found
   throw new OperatingError(
     'server-failed',
-    `${origin}${path} ${problem}; set oauth.issuer or oauth.tokenUrl, or pass a token in headers`,
+    `${origin}${path} publishes the metadata of another issuer, ${quotable(found.issuer)}; to trust it, set oauth.issuer to ${origin}${path}`,
   )
 }
 
+/** `invalid` describes the first bad field of a document that has the field `marker`, if no candidate is valid. */
 async function firstDocument<Document>(
   http: OAuthHttp,
   schema: z.ZodType<Document>,
+  marker: string,
   candidates: readonly string[],
-): Promise<Document | undefined> {
+): Promise<{ found?: Document; invalid?: string | undefined }> {
+  let invalid: string | undefined
   for (const candidate of new Set(candidates)) {
     const response = await http.fetch(candidate)
-    const parsed = schema.safeParse(await response.json().catch(() => null))
-    if (response.ok && parsed.success) return parsed.data
+    const body: unknown = await response.json().catch(() => null)
+    if (!response.ok || !isObject(body) || !(marker in body || 'authorization_servers' in body)) continue
+    const parsed = schema.safeParse(body)
+    if (parsed.success) return { found: parsed.data }
+    const field = String(parsed.error.issues[0]?.path[0])
+    invalid ??= field in body ? `an invalid "${field}": ${quotable(JSON.stringify(body[field]))}` : `no "${field}"`
   }
-  return undefined
+  return { invalid }
 }
 
-function parameterOf(challenge: string, name: string): string | undefined {
-  const [, quoted, bare] = new RegExp(`[\\s,]${name}=(?:"([^"]*)"|([^\\s,]+))`, 'i').exec(challenge) ?? []
-  return quoted ?? bare
+function sameOrigin(a: string | null | undefined, b: string | null | undefined): boolean {
+  return Boolean(a && b && new URL(a).origin === new URL(b).origin)
 }
 
 function covers(resource: URL, server: URL): boolean {

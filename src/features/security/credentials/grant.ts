@@ -33,16 +33,28 @@ export type Grant = {
   readonly refreshToken: string | undefined
   readonly issuedAt: number
   readonly expiresAt: number | null
+  /** Why the issuer ended this login. Such a grant has no refresh token and counts as expired. */
+  readonly refusal?: string
 }
 
 export function targetOf({ name, link, endpoints }: ConfiguredServer, isRegistered: boolean): Target | undefined {
   if (link.kind !== 'http') return undefined
   const urls = [...new Set([link.url, ...endpoints.map(({ url }) => url)])]
   const oauth: Target['oauth'] = link.oauth ?? {}
-  const { grant = 'authorization_code', clientId, issuer, tokenUrl, audience, scopes = [] } = oauth
+  const { grant = 'authorization_code', clientId, issuer, tokenUrl, audience, scopes = [], resource = null } = oauth
   const host = Object.entries(link.headers).filter(([header]) => header.toLowerCase() === 'host')
   const binding = sha256Hex(
-    JSON.stringify([urls.toSorted(), host, grant, clientId, issuer, tokenUrl, audience, scopes]),
+    JSON.stringify([
+      urls.toSorted(),
+      host,
+      grant,
+      clientId,
+      issuer,
+      tokenUrl,
+      audience,
+      scopes,
+      ...(resource === null ? [] : [resource]),
+    ]),
   )
   return { name, key: `${name}/${isRegistered ? 'api' : 'file'}/${binding}`, urls, oauth, isRegistered }
 }

@@ -1,21 +1,28 @@
 /** Requests to an authorization server. This module is loaded on first use. */
 import * as oauth from 'oauth4webapi'
 import { z } from 'zod'
+import { joinScopes } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { isObject } from '../../../std/is-object.ts'
+import { authorizationUrl, codeOf, formOf, type Fields } from './authorization.ts'
+import type { LoginHints } from './challenges.ts'
 import { discover, type Discovered } from './discovery.ts'
 import type { Grant, OAuthClient } from './grant.ts'
+import { readResponse } from './issuer-response.ts'
 import type { OAuthHttp, OAuthRequest } from './oauth-http.ts'
 
 export type PendingLogin = { readonly client: OAuthClient } & Readonly<
   Record<'state' | 'verifier' | 'redirectUri', string>
 >
 
-export async function beginLogin(http: OAuthHttp, redirectUri: string): Promise<{ url: string; login: PendingLogin }> {
-  const { clientId, clientSecret, issuer, tokenUrl, audience } = http.target.oauth
+export async function beginLogin(
+  http: OAuthHttp,
+  redirectUri: string,
+  hints: LoginHints = {},
+): Promise<{ url: string; login: PendingLogin }> {
+  const { clientId, clientSecret, issuer, tokenUrl, audience, authorizationParameters } = http.target.oauth
   if (clientSecret && !issuer && !tokenUrl)
     throw new OperatingError('not-configured', 'set oauth.issuer to say who may receive oauth.clientSecret')
-  const found = await discover(http)
+  const found = await discover(http, hints)
   const { metadata } = found
   if (metadata.authorization_endpoint === undefined)
     throw new OperatingError(
@@ -25,45 +32,30 @@ export async function beginLogin(http: OAuthHttp, redirectUri: string): Promise<
   if (!metadata.code_challenge_methods_supported?.includes('S256'))
     throw new OperatingError(
       'server-failed',
-      'the issuer does not advertise PKCE with S256; if it supports it, set oauth.authorizationUrl and oauth.tokenUrl',
+      `the issuer does not advertise PKCE with S256; if it supports it, set oauth.authorizationUrl to ${metadata.authorization_endpoint}`,
     )
   const url = new URL(metadata.authorization_endpoint)
   for (const each of [url, new URL(metadata.token_endpoint)]) http.check(each)
-  // OpenID providers issue a refresh token only for this scope, and only after a consent prompt.
-  const scopes = new Set(found.scope.split(' ').filter(Boolean))
-  if (scopes.size > 0 && metadata.scopes_supported?.includes('offline_access')) scopes.add('offline_access')
-  const wanted = { ...found, scope: [...scopes].join(' ') }
+  // OpenID providers issue a refresh token only for this scope.
+  const isOffline = found.scope !== '' && metadata.scopes_supported?.includes('offline_access')
+  const wanted = { ...found, scope: joinScopes(found.scope, isOffline ? 'offline_access' : '') }
   const client = clientId ? { ...wanted, id: clientId } : await register(http, wanted, redirectUri)
   const [state, verifier] = [oauth.generateRandomState(), oauth.generateRandomCodeVerifier()]
-  const query = formOf({
-    response_type: 'code',
+  const page = authorizationUrl(url, authorizationParameters, {
     client_id: client.id,
     redirect_uri: redirectUri,
     state,
     code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
-    code_challenge_method: 'S256',
     resource: client.resource,
     scope: client.scope,
-    prompt: scopes.has('offline_access') ? 'consent' : null,
     audience,
   })
-  for (const [name, value] of query) url.searchParams.set(name, value)
-  return { url: url.href, login: { client, state, verifier, redirectUri } }
+  return { url: page, login: { client, state, verifier, redirectUri } }
 }
 
 export function finishLogin(http: OAuthHttp, login: PendingLogin, callback: URL, now: number): Promise<Grant> {
   const { client, state, verifier, redirectUri } = login
-  try {
-    oauth.validateAuthResponse(client.metadata as oauth.AuthorizationServer, { client_id: client.id }, callback, state)
-  } catch (error) {
-    if (error instanceof oauth.AuthorizationResponseError)
-      throw new OperatingError('denied', `the issuer refused the login (${errorCodeOf(error) ?? 'no reason given'})`)
-    throw new OperatingError(
-      'bad-request',
-      'the "state" or "iss" of the callback does not match this login; log in again',
-    )
-  }
-  const code = callback.searchParams.get('code')
+  const code = codeOf(callback.searchParams, state, client.metadata, { issuer: http.target.oauth.issuer })
   return requestTokens(
     http,
     client,
@@ -89,8 +81,10 @@ export async function renew(http: OAuthHttp, previous: Grant | undefined, now: n
 }
 
 export async function revoke(http: OAuthHttp, { client, accessToken, refreshToken }: Grant): Promise<boolean> {
-  if (client.metadata.revocation_endpoint === undefined) return false
-  return (await oauth.revocationRequest(...partiesOf(http, client), refreshToken ?? accessToken, optionsOf(http))).ok
+  const endpoint = http.target.oauth.revocationUrl ?? client.metadata.revocation_endpoint
+  if (endpoint === undefined) return false
+  const parties = partiesOf(http, { ...client, metadata: { ...client.metadata, revocation_endpoint: endpoint } })
+  return (await oauth.revocationRequest(...parties, refreshToken ?? accessToken, optionsOf(http))).ok
 }
 
 const optionalText = z.string().min(1).optional().catch(undefined)
@@ -114,7 +108,7 @@ async function register(http: OAuthHttp, found: Discovered, redirectUri: string)
   if (endpoint === undefined)
     throw new OperatingError(
       'not-configured',
-      `the issuer has no dynamic client registration; register a client with the redirect URI ${redirectUri} and set oauth.clientId`,
+      `the issuer has no dynamic client registration; register a client with the redirect URI ${redirectUri} and set oauth.clientId${found.metadata.client_id_metadata_document_supported ? ' (the URL of a client ID metadata document also works)' : ''}, or set oauth.registrationUrl`,
     )
   const body = JSON.stringify({
     client_name: 'Quorate',
@@ -133,13 +127,11 @@ async function register(http: OAuthHttp, found: Discovered, redirectUri: string)
   // Some issuers need the scopes here, and others refuse those that belong to a resource.
   if (response.status === 400 && found.scope !== '')
     response = await send(JSON.stringify({ ...JSON.parse(body), scope: undefined }))
-  const client = await read(response, registration, 'client registration')
+  const client = await readResponse(response, registration, { action: 'client registration' })
   return { ...found, id: client.client_id, secret: client.client_secret, authMethod: client.token_endpoint_auth_method }
 }
 
-type Fields = Readonly<Record<string, string | null | undefined>>
-
-async function requestTokens(
+export async function requestTokens(
   http: OAuthHttp,
   client: OAuthClient,
   { type, ...fields }: Fields & { type: string },
@@ -147,11 +139,15 @@ async function requestTokens(
 ): Promise<Grant> {
   const form = formOf({ ...fields, resource: client.resource })
   const response = await oauth.genericTokenEndpointRequest(...partiesOf(http, client), type, form, optionsOf(http))
+  const secrets = [
+    secretOf(http, client),
+    ...[...form].flatMap(([name, value]) => (/^code|token$/.test(name) ? [value] : [])),
+  ]
   const {
     access_token: accessToken,
     refresh_token: refreshToken,
     expires_in: seconds,
-  } = await read(response, tokens, 'token request')
+  } = await readResponse(response, tokens, { action: 'token request', secrets })
   return {
     client,
     accessToken,
@@ -162,12 +158,20 @@ async function requestTokens(
 }
 
 function partiesOf(http: OAuthHttp, client: OAuthClient): [oauth.AuthorizationServer, oauth.Client, oauth.ClientAuth] {
-  const secret = http.target.oauth.clientId ? http.target.oauth.clientSecret : client.secret
-  return [client.metadata as oauth.AuthorizationServer, { client_id: client.id }, authenticationOf(client, secret)]
+  const authMethod = http.target.oauth.clientAuthMethod ?? client.authMethod
+  return [
+    client.metadata as oauth.AuthorizationServer,
+    { client_id: client.id },
+    authenticationOf({ ...client, authMethod }, secretOf(http, client)),
+  ]
 }
 
-function authenticationOf(
-  { id, metadata, authMethod }: OAuthClient,
+function secretOf({ target }: OAuthHttp, client: OAuthClient): string | null | undefined {
+  return target.oauth.clientId ? target.oauth.clientSecret : client.secret
+}
+
+export function authenticationOf(
+  { id, metadata, authMethod }: Pick<OAuthClient, 'id' | 'metadata' | 'authMethod'>,
   secret: string | null | undefined,
 ): oauth.ClientAuth {
   if (!secret || authMethod === 'none') return oauth.None()
@@ -184,26 +188,4 @@ function optionsOf(http: OAuthHttp): oauth.HttpRequestOptions<'POST', URLSearchP
     [oauth.allowInsecureRequests]: true,
     [oauth.customFetch]: (url: string, request: OAuthRequest) => http.fetch(url, request),
   }
-}
-
-async function read<Body>(response: Response, schema: z.ZodType<Body>, action: string): Promise<Body> {
-  const body: unknown = await response.json().catch(() => null)
-  const parsed = schema.safeParse(body)
-  if (response.ok && parsed.success) return parsed.data
-  const oauthError = errorCodeOf(body)
-  const cause = oauthError ?? (response.ok ? 'an invalid response' : `HTTP status ${response.status}`)
-  const hint = oauthError === 'invalid_client' ? '; check oauth.clientId and oauth.clientSecret' : ''
-  throw new OperatingError('server-failed', `the issuer answered the ${action} with ${cause}${hint}`, {
-    details: { oauthError },
-  })
-}
-
-/** The description is left out, because issuers quote credentials in it. */
-function errorCodeOf(body: unknown): string | undefined {
-  const code = isObject(body) ? body['error'] : undefined
-  return typeof code === 'string' && /^[a-z_]{1,40}$/.test(code) ? code : undefined
-}
-
-function formOf(fields: Fields): URLSearchParams {
-  return new URLSearchParams(Object.entries(fields).filter((field): field is [string, string] => Boolean(field[1])))
 }

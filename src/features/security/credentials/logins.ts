@@ -1,6 +1,8 @@
+import { joinScopes } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { Registry } from '../../servers/registry/registry.ts'
+import type { Challenges } from './challenges.ts'
 import { openGrant, sealGrant, targetOf, type Target } from './grant.ts'
 import type { PendingLogin } from './issuer.ts'
 import type { OAuthHttp } from './oauth-http.ts'
@@ -19,10 +21,11 @@ export class Logins {
     const { state, sealer, clock } = this.#ports
     const { key, oauth } = this.#target(name)
     const stored = state.tables.grants.get(key)
-    const { client, refreshToken, expiresAt = null } = openGrant(sealer, key, stored?.sealed) ?? {}
+    const { client, refreshToken, refusal, expiresAt = null } = openGrant(sealer, key, stored?.sealed) ?? {}
     const { grant = 'authorization_code' } = oauth
     const refreshable = grant === 'client_credentials' || (refreshToken !== undefined && !stored?.isRevoked)
-    const isActive = refreshable || (!stored?.isRevoked && clock.now() < (expiresAt ?? Infinity))
+    const isActive =
+      refreshable || (!stored?.isRevoked && refusal === undefined && clock.now() < (expiresAt ?? Infinity))
     const status = client === undefined ? 'none' : isActive ? 'active' : 'login-required'
     return {
       name,
@@ -32,16 +35,22 @@ export class Logins {
       scope: client?.scope ?? null,
       expiresAt,
       refreshable,
+      reason: refusal ?? null,
+      redirectUri: oauth.redirectUri ?? null,
     }
   }
 
   async begin(name: string, redirectUri: string): Promise<View<typeof serverLogin.output>> {
-    const { sealer, clock, httpOf } = this.#ports
+    const { state, sealer, clock, httpOf, challenges } = this.#ports
     const target = this.#target(name)
     if (target.oauth.grant === 'client_credentials')
       throw new OperatingError('conflict', `server "${name}" uses client credentials and needs no login`)
     const { beginLogin } = await import('./issuer.ts')
-    const { url, login } = await beginLogin(httpOf(target), redirectUri)
+    const hints = await challenges.gather(target)
+    // A new login keeps the scopes that an earlier one has added.
+    const earlier = openGrant(sealer, target.key, state.tables.grants.get(target.key)?.sealed)?.client.scope
+    const addedScope = joinScopes(earlier, hints.addedScope)
+    const { url, login } = await beginLogin(httpOf(target), redirectUri, { ...hints, addedScope })
     const expiresAt = Math.floor(clock.now()) + ticketLifeMs
     const ticket = await sealer.seal(JSON.stringify({ ...login, expiresAt }), `login/${target.key}`)
     return { authorizationUrl: url, ticket, expiresAt }
@@ -117,6 +126,7 @@ export class Logins {
 
 type LoginPorts = Pick<TokenPorts, 'state' | 'sealer' | 'clock'> & {
   readonly registry: Registry
+  readonly challenges: Pick<Challenges, 'gather'>
   readonly httpOf: (target: Target) => OAuthHttp
 }
 

@@ -1,6 +1,7 @@
 import { openPool } from '../../../net/http-client/http-pool.ts'
 import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
+import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { guardViolation, hostOf, type Guards } from '../../servers/registry/core/guards.ts'
@@ -22,7 +23,7 @@ export class OAuthHttp {
   /** Throws `denied` unless the URL may be used. */
   check(url: URL): void {
     const { name, urls, oauth, isRegistered } = this.target
-    const configured = [...urls, oauth.issuer, oauth.tokenUrl, oauth.authorizationUrl].flatMap((each) =>
+    const configured = [...urls, ...issuerUrlKeys.map((key) => oauth[key])].flatMap((each) =>
       each ? [new URL(each)] : [],
     )
     const mayBePlain = configured.some((each) => each.origin === url.origin || (isLoopback(each) && isLoopback(url)))

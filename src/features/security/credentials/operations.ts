@@ -20,6 +20,8 @@ export const serverCredentials = defineOperation({
     scope: z.string().nullable().describe('The requested scopes.'),
     expiresAt: timestamp.nullable().describe('When the current access token expires.'),
     refreshable: z.boolean(),
+    reason: z.string().nullish().describe('What the issuer said when it ended the login.'),
+    redirectUri: z.string().nullish().describe('The configured redirect URI for the CLI.'),
   }),
   permission: 'read',
   mutates: false,

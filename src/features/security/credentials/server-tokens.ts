@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import type { TokenSource } from '../../../mcp/upstream/http/token-source.ts'
-import { OperatingError } from '../../../model/operating-error.ts'
+import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -22,6 +22,10 @@ export class ServerTokens implements TokenSource {
   #saving: Promise<void> | null = null
   #failure: { readonly error: unknown; readonly until: number } | null = null
   #replacedAt = -Infinity
+  /** The access token that the server has last rejected. */
+  #rejected: string | undefined
+  /** The access token whose refresh the issuer refused at the last attempt. */
+  #refused: string | undefined
   #secrets: readonly string[] = []
 
   constructor(target: Target, ports: TokenPorts) {
@@ -43,10 +47,15 @@ export class ServerTokens implements TokenSource {
 
   async replace(rejected: string): Promise<string | null> {
     if (this.#grant?.accessToken !== rejected) return this.current()
+    this.#rejected = rejected
     const now = this.#ports.clock.monotonic()
     if (!this.#canRefresh || now - this.#replacedAt < retryMs) return this.#refreshing
     this.#replacedAt = now
     return this.#refreshOnce()
+  }
+
+  challenged(header: string): void {
+    this.#ports.challenged?.(header)
   }
 
   /** A response may quote the token that a refresh has replaced since the request. */
@@ -83,7 +92,7 @@ export class ServerTokens implements TokenSource {
         () => this.#grant?.accessToken ?? null,
         (error: unknown) => {
           this.#failure = { error, until: clock.monotonic() + retryMs }
-          report(this.#stored?.isRevoked ? 'login-required' : 'failed', error)
+          report(this.#stored?.isRevoked || this.#grant?.refusal ? 'login-required' : 'failed', error)
           throw error
         },
       )
@@ -91,7 +100,7 @@ export class ServerTokens implements TokenSource {
   }
 
   async #refresh(): Promise<void> {
-    const { state, renew, report, track } = this.#ports
+    const { state, sealer, renew, report, track } = this.#ports
     if (!this.#usesClientCredentials) await this.#saving
     if (!this.#canRefresh) return
     const previous = this.#grant
@@ -104,10 +113,31 @@ export class ServerTokens implements TokenSource {
       report('refreshed')
       if (lease === 'granted') this.#saving = track(this.#save(claim, grant))
     } catch (error) {
-      const isRefused = error instanceof OperatingError && error.details?.['oauthError'] === 'invalid_grant'
-      const isRevoked = isRefused && !this.#usesClientCredentials
-      if (lease === 'granted') await state.propose('settle', { ...claim, isRevoked })
+      const ended = this.#endedBy(error, previous)
+      const sealed = ended && { sealed: await sealGrant(sealer, claim.key, ended) }
+      if (lease === 'granted') await state.propose('settle', { ...claim, ...sealed })
       throw error
+    }
+  }
+
+  /**
+   * The grant to store if this failure ends the login. Not every issuer answers a dead refresh token with
+   * `invalid_grant`, so a second refusal in a row also counts, once the access token is of no use.
+   */
+  #endedBy(error: unknown, grant: Grant | undefined): Grant | undefined {
+    if (grant === undefined || this.#usesClientCredentials) return undefined
+    const { oauthError, isRefusal } = (error instanceof OperatingError && error.details) || {}
+    const now = Math.floor(this.#ports.clock.now())
+    const { accessToken, expiresAt } = grant
+    const isRepeated = isRefusal === true && this.#refused === accessToken
+    this.#refused = isRefusal === true ? accessToken : undefined
+    const isUseless = this.#rejected === accessToken || (expiresAt ?? Infinity) <= now
+    if (oauthError !== 'invalid_grant' && !(isRepeated && isUseless)) return undefined
+    return {
+      ...grant,
+      refreshToken: undefined,
+      expiresAt: Math.min(expiresAt ?? now, now),
+      refusal: describeError(error),
     }
   }
 
@@ -150,6 +180,8 @@ export type TokenPorts = {
   readonly stopping: AbortSignal
   readonly renew: (previous: Grant | undefined) => Promise<Grant>
   readonly report: (result: 'refreshed' | 'failed' | 'login-required', error?: unknown) => void
+  /** Receives the `WWW-Authenticate` header of a refusal. */
+  readonly challenged?: (header: string) => void
   /** Marks work that a stopping node should finish. */
   readonly track: <Result>(work: Promise<Result>) => Promise<Result>
 }

@@ -37,6 +37,8 @@ export type HttpRefusal = {
   readonly status: number
   readonly body: string
   readonly isJson: boolean
+  /** The `WWW-Authenticate` header of a 401 or 403. */
+  readonly challenge?: string
 }
 
 export type ExchangeEvents = {
@@ -68,6 +70,7 @@ export class HttpExchange {
   #status: number | null = null
   #token: string | null = null
   #hasReplacedToken = false
+  #challenge: string | undefined
   #isHeld = false
   readonly #turnBudget = new TurnBudget()
   #isWhole = false
@@ -157,6 +160,9 @@ export class HttpExchange {
         onResponseStart: (controller, status, responseHeaders) => {
           const setCookie = responseHeaders['set-cookie']
           if (setCookie !== undefined) cookies?.store(urlOf(target), setCookie)
+          this.#challenge =
+            status === 401 || status === 403 ? responseHeaders['www-authenticate']?.toString() : undefined
+          if (this.#challenge !== undefined) this.#request.tokens?.challenged?.(this.#challenge)
           hasMoved = status === 401 && this.#retriesWithNewToken(responseHeaders)
           if (hasMoved) return controller.abort(new Error('unauthorized'))
           const location = redirects < redirectsMax ? firstValue(responseHeaders['location']) : undefined
@@ -286,7 +292,8 @@ export class HttpExchange {
     if (this.#hasEnded) return
     this.#hasEnded = true
     this.#decompressor?.destroy()
-    this.#events.ended(end)
+    const challenge = this.#challenge
+    this.#events.ended(end.kind === 'refused' && challenge !== undefined ? { ...end, challenge } : end)
   }
 }
 

@@ -1,5 +1,6 @@
 import type { LookupFunction } from 'node:net'
 import type { Dispatcher } from 'undici'
+import { parseChallenge } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
@@ -10,6 +11,7 @@ import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusal } from './http-exchange.ts'
 import { errorWithoutId } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
+import { makeMask } from '../mask.ts'
 import type { LinkFailure } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionCookies } from './http-cookies.ts'
@@ -93,13 +95,18 @@ export class HttpServer {
   }
 
   /** The failure of a request that was rejected before any work, with the server's JSON-RPC error if it sent one. */
-  refusal({ status, body, isJson }: HttpRefusal): LinkFailure {
+  refusal({ status, body, isJson, challenge = '' }: HttpRefusal): LinkFailure {
     const { server, link, tokens } = this.#options
-    const mayLogIn =
-      tokens !== undefined && !('authorization' in this.#headers) && link.oauth?.grant !== 'client_credentials'
-    const hint = status === 401 && mayLogIn ? `; if it uses OAuth, run "quorate server login ${server.name}"` : ''
-    const message = `server ${server.name} refused with ${describeStatus(status)}${hint}`
-    const said = isJson ? errorWithoutId(body) : undefined
+    const { error, description, scope } = parseChallenge(challenge)
+    const lacksScope = error === 'insufficient_scope'
+    const reason = [error, description, lacksScope && scope && `it needs the scopes "${scope}"`]
+      .filter(Boolean)
+      .join(': ')
+    const mask = reason && makeMask(link, process.env, { tokens: () => tokens?.secrets() ?? [] })
+    const quoted = mask && ` (${mask(reason).slice(0, reasonLengthMax)})`
+    const message = `server ${server.name} refused with ${describeStatus(status)}${quoted}${this.#advice(status, lacksScope)}`
+    // The server's own error would hide the scopes from the caller.
+    const said = isJson && !lacksScope ? errorWithoutId(body) : undefined
     return {
       kind: 'rejected',
       error: new OperatingError('server-failed', message, { retry: 'elsewhere', said }),
@@ -136,6 +143,15 @@ export class HttpServer {
     await Promise.all([...this.#pools.calls.values(), ...this.#pools.streams.values()].map((pool) => pool.destroy()))
   }
 
+  #advice(status: number, lacksScope: boolean): string {
+    const { server, link, tokens } = this.#options
+    if (tokens === undefined || 'authorization' in this.#headers) return ''
+    if (link.oauth?.grant === 'client_credentials') return lacksScope ? '; add them to oauth.scopes' : ''
+    const login = `run "quorate server login ${server.name}"`
+    if (lacksScope) return `; to grant them, ${login}`
+    return status === 401 ? `; if it uses OAuth, ${login}` : ''
+  }
+
   #follow(pool: PoolName, from: ExchangeTarget, redirect: Redirect): ExchangeTarget | null {
     const url = new URL(from.origin + from.path)
     const to = redirectTarget(url, redirect)
@@ -169,6 +185,8 @@ export class HttpServer {
 export function describeStatus(status: number): string {
   return `HTTP status ${status}${status < 400 ? ' (redirect not followed; set "url" to the final address)' : ''}`
 }
+
+const reasonLengthMax = 1000
 
 /** Streams besides the per-session ones: the shared stream, and those of links that are being replaced. */
 const sparesMax = 16

@@ -19,7 +19,8 @@ export function confirmsLostSession(ping: HttpRefusal): boolean {
 
 /** Whether the body is a JSON-RPC error response to this request. */
 export function isErrorFor(id: number, refusal: HttpRefusal): boolean {
-  return errorIn(refusal)?.id === id
+  // The caller needs the missing scopes, which only the challenge names.
+  return errorIn(refusal)?.id === id && !refusal.challenge?.includes('insufficient_scope')
 }
 
 /**

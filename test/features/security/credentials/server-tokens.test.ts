@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { sealGrant } from '../../../../src/features/security/credentials/grant.ts'
+import { openGrant, sealGrant } from '../../../../src/features/security/credentials/grant.ts'
 import { ServerTokens } from '../../../../src/features/security/credentials/server-tokens.ts'
 import { credentialsState, refreshLeaseMs } from '../../../../src/features/security/credentials/state.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
@@ -119,4 +119,24 @@ it('limits the refreshes that a server can force', async () => {
   expect(await nodes[0].replace('access-0')).toBe('access-1')
   expect(await nodes[0].replace('access-0')).toBe('access-1')
   expect(await nodes[0].replace('access-1')).toBeNull()
+})
+
+it.each([
+  ['a refusal of an expired login', lifeMs, true, ['failed', 'login-required']],
+  ['a refusal of a login that still works', lifeMs - 30_000, true, ['failed', 'failed', 'failed']],
+  ['an outage', lifeMs, false, ['failed', 'failed', 'failed']],
+])('handles %s that repeats', async (_, startMs, isRefusal, reports) => {
+  const { world, memory, nodes } = await setUp()
+  world.now = startMs
+  world.duringRefresh = () => {
+    throw new OperatingError('server-failed', 'no such token', { details: { oauthError: 'other', isRefusal } })
+  }
+  for (const attempts of [1, 2, 3]) {
+    await Promise.allSettled([Promise.resolve(nodes[0].current())])
+    await expect.poll(() => world.reports.length, patiently).toBe(Math.min(attempts, reports.length))
+    world.now += 5000
+  }
+  expect(world.reports).toEqual(reports)
+  const { refusal } = openGrant(memory.sealer, key, memory.tables.grants.get(key).sealed)
+  expect(refusal).toBe(reports.includes('login-required') ? 'no such token' : undefined)
 })

@@ -35,7 +35,7 @@ export function requirementsOf(
 ): Requirements {
   const hosts = endpoints.map(({ url }, index) => hostOf(`endpoints[${index}].url`, url))
   if (link.kind === 'http' && hosts.length === 0) hosts.push(hostOf('url', link.url))
-  for (const key of ['issuer', 'tokenUrl', 'authorizationUrl'] as const) {
+  for (const key of ['issuer', 'tokenUrl', 'authorizationUrl', 'revocationUrl'] as const) {
     const url = link.kind === 'http' && link.oauth?.[key]
     if (url) hosts.push(hostOf(`oauth.${key}`, url))
   }

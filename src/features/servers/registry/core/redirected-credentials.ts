@@ -31,8 +31,8 @@ function serverOrigins(entry: Entry): string[] {
 
 /** Whole URLs count, because the tenants of an issuer often differ only by path. */
 function issuerUrls(entry: Entry): string[] {
-  const { issuer, tokenUrl } = section(entry, 'oauth')
-  return [issuer, tokenUrl].filter((url) => typeof url === 'string')
+  const { issuer, tokenUrl, revocationUrl } = section(entry, 'oauth')
+  return [issuer, tokenUrl, revocationUrl].filter((url) => typeof url === 'string')
 }
 
 /** Each node expands variables differently, so a URL with one before its path equals only itself. */
