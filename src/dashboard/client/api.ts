@@ -1,18 +1,25 @@
 /** Calls the HTTP API of the node that served the page. */
-import { parseJson } from '../core/json.ts'
+import { parseJson, type JsonObject } from '../core/json.ts'
 import { operations, type Input, type OperationName, type Output } from './operations.ts'
 import { apiKey, signOut } from './session.ts'
 import { basePath } from './storage.ts'
+
+type ErrorFields = { code: string; message: string; traceId?: string; details?: JsonObject }
+
+/** Their results hold users' numbers, which must keep their digits. */
+const exactResults: readonly OperationName[] = ['tool.call', 'kv.list']
 
 export class ApiError extends Error {
   /** The API's error code, or `disconnected` if the node did not answer. */
   readonly code: string
   readonly traceId: string | undefined
+  readonly details: JsonObject
 
-  constructor({ code, message, traceId }: { code: string; message: string; traceId?: string }) {
+  constructor({ code, message, traceId, details = {} }: ErrorFields) {
     super(message)
     this.code = code
     this.traceId = traceId
+    this.details = details
   }
 }
 
@@ -23,7 +30,7 @@ export async function call<Name extends OperationName>(
 ): Promise<Output<Name>> {
   const response = await send(name, input, signal)
   try {
-    return (await (name === 'tool.call' ? response.text().then(parseJson) : response.json())) as Output<Name>
+    return (await (exactResults.includes(name) ? response.text().then(parseJson) : response.json())) as Output<Name>
   } catch {
     throw noAnswer(name)
   }
@@ -38,18 +45,24 @@ export function urlOf(name: OperationName, values: Record<string, string | undef
 }
 
 export async function send(name: OperationName, input: object, signal?: AbortSignal): Promise<Response> {
-  const { method, path } = operations[name]
+  const { method, path, query = [], text, ifMatch } = operations[name]
   const values = input as Record<string, string | undefined>
   const url = urlOf(name, values)
   const fields = Object.entries(values).filter(([field, value]) => value !== undefined && !path.includes(`{${field}}`))
   const key = apiKey.peek()
   const headers = new Headers(key === '' ? {} : { authorization: `Bearer ${key}` })
   const request: RequestInit = { method, headers, signal, cache: 'no-store' }
-  if (method === 'GET' || method === 'DELETE') {
-    for (const [field, value] of fields) for (const item of [value ?? []].flat()) url.searchParams.append(field, item)
-  } else {
-    headers.set('content-type', 'application/json')
-    request.body = JSON.stringify(Object.fromEntries(fields))
+  const hasBody = method !== 'GET' && method !== 'DELETE'
+  const members: typeof fields = []
+  for (const [field, value] of fields) {
+    if (field === ifMatch) headers.set('if-match', `"${value}"`)
+    else if (field === text) request.body = value
+    else if (hasBody && text === undefined && !query.includes(field)) members.push([field, value])
+    else for (const item of [value ?? []].flat()) url.searchParams.append(field, item)
+  }
+  if (hasBody) {
+    headers.set('content-type', text === 'definition' ? 'application/yaml' : 'application/json')
+    request.body ??= JSON.stringify(Object.fromEntries(members))
   }
   const response = await fetch(url, request).catch(() => Promise.reject(noAnswer(name)))
   if (response.ok) return response
@@ -59,6 +72,18 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
   if (response.status === 401 && key === apiKey.peek())
     signOut(key === '' ? '' : `The key was not accepted: ${error.message}`)
   throw error
+}
+
+/** Saves a response as a file. A link cannot carry the key, and a response that is cut short must save nothing. */
+export async function download<Name extends OperationName>(
+  name: Name,
+  input: Input<Name>,
+  file: string,
+): Promise<void> {
+  const response = await send(name, input)
+  const href = URL.createObjectURL(await response.blob().catch(() => Promise.reject(noAnswer(name))))
+  Object.assign(document.createElement('a'), { href, download: file }).click()
+  setTimeout(() => URL.revokeObjectURL(href), 60_000)
 }
 
 function noAnswer(name: OperationName, detail = ''): ApiError {

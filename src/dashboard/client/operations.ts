@@ -6,23 +6,40 @@ import type { z } from 'zod'
 import type * as access from '../../features/security/access/operations.ts'
 import type * as alerts from '../../features/observability/alerts/operations.ts'
 import type * as audit from '../../features/security/audit/operations.ts'
+import type * as backup from '../../features/cluster/backup/operations.ts'
 import type * as files from '../../features/workflows/files/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
+import type * as kv from '../../features/kv/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
 import type * as monitoring from '../../features/observability/status/operations.ts'
 import type { Result } from '../../operations/operation.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
+import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as routing from '../../features/servers/routing/operations.ts'
 import type * as servers from '../../features/servers/registry/operations.ts'
 import type * as rollouts from '../../features/servers/rollout/operations.ts'
+import type * as sessions from '../../features/clients/sessions/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
-type Route<Declaration> = { readonly method: string; readonly path: string; readonly declaration?: Declaration }
-
-function route<Declaration>(method: string, path: string): Route<Declaration> {
-  return { method, path }
+/** The fields that do not travel where the method suggests. */
+type Locations = {
+  readonly query?: readonly string[]
+  /** The field whose text is the whole body. The other fields then travel in the query. */
+  readonly text?: string
+  readonly ifMatch?: string
 }
+type Route<Declaration> = Locations & {
+  readonly method: string
+  readonly path: string
+  readonly declaration?: Declaration
+}
+
+function route<Declaration>(method: string, path: string, locations?: Locations): Route<Declaration> {
+  return { method, path, ...locations }
+}
+
+const serverChange = { query: ['dryRun', 'ifRevision'] }
 
 export const operations = {
   'alert.list': route<typeof alerts.alertList>('GET', '/v1/alerts'),
@@ -32,8 +49,21 @@ export const operations = {
   'cluster.events': route<typeof monitoring.clusterEvents>('GET', '/v1/events'),
   'cluster.status': route<typeof monitoring.clusterStatus>('GET', '/v1/status'),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
+  'key.create': route<typeof access.keyCreate>('POST', '/v1/keys'),
+  'key.list': route<typeof access.keyList>('GET', '/v1/keys'),
+  'key.revoke': route<typeof access.keyRevoke>('DELETE', '/v1/keys/{name}'),
+  'kv.delete': route<typeof kv.kvDelete>('DELETE', '/v1/kv/{key}', { ifMatch: 'ifRevision' }),
+  'kv.list': route<typeof kv.kvList>('GET', '/v1/kv'),
+  'kv.put': route<typeof kv.kvPut>('PUT', '/v1/kv/{key}', { text: 'value', ifMatch: 'ifRevision' }),
   'node.drain': route<typeof membership.nodeDrain>('POST', '/v1/nodes/{id}/drain'),
+  'node.leave': route<typeof membership.nodeLeave>('POST', '/v1/nodes/{id}/leave'),
+  'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),
+  'prompt.get': route<typeof resources.promptGet>('POST', '/v1/prompts/{name}/get'),
+  'prompt.list': route<typeof tools.promptList>('GET', '/v1/prompts'),
+  'raft.transfer': route<typeof membership.raftTransfer>('POST', '/v1/raft/transfer'),
+  'resource.list': route<typeof tools.resourceList>('GET', '/v1/resources'),
+  'resource.read': route<typeof resources.resourceRead>('POST', '/v1/resources/read'),
   'routing.show': route<typeof routing.routingShow>('GET', '/v1/routing/servers/{name}'),
   'run.list': route<typeof workflows.runList>('GET', '/v1/runs'),
   'run.show': route<typeof workflows.runShow>('GET', '/v1/runs/{id}'),
@@ -55,17 +85,30 @@ export const operations = {
   'server.logs': route<typeof servers.serverLogs>('GET', '/v1/servers/{name}/logs'),
   'server.remove': route<typeof servers.serverRemove>('DELETE', '/v1/servers/{name}'),
   'server.restart': route<typeof servers.serverRestart>('POST', '/v1/servers/{name}/restart'),
-  'server.rollback': route<typeof servers.serverRollback>('POST', '/v1/servers/{name}/rollback'),
+  'server.rollback': route<typeof servers.serverRollback>('POST', '/v1/servers/{name}/rollback', serverChange),
   'server.show': route<typeof servers.serverShow>('GET', '/v1/servers/{name}'),
-  'server.update': route<typeof servers.serverUpdate>('PATCH', '/v1/servers/{name}'),
+  'server.update': route<typeof servers.serverUpdate>('PATCH', '/v1/servers/{name}', serverChange),
+  'session.close': route<typeof sessions.sessionClose>('DELETE', '/v1/sessions/{id}'),
+  'session.list': route<typeof sessions.sessionList>('GET', '/v1/sessions'),
+  'snapshot.save': route<typeof backup.snapshotSave>('GET', '/v1/snapshot'),
+  'token.create': route<typeof membership.tokenCreate>('POST', '/v1/tokens'),
+  'token.list': route<typeof membership.tokenList>('GET', '/v1/tokens'),
+  'token.revoke': route<typeof membership.tokenRevoke>('DELETE', '/v1/tokens/{id}'),
   'tool.call': route<typeof tools.toolCall>('POST', '/v1/tools/{name}/call'),
   'tool.list': route<typeof tools.toolList>('GET', '/v1/tools'),
   'tool.search': route<typeof tools.toolSearch>('GET', '/v1/tools'),
   'tool.show': route<typeof tools.toolShow>('GET', '/v1/tools/{name}'),
+  'workflow.apply': route<typeof workflows.workflowApply>('PUT', '/v1/workflows/{name}', { text: 'definition' }),
+  'workflow.delete': route<typeof workflows.workflowDelete>('DELETE', '/v1/workflows/{name}'),
   'workflow.list': route<typeof workflows.workflowList>('GET', '/v1/workflows'),
+  'workflow.pause': route<typeof workflows.workflowPause>('POST', '/v1/workflows/{name}/pause'),
   'workflow.plan': route<typeof workflows.workflowPlan>('GET', '/v1/workflows/{name}/plan'),
+  'workflow.resume': route<typeof workflows.workflowResume>('POST', '/v1/workflows/{name}/resume'),
   'workflow.run': route<typeof workflows.workflowRun>('POST', '/v1/workflows/{name}/runs'),
   'workflow.show': route<typeof workflows.workflowShow>('GET', '/v1/workflows/{name}'),
+  'workflow.validate': route<typeof workflows.workflowValidate>('POST', '/v1/workflows/{name}/validate', {
+    text: 'definition',
+  }),
 }
 
 export type OperationName = keyof typeof operations

@@ -1,7 +1,7 @@
 /** The output files of a step, as download links. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { send, urlOf } from '../../client/api.ts'
+import { download, urlOf } from '../../client/api.ts'
 import type { Task } from '../../client/operations.ts'
 import { apiKey } from '../../client/session.ts'
 import { Notice } from '../../components/status.tsx'
@@ -18,9 +18,7 @@ export function StepFiles({ id, step, files }: Props): VNode {
     event.preventDefault()
     setNotice({ tone: 'busy', text: `Downloading ${name}…` })
     try {
-      const href = URL.createObjectURL(await (await send('run.download', { id, step, name })).blob())
-      Object.assign(document.createElement('a'), { href, download: name }).click()
-      setTimeout(() => URL.revokeObjectURL(href), 60_000)
+      await download('run.download', { id, step, name }, name)
       setNotice(null)
     } catch (error) {
       setNotice({ tone: 'warn', text: `Cannot download ${name}: ${(error as Error).message}` })
