@@ -130,7 +130,8 @@ export class Dispatch implements Calls {
   }
 
   async #start(call: Call, caller: Caller, only: NodeId | null): Promise<Outcome> {
-    const delivery = { tool: toolNameOf(call), only, startedAt: this.#options.clock.monotonic(), node: null }
+    const startedAt = this.#options.clock.monotonic()
+    const delivery: Delivery = { tool: toolNameOf(call), only, startedAt, node: null, attempts: [] }
     this.#counters.active += 1
     try {
       return await this.#receive(call, caller, delivery)
@@ -182,6 +183,7 @@ export class Dispatch implements Calls {
         if (failed.length > 0) this.#counters.retries += 1
         delivery.node = node
         const outcome = await this.#attempt(target, sent, caller, attempts)
+        delivery.attempts.push({ node, outcome })
         if (!isFailure(outcome) || !attempts.recordFailure(node, outcome)) {
           if (affinity !== null) updatePins(this.#options, call.server, affinity, { outcome, node })
           return isFailure(outcome) ? (attempts.failure ?? outcome) : outcome

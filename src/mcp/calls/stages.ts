@@ -23,12 +23,14 @@ export type Delivery = {
   readonly startedAt: number
   /** Where the latest attempt went; null if there was none. */
   node: NodeId | null
+  /** The attempts that have ended. */
+  readonly attempts: { readonly node: NodeId; readonly outcome: Outcome }[]
 }
 
 /** Returns an error to refuse the call. */
 export type CallGuard = (call: Call) => OperatingError | null | Promise<OperatingError | null>
 
-export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'node'> & {
+export type CallEnd = Pick<Readonly<Delivery>, 'tool' | 'node' | 'attempts'> & {
   readonly call: Call
   readonly outcome: Outcome
   readonly durationMs: number
@@ -62,9 +64,9 @@ export function observing(
 ): Stage<Receive> {
   return (next) => (call, caller, delivery) =>
     next(call, caller, delivery).then((outcome) => {
-      const { tool, node, startedAt } = delivery
+      const { tool, node, attempts, startedAt } = delivery
       try {
-        listener({ call, tool, outcome, durationMs: clock.monotonic() - startedAt, node })
+        listener({ call, tool, outcome, durationMs: clock.monotonic() - startedAt, node, attempts })
       } catch (error) {
         log.error('call-listener-failed', { call: call.id, error })
       }

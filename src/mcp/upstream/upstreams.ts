@@ -15,7 +15,8 @@ import { Clients } from './connection/clients.ts'
 import { EndpointSet, type EndpointState } from './server/endpoint-set.ts'
 import { defaultLimits, type UpstreamLimits } from './limits.ts'
 import { httpLinks } from './http/http-links.ts'
-import { makeMask } from './mask.ts'
+import type { KnownSecrets } from '../../std/log/known-secrets.ts'
+import { makeMask, type Mask } from './mask.ts'
 import { signalGroup } from './stdio/process-group.ts'
 import { ServerRequests } from './connection/server-requests.ts'
 import type { LinkSource } from './connection/link.ts'
@@ -88,6 +89,8 @@ export type RunningUpstreams = Upstreams &
     processes(): ReadonlyMap<number, string>
     has(server: ServerName): boolean
     definition(server: ServerName): ConfiguredServer | undefined
+    /** The secrets that the server's connections hold for that principal. Null if the server does not run here. */
+    secretsOf(server: ServerName, principal: string | null): readonly KnownSecrets[] | null
     /** Why the server's lists are incomplete or out of date, masked. */
     listProblems(server: ServerName): readonly string[]
     /** Recent stderr lines, masked, with a sequence number above `after`. */
@@ -169,6 +172,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),
   })
   const slots = new Map<ServerName, ServerSlot>()
+  const masks = new WeakMap<ServerInstance, Mask>()
   const setOptions = new Map<ServerName, SetOptions>()
   /** Kept after a removal: the lines may explain why the replica was moved. */
   const tails = new Map<ServerName, StderrTail>()
@@ -260,6 +264,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       },
       given.role,
     )
+    masks.set(instance, mask)
     return instance
   }
 
@@ -340,6 +345,11 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       const old = slots.get(name)?.findDraining(matches)
       return old === undefined ? null : slotOf(name).promote(old, times)
     },
+    secretsOf: (name) =>
+      slots
+        .get(name)
+        ?.all()
+        .flatMap((instance) => masks.get(instance)?.inMessages?.() ?? []) ?? null,
     isDraining: (name) => slots.get(name)?.isDraining === true,
     hasSessions(name) {
       const slot = slots.get(name)

@@ -1,3 +1,5 @@
+import type { RecentLines } from './recent-lines.ts'
+
 /**
  * A structured logger. Each line has a fixed kebab-case event name and fields. pino-log.ts implements it, and tests
  * supply their own.
@@ -11,6 +13,8 @@ export type Log = {
   child(fields: LogFields): Log
   /** Also changes the level of its parent and children. */
   setLevel?(level: 'debug' | 'info' | 'warn' | 'error'): void
+  /** Its latest lines, shared with its parent and children. */
+  readonly recent?: RecentLines
 }
 
 /** An Error under `error` is printed as its chain of messages. */

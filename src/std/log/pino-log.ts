@@ -5,6 +5,7 @@
 import { pino, type DestinationStream, type Logger } from 'pino'
 import { escapeControls } from '../escape-controls.ts'
 import type { Log, LogFields } from './log.ts'
+import { RecentLines } from './recent-lines.ts'
 import { redact } from './redactor.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error'
@@ -37,15 +38,17 @@ export function makeLog(options: { level: LogLevel; destination?: DestinationStr
     },
     options.destination ?? stderr,
   )
-  return new PinoLog(logger, {})
+  return new PinoLog(logger, {}, new RecentLines())
 }
 
 class PinoLog implements Log {
+  readonly recent: RecentLines
   readonly #logger: Logger
   /** The fields of this logger and its parents. A line's own field overrides one with the same name. */
   readonly #fields: Readonly<Record<string, unknown>>
 
-  constructor(logger: Logger, fields: Readonly<Record<string, unknown>>) {
+  constructor(logger: Logger, fields: Readonly<Record<string, unknown>>, recent: RecentLines) {
+    this.recent = recent
     this.#logger = logger
     this.#fields = fields
   }
@@ -71,12 +74,14 @@ class PinoLog implements Log {
   }
 
   child(fields: LogFields): Log {
-    return new PinoLog(this.#logger, { ...this.#fields, ...lineFields(fields) })
+    return new PinoLog(this.#logger, { ...this.#fields, ...lineFields(fields) }, this.recent)
   }
 
   #write(level: LogLevel, event: string, fields: LogFields | undefined): void {
     if (!this.#logger.isLevelEnabled(level)) return
-    this.#logger[level]({ event, ...this.#fields, ...(fields === undefined ? {} : lineFields(fields)) })
+    const values = { ...this.#fields, ...(fields === undefined ? {} : lineFields(fields)) }
+    this.#logger[level]({ event, ...values })
+    this.recent.add(Date.now(), level, event, values)
   }
 }
 

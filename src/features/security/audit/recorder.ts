@@ -1,5 +1,5 @@
 import type { AuditConfig } from '../../../config/sections/audit.ts'
-import type { Outcome } from '../../../mcp/calls/call.ts'
+import { outcomeNameOf, outcomeNameOfCode } from '../../../mcp/calls/outcome-name.ts'
 import type { CallEnd, CallGuard } from '../../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -50,7 +50,7 @@ export class AuditRecorder {
       target: tool === null ? callTarget(server, method, params) : `${server}__${tool.slice(0, textMax)}`,
       server,
       replica: node ?? undefined,
-      outcome: callOutcome(outcome),
+      outcome: outcomeNameOf(outcome),
       code: error?.code,
       durationMs: Math.round(durationMs),
       traceId: call.id,
@@ -97,7 +97,7 @@ export class AuditRecorder {
     for (const [code, seen] of this.#cheapDenials) {
       const count = seen - cheapDenialsPerMinute
       if (count > 0)
-        this.record(undefined, { kind: 'gap', action: 'audit.suppress', outcome: outcomeOf(code), code, count })
+        this.record(undefined, { kind: 'gap', action: 'audit.suppress', outcome: outcomeNameOfCode(code), code, count })
     }
     this.#cheapDenials.clear()
   }
@@ -127,7 +127,7 @@ export class AuditRecorder {
         target: typeof target === 'string' ? masked(target) : undefined,
         run: typeof run === 'string' ? masked(run) : undefined,
         roles: roles as string[] | undefined,
-        outcome: outcomeOf(code),
+        outcome: outcomeNameOfCode(code),
         code,
         durationMs: Math.round(clock.monotonic() - startedAt),
       })
@@ -189,20 +189,6 @@ function isAudited(method: string): boolean {
   return (
     !freeMethods.has(method) || !/\/list$|^(?:ping|tasks\/get|completion\/complete|logging\/setLevel)$/.test(method)
   )
-}
-
-function outcomeOf(code: string | undefined): AuditEvent['outcome'] {
-  if (code === undefined) return 'ok'
-  if (code === 'rate-limited' || code === 'cancelled') return code
-  if (code === 'outcome-unknown') return 'unknown'
-  return denialCodes.has(code) ? 'denied' : 'error'
-}
-
-function callOutcome(outcome: Outcome): AuditEvent['outcome'] {
-  if (outcome.kind === 'result')
-    return outcome.result.includes('"isError"') && jsonScalarAt(outcome.result, 'isError') === true ? 'error' : 'ok'
-  if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcomeOf(outcome.error.code)
-  return outcome.kind === 'left' ? 'unknown' : outcome.kind
 }
 
 function callTarget(server: string, method: string, params: JsonText): string | undefined {

@@ -66,7 +66,7 @@ const protocolWord =
   /^"(?:critical|emergency|progress|progressToken|complete|completed|cancelled|resource|resource_link|structuredContent)"$/
 
 /** Masks inside strings only, so the text stays JSON and every other byte is kept. Null if there is too much to mask. */
-function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null {
+export function maskJson(json: JsonText, secrets: KnownSecrets): JsonText | null {
   const spans = secrets.find(json)
   if (spans.length === 0) return json
   if (spans.length > spansMax || spans.at(-1)?.end === json.length) return null

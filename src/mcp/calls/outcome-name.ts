@@ -1,0 +1,20 @@
+/** The outcomes that the audit log and the recent calls show. */
+import { jsonScalarAt } from '../../std/json-text.ts'
+import type { Outcome } from './call.ts'
+
+export type OutcomeName = 'ok' | 'error' | 'denied' | 'rate-limited' | 'cancelled' | 'unknown'
+
+export function outcomeNameOf(outcome: Outcome): OutcomeName {
+  if (outcome.kind === 'result')
+    return outcome.result.includes('isError"') && jsonScalarAt(outcome.result, 'isError') === true ? 'error' : 'ok'
+  if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcomeNameOfCode(outcome.error.code)
+  return outcome.kind === 'left' ? 'unknown' : outcome.kind
+}
+
+/** `code` is an error code, or undefined for a success. */
+export function outcomeNameOfCode(code: string | undefined): OutcomeName {
+  if (code === undefined) return 'ok'
+  if (code === 'rate-limited' || code === 'cancelled') return code
+  if (code === 'outcome-unknown') return 'unknown'
+  return code === 'denied' || code === 'unauthenticated' ? 'denied' : 'error'
+}
