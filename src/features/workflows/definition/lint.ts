@@ -7,7 +7,7 @@ import { isObject } from '../../../std/is-object.ts'
 import { limits } from '../limits.ts'
 import { DefinitionError, type Path, type Problem } from './problems.ts'
 import type { Definition, StepDefinition } from './schema.ts'
-import { expressionSources, isInterpolated } from './template.ts'
+import { expressionSources, isInterpolated } from '../../../expressions/template-syntax.ts'
 
 type SourceLine = (path: Path) => string
 

@@ -4,7 +4,7 @@
  */
 import { isObject } from '../../../std/is-object.ts'
 import { suggest, type Path, type Problem } from '../definition/problems.ts'
-import { isInterpolated } from '../definition/template.ts'
+import { isInterpolated } from '../../../expressions/template-syntax.ts'
 
 export type Schema = Readonly<Record<string, unknown>>
 
