@@ -31,7 +31,9 @@ export function compileValue(value: unknown, path: Path, compiler: TemplateCompi
     return (...scope) => elements.map((render) => render(...scope))
   }
   if (!isObject(value)) return () => value
-  const members = Object.entries(value).map(([key, member]) => [key, compileValue(member, [...path, key], compiler)] as const)
+  const members = Object.entries(value).map(
+    ([key, member]) => [key, compileValue(member, [...path, key], compiler)] as const,
+  )
   return (...scope) => Object.fromEntries(members.map(([key, render]) => [key, render(...scope)]))
 }
 

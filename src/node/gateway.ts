@@ -1,6 +1,7 @@
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { makeGateway } from '../mcp/gateway/gateway.ts'
 import { serveListRefreshes } from '../features/clients/tools/list-refresh.ts'
+import { groupServices } from '../features/clients/groups/services.ts'
 import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import { withAuthenticatedHandoffs } from '../features/security/access/handoffs.ts'
@@ -35,6 +36,7 @@ export function wireGateway(
       catalog: () => catalog.current(),
       onCatalogChanged: (listener) => catalog.onChanged(listener),
       refreshMissing: missingNameLookup({ ...parts, calls }),
+      groups: groupServices(() => catalog.current()),
       revision: () => cluster.state.appliedIndex,
       calls,
       during: (work) => traffic.during(work),

@@ -14,7 +14,7 @@ export async function readWorkflowFile(
   terminal: Terminal,
   file: string,
 ): Promise<{ text: string; workflow: CompiledWorkflow; findWarnings: () => string[] }> {
-  const text = file === '-' ? await argumentText(terminal, file) : await readText(file)
+  const text = await readDefinitionText(terminal, file)
   const { parseWorkflow } = await import('../../features/workflows/definition/parse.ts')
   const { workflowWarnings } = await import('../../features/workflows/warnings/warnings.ts')
   const { parseDocument } = await import('../../config/document/parse.ts')
@@ -27,7 +27,9 @@ export async function readWorkflowFile(
   }
 }
 
-async function readText(file: string): Promise<string> {
+/** `-` reads stdin. */
+export async function readDefinitionText(terminal: Terminal, file: string): Promise<string> {
+  if (file === '-') return argumentText(terminal, file)
   try {
     if ((await stat(file)).size > fileBytesMax) throw new Error(`it is larger than ${fileBytesMax} bytes`)
     return decodeText(await readFile(file))

@@ -1,4 +1,6 @@
 import { isObject } from '../../std/is-object.ts'
+import { appsExtension } from '../protocol/apps.ts'
+import { tasksExtension } from '../protocol/modern.ts'
 
 /**
  * The capabilities in a scope's `initialize` result. A single server's are passed through. For several servers, they
@@ -19,8 +21,17 @@ export function serverCapabilities(own: Capabilities | null): Capabilities {
   return { ...own, ...Object.fromEntries(changing) }
 }
 
-/** Declares every list from the start, because servers can be added during a session. */
-export function sharedCapabilities(servers: readonly Capabilities[]): Capabilities {
+/**
+ * Declares every list from the start, because servers can be added during a session. With `routesMethods`, it also declares
+ * the custom extensions of the only server that has any, since their methods can then go to that server.
+ */
+export function sharedCapabilities(servers: readonly Capabilities[], { routesMethods = true } = {}): Capabilities {
+  const extended = routesMethods ? servers.filter((own) => customExtensionsOf(own).length > 0) : []
+  const apps = servers.map((own) => extensionsOf(own)[appsExtension]).find(isObject)
+  const extensions = [
+    ...(apps === undefined ? [] : [[appsExtension, apps] as const]),
+    ...(extended.length === 1 ? extended.flatMap(customExtensionsOf) : []),
+  ]
   const subscribes = servers.some(({ resources }) => isObject(resources) && resources['subscribe'] === true)
   const tasks = servers.map((declared) => declared['tasks']).filter(isObject)
   return {
@@ -30,7 +41,19 @@ export function sharedCapabilities(servers: readonly Capabilities[]): Capabiliti
     ...(servers.some(({ logging }) => isObject(logging)) ? { logging: {} } : {}),
     ...(servers.some(({ completions }) => isObject(completions)) ? { completions: {} } : {}),
     ...(tasks.length === 0 ? {} : { tasks: tasks.reduce((all, own) => union(all, own, 0), {}) }),
+    ...(extensions.length === 0 ? {} : { extensions: Object.fromEntries(extensions) }),
   }
+}
+
+export function extensionsOf({ extensions }: Capabilities): Capabilities {
+  return isObject(extensions) ? extensions : {}
+}
+
+/** The extensions whose methods Quorate does not know. */
+export function customExtensionsOf(own: Capabilities): [string, unknown][] {
+  return Object.entries(extensionsOf(own)).filter(
+    ([name, settings]) => name !== appsExtension && name !== tasksExtension && isObject(settings),
+  )
 }
 
 /** Capabilities are nested objects whose presence is what counts. Merging stops at this depth. */

@@ -1,24 +1,27 @@
 import type { JsonText } from '../../std/json-text.ts'
 import type { Replica } from '../../model/replica.ts'
 import { assert } from '../../std/assert.ts'
-import { isObject } from '../../std/is-object.ts'
+import type { GroupDefinition } from '../../model/group.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { NodeId, ServerName } from '../../model/ids.ts'
 import type { Isolation } from '../../model/isolation.ts'
 import type { Naming } from '../../model/naming.ts'
 import { serverCapabilities, sharedCapabilities } from './capabilities.ts'
 import type { Capabilities } from './capabilities.ts'
+import { curatedGroup, type Curation } from './curated-group.ts'
+import { withViews } from './links.ts'
+import { listed } from './listed.ts'
 import { Listing, sameListing } from './listing.ts'
 import type { ListingEntry, ListKind } from './listing.ts'
 import { listingContents } from './listing-contents.ts'
 import type { ListingContents, ListingFault } from './listing-contents.ts'
-import { comparePriority, publicLists } from './public-lists.ts'
+import { publicLists } from './public-lists.ts'
 import type { Collision, PublicLists, ListingSource } from './public-lists.ts'
-import { TemplateMatcher } from './resource-template.ts'
 
 /**
  * What the cluster serves at `/mcp`, `/mcp/group/{group}` and `/mcp/{server}`. The catalog depends only on the set of
- * replicas and the naming policy, so it is identical on every node. Choosing a replica for a call is the router's job.
+ * replicas, the group definitions and the naming policy, so it is identical on every node. Choosing a replica for a call
+ * is the router's job.
  */
 export type Catalog = {
   /** `/mcp`: every server, tools and prompts named by policy. */
@@ -27,7 +30,7 @@ export type Catalog = {
    * `/mcp/{server}`: each server that has a replica, with its original names and entry order. Sorted by server name.
    */
   readonly servers: ReadonlyMap<ServerName, ServerCatalog>
-  /** `/mcp/group/{group}`: the group's servers, with `conditional` naming. Sorted by group name. */
+  /** `/mcp/group/{group}`: the group's servers and chosen tools, with `conditional` naming. Sorted by group name. */
   readonly groups: ReadonlyMap<string, CatalogScope>
   /** Entries hidden from an endpoint because another entry has the same name. */
   readonly collisions: readonly Collision[]
@@ -41,6 +44,13 @@ export type CatalogScope = PublicLists & {
   readonly servers: ReadonlySet<ServerName>
   readonly capabilities: Capabilities
   readonly naming: Naming
+  /** Set for a group that has a definition. */
+  readonly curation?: Curation
+  /**
+   * What a view of an MCP App can mean by the original name of a tool: the public name of each such tool among the servers
+   * with views, or null for one that the endpoint does not serve. Filters by role leave it whole.
+   */
+  readonly viewCalls?: ReadonlyMap<string, readonly (string | null)[]>
 }
 
 export type ServerCatalog = CatalogScope & {
@@ -53,16 +63,26 @@ export type ServerCatalog = CatalogScope & {
   /** From the server's `initialize` result. Null until a replica has been ready, or if the server sent none. */
   readonly instructions: string | null
   readonly initialize: JsonText | null
+  /** Whether one of its tools has a view. */
+  readonly hasViews: boolean
+  /** A listed resource, in the form that a combined endpoint shows. */
+  readonly sharedResource: (uri: string) => ListingEntry | undefined
   /** The isolation modes of its replicas. A per-session connection may list different entries. */
   readonly isolations: readonly Isolation[]
 }
 
 export type CatalogFault = ListingFault & { readonly server: ServerName; readonly node: NodeId }
 
-export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'always'): Catalog {
+type Merged = ReturnType<typeof publicLists>
+
+export function buildCatalog(
+  replicas: readonly Replica[],
+  naming: Naming = 'always',
+  definitions: ReadonlyMap<string, GroupDefinition> = new Map(),
+): Catalog {
   const servers = new Map<ServerName, ServerCatalog>()
   const selected = new Map<ServerName, SelectedListings>()
-  const groups = new Map<string, ServerName[]>()
+  const groups = new Map<string, ServerName[]>(Array.from(definitions.keys(), (group) => [group, []]))
   const faults: CatalogFault[] = []
   const ordered = [...replicas].sort((a, b) => compareIds(a.server, b.server) || compareIds(a.node, b.node))
   for (const [server, own] of groupByServer(ordered)) {
@@ -78,84 +98,50 @@ export function buildCatalog(replicas: readonly Replica[], naming: Naming = 'alw
     for (const fault of source.contents.faults) faults.push({ ...fault, server, node: source.node })
   }
   const collisions: Collision[] = []
-  const shared = (names: readonly ServerName[], at: { path: string; naming: Naming }): CatalogScope => {
-    const here = names.flatMap((name) => selected.get(name) ?? [])
-    const merged = publicLists(
-      here.flatMap(({ source }) => source ?? []),
-      at,
-    )
+  const scopeOf = (
+    names: readonly ServerName[],
+    merged: Merged,
+    rest: Pick<CatalogScope, 'naming' | 'curation'>,
+  ): CatalogScope => {
     for (const collision of merged.collisions) collisions.push(collision)
     const capabilities = sharedCapabilities(
-      here.flatMap(({ declared }) => (declared === null ? [] : [declared.capabilities])),
+      names.flatMap((name) => (selected.get(name)?.declared ? [servers.get(name)?.capabilities ?? {}] : [])),
+      { routesMethods: rest.curation === undefined },
     )
-    return { ...merged.lists, servers: new Set(names), capabilities, naming: at.naming }
+    return withViews({
+      catalog: { servers },
+      lists: { ...merged.lists, servers: new Set(names), capabilities, ...rest },
+    })
+  }
+  const shared = (names: readonly ServerName[], at: { path: string; naming: Naming }): CatalogScope => {
+    const sources = names.flatMap((name) => selected.get(name)?.source ?? [])
+    return scopeOf(names, publicLists(sources, at), { naming: at.naming })
+  }
+  const groupScope = (group: string, members: readonly ServerName[]): CatalogScope => {
+    const [path, definition] = [`/mcp/group/${group}`, definitions.get(group)]
+    if (definition === undefined) return shared(members, { path, naming: 'conditional' })
+    const curated = curatedGroup({ path, definition, members, servers: selected })
+    return scopeOf(curated.servers, curated, { naming: 'conditional', curation: curated.curation })
   }
   return {
     all: shared([...servers.keys()], { path: '/mcp', naming }),
     servers,
     groups: new Map(
-      [...groups]
-        .sort(([a], [b]) => compareIds(a, b))
-        .map(([group, names]) => [group, shared(names, { path: `/mcp/group/${group}`, naming: 'conditional' })]),
+      [...groups].sort(([a], [b]) => compareIds(a, b)).map(([group, names]) => [group, groupScope(group, names)]),
     ),
     collisions,
     faults,
   }
 }
 
-/**
- * The server that lists the URI, or else the first with a matching template, by priority and then name. Returns
- * undefined if there is none.
- */
-export function findResource(scope: CatalogScope, uri: string): ServerName | undefined {
-  const listed = scope.resources.find(uri)
-  if (listed !== undefined) return listed.server
-  const matcher = new TemplateMatcher(uri)
-  let best: ListingEntry | undefined
-  for (const entry of scope.resourceTemplates.entries)
-    if ((best === undefined || comparePriority(entry, best) < 0) && matcher.matches(entry.name)) best = entry
-  return best?.server
-}
-
-/**
- * The servers that may have an unlisted resource, ready or not, by priority and then name. They must declare the
- * `resources` capability, and `subscribe` if it is needed.
- */
-export function serversWithResources(
-  { servers }: Pick<Catalog, 'servers'>,
-  scope: CatalogScope,
-  { subscribes }: { readonly subscribes: boolean },
-): ServerName[] {
-  return [...scope.servers]
-    .flatMap((name) => servers.get(name) ?? [])
-    .filter(({ initialize, capabilities: { resources } }) => {
-      if (initialize === null || !isObject(resources)) return false
-      return !subscribes || resources['subscribe'] === true
-    })
-    .sort(comparePriority)
-    .map(({ server }) => server)
-}
-
-/** The subject of a completion as the client names it: a prompt name, a resource template or a URI. */
-export type CompletionRef = { readonly kind: 'prompt' | 'resource'; readonly name: string }
-
-/** Finds the subject's server and its original name there. */
-export function findCompletionTarget(
-  scope: CatalogScope,
-  { kind, name }: CompletionRef,
-): { readonly server: ServerName; readonly own: string } | undefined {
-  const entry = kind === 'prompt' ? scope.prompts.find(name) : scope.resourceTemplates.find(name)
-  if (entry !== undefined || kind === 'prompt') return entry
-  const server = findResource(scope, name)
-  return server === undefined ? undefined : { server, own: name }
-}
+export { findCompletionTarget, findResource, serversWithResources } from './resource-owners.ts'
 
 /** Which lists differ between two versions of a scope. Templates count as resources. */
 export type CatalogDiff = Readonly<Record<'tools' | 'resources' | 'prompts', boolean>>
 
 export function catalogDiff(before: CatalogScope, after: CatalogScope): CatalogDiff {
   return {
-    tools: !sameListing(before.tools, after.tools),
+    tools: !sameListing(listed(before, 'tools'), listed(after, 'tools')),
     resources:
       !sameListing(before.resources, after.resources) ||
       !sameListing(before.resourceTemplates, after.resourceTemplates),
@@ -251,6 +237,13 @@ function serverCatalog(
     capabilities: serverCapabilities(declared?.capabilities ?? null),
     instructions: declared?.instructions ?? null,
     initialize: declared?.initialize ?? null,
+    hasViews: declared?.hasViews ?? false,
+    sharedResource(uri) {
+      const text = source?.contents.lists.resources.find(({ own }) => own === uri)?.shared.text ?? null
+      return source === null || text === null
+        ? undefined
+        : { server, name: uri, own: uri, priority: source.priority, text }
+    },
   }
 }
 

@@ -2,6 +2,7 @@ import { isObject } from '../../std/is-object.ts'
 import { asJsonText, jsonElements, sliceJson } from '../../std/json-text.ts'
 import type { JsonText } from '../../std/json-text.ts'
 import type { Offer } from '../../model/offer.ts'
+import { viewUrisOf } from '../protocol/apps.ts'
 import { exceedsDepth } from '../protocol/json-depth.ts'
 import type { Capabilities } from './capabilities.ts'
 import type { ListKind } from './listing.ts'
@@ -17,6 +18,8 @@ export type ListingContents = {
   /** The `initialize` result, or null if it is not an object. */
   readonly initialize: JsonText | null
   readonly lists: Readonly<Record<ListKind, readonly OwnEntry[]>>
+  /** Whether one of its tools has a view (MCP Apps). */
+  readonly hasViews: boolean
   readonly faults: readonly ListingFault[]
 }
 
@@ -65,12 +68,14 @@ function parseListings(offer: Offer): ListingContents {
       reason: `the initialize result is ${isObject(parsed) ? 'nested too deeply' : 'not an object'}`,
     })
   const { capabilities, instructions } = isObject(initialize) ? initialize : {}
+  const tools = ownEntries('tools', offer.tools, report)
   return {
     capabilities: isObject(capabilities) ? capabilities : {},
+    hasViews: tools.some(({ text }) => viewUrisOf(text).length > 0),
     instructions: typeof instructions === 'string' ? instructions : null,
     initialize: isObject(initialize) ? offer.initialize : null,
     lists: {
-      tools: ownEntries('tools', offer.tools, report),
+      tools,
       resources: ownEntries('resources', offer.resources, report),
       resourceTemplates: ownEntries('resourceTemplates', offer.resourceTemplates, report),
       prompts: ownEntries('prompts', offer.prompts, report),

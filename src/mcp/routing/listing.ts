@@ -1,4 +1,5 @@
 import type { JsonText } from '../../std/json-text.ts'
+import type { FixedArguments } from '../../model/group.ts'
 import { compareIds } from '../../model/ids.ts'
 import type { ServerName } from '../../model/ids.ts'
 
@@ -33,6 +34,8 @@ export type ListingEntry = {
   readonly priority: number
   /** The server's object, with the public name and any repairs. */
   readonly text: JsonText
+  /** Set on a tool that a group presents under `tools`. */
+  readonly fixed?: FixedArguments
 }
 
 export class Listing {
@@ -54,6 +57,11 @@ export class Listing {
 
   find(name: string): ListingEntry | undefined {
     return this.#byName.get(name)
+  }
+
+  filtered(isKept: (entry: ListingEntry) => boolean): Listing {
+    const entries = this.entries.filter((entry) => isKept(entry))
+    return entries.length === this.entries.length ? this : new Listing(this.kind, entries, this.#order)
   }
 
   /** The list result after the cursor, or from the start if it is null. Returns undefined for an invalid cursor. */

@@ -14,6 +14,8 @@ import { makeGateway } from '../../../src/mcp/gateway/gateway.ts'
 import type { Gateway } from '../../../src/mcp/gateway/gateway.ts'
 import type { GatewayOptions, Accepts } from '../../../src/mcp/gateway/shared/gateway-options.ts'
 import type { GatewayLimits } from '../../../src/mcp/gateway/shared/limits.ts'
+import { groupServices } from '../../../src/features/clients/groups/services.ts'
+import type { GroupDefinition } from '../../../src/model/group.ts'
 import type { LogFields } from '../../../src/std/log/log.ts'
 import { HttpListener } from '../../../src/api/http/http-listener.ts'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
@@ -44,7 +46,7 @@ export type UnderTest = {
   readonly logged: { readonly level: string; readonly event: string; readonly fields: LogFields | undefined }[]
   readonly timers: ReadonlySet<object>
   readonly catalogListeners: ReadonlySet<() => void>
-  readonly show: (replicas: readonly Replica[]) => void
+  readonly show: (replicas: readonly Replica[], groups?: ReadonlyMap<string, GroupDefinition>) => void
   /** Sets what the node accepts from now on. */
   readonly setAccepts: (what: Accepts) => void
 }
@@ -181,6 +183,7 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
         catalogListeners.add(listener)
         return () => catalogListeners.delete(listener)
       },
+      groups: groupServices(() => catalog),
       revision: () => sessions.revision,
       calls: { call },
       nextCallId: makeCallIds((options.node ?? 'n1') as NodeId, 1),
@@ -215,8 +218,8 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
     setAccepts(what) {
       taken.now = what
     },
-    show(replicas) {
-      catalog = buildCatalog(replicas)
+    show(replicas, groups) {
+      catalog = buildCatalog(replicas, 'always', groups)
       sessions.revision += 1
       for (const listener of catalogListeners) listener()
     },

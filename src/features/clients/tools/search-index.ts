@@ -63,7 +63,7 @@ function documentOf({ name, server, own, text }: ListingEntry): object {
       .slice(0, fieldLengthMax)
   return {
     id: name,
-    name: field([server, own, title]),
+    name: field([server, own, title, !name.endsWith(own) && name]),
     description: field([description]),
     parameters: field(parameters),
   }

@@ -1,5 +1,6 @@
 import { buildCatalog } from '../../../mcp/routing/catalog.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { GroupDefinition } from '../../../model/group.ts'
 import type { Naming } from '../../../model/naming.ts'
 import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
@@ -18,6 +19,7 @@ export class CatalogSource {
   readonly #clock: Clock
   readonly #listeners = new Set<() => void>()
   #local: readonly Replica[] = []
+  #groups: ReadonlyMap<string, GroupDefinition> = new Map()
   #cooldown: Timer | null = null
   #isNotificationDue = false
   #version = -1
@@ -34,7 +36,7 @@ export class CatalogSource {
   current(): Catalog {
     if (this.#version !== this.#state.catalogVersion) {
       this.#version = this.#state.catalogVersion
-      this.#catalog = buildCatalog([...this.#state.replicas(), ...this.#local], this.#naming)
+      this.#catalog = buildCatalog([...this.#state.replicas(), ...this.#local], this.#naming, this.#groups)
     }
     return this.#catalog
   }
@@ -42,6 +44,13 @@ export class CatalogSource {
   /** Lists servers on this node alone, beside the replicated ones. */
   setLocal(replicas: readonly Replica[]): void {
     this.#local = replicas
+    this.#version = -1
+    this.changed()
+  }
+
+  setGroups(groups: ReadonlyMap<string, GroupDefinition>): void {
+    if (groups.size + this.#groups.size === 0) return
+    this.#groups = groups
     this.#version = -1
     this.changed()
   }

@@ -19,7 +19,8 @@ import type { SessionList } from './session-listings.ts'
 import type { Reply } from './reply.ts'
 import { refusalOf, searchResource } from '../shared/resource-search.ts'
 import type { Candidate, ResourceSearch } from '../shared/resource-search.ts'
-import type { Scope } from '../shared/scope.ts'
+import { withLinks } from '../shared/result-links.ts'
+import { endpointOf, type Scope } from '../shared/scope.ts'
 import { messageToClient, resultToClient } from '../shared/translation.ts'
 import type { ResultKind } from '../shared/translation.ts'
 import type { RequestContext } from '../../../model/principal.ts'
@@ -185,7 +186,7 @@ export class ClientCalls {
   }
 
   /** Waits for `ready` before a request starts. Returns false if the request was cancelled or ended in the meantime. */
-  async isWantedAfter(at: ClientRequest, ready: Promise<void>): Promise<boolean> {
+  async isWantedAfter(at: ClientRequest, ready: Promise<unknown>): Promise<boolean> {
     const cancelled = new LightSignal()
     const inFlight = this.#inFlight(at, { call: this.#options.nextCallId() }, { cancelled, handOver: () => false })
     at.session.begin(inFlight)
@@ -321,9 +322,12 @@ export class ClientCalls {
     switch (outcome.kind) {
       case 'result': {
         const revision = this.#options.sessions.find(session.id)?.protocolVersion
-        const result = revision === undefined ? outcome.result : downgradeResult(outcome.result, revision)
-        const translated = hasNames(session.scope) ? resultToClient(route.server, route.result, result) : result
-        return reply.finish(resultMessage(id, translated))
+        const result = hasNames(session.scope)
+          ? withLinks(route.server, resultToClient(route.server, route.result, outcome.result), () =>
+              endpointOf(this.#options.access.catalog(context), session.scope),
+            )
+          : outcome.result
+        return reply.finish(resultMessage(id, revision === undefined ? result : downgradeResult(result, revision)))
       }
       case 'error':
         return reply.finish(errorMessage(id, outcome.error))

@@ -18,7 +18,8 @@ import { latestSessionRevision, sessionRevisions } from '../../protocol/revision
 import { rpcCodes } from '../../protocol/json-rpc.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import type { Refusal } from '../shared/refusal.ts'
-import { clusterInstructions, listsOf } from '../shared/scope.ts'
+import { combinedInstructions } from '../shared/instructions.ts'
+import { listsOf } from '../shared/scope.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
@@ -133,10 +134,11 @@ function initializeResult(
   scope: Scope,
   { protocolVersion, version }: { readonly protocolVersion: string; readonly version: string },
 ): JsonText {
-  const { capabilities } = listsOf(catalog, scope) ?? emptyScope
+  const lists = listsOf(catalog, scope) ?? emptyScope
+  const { capabilities } = lists
   const serverInfo = { name: 'quorate', version }
   if (scope.server === null)
-    return toJsonText({ protocolVersion, capabilities, serverInfo, instructions: clusterInstructions })
+    return toJsonText({ protocolVersion, capabilities, serverInfo, instructions: combinedInstructions(catalog, lists) })
   const own = catalog.servers.get(scope.server)?.initialize ?? asJsonText('{}')
   // `serverInfo` is required, so supply it if the server omitted it.
   const named =

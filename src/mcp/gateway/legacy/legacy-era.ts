@@ -19,6 +19,8 @@ import { SessionFeed } from './session-feed.ts'
 import type { FeedSink } from './session-feed.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { ShownLists } from './shown-lists.ts'
+import { withUpdatedLink } from '../shared/result-links.ts'
+import { endpointOf } from '../shared/scope.ts'
 import { messageToClient } from '../shared/translation.ts'
 
 /**
@@ -109,7 +111,12 @@ export class LegacyEra {
       notifications,
       shown: this.#shown,
       catchUp: () => sessions.catchUp(),
-      translate: ({ server, message }) => (session.scope.server !== null ? message : messageToClient(server, message)),
+      translate: ({ server, message }) =>
+        session.scope.server !== null
+          ? message
+          : withUpdatedLink(server, messageToClient(server, message), () =>
+              endpointOf(access.catalog(context), session.scope),
+            ),
       sink,
       from,
     })

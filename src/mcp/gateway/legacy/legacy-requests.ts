@@ -12,7 +12,10 @@ import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { ClientCalls } from './client-calls.ts'
 import type { CallServer, ServerCall, ClientCall, ClientRequest } from './client-calls.ts'
 import { findTarget } from '../shared/call-targets.ts'
-import type { TargetCall } from '../shared/call-targets.ts'
+import { findGroupTarget } from '../shared/group-calls.ts'
+import { supportsApps } from '../../protocol/apps.ts'
+import { listed, withoutAppOnly } from '../../routing/listed.ts'
+import type { Target, TargetCall, TargetContext } from '../shared/call-targets.ts'
 import { failureOf, outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
@@ -64,33 +67,60 @@ export class LegacyRequests {
       if (isFirstPage && !isCaughtUp) return this.#answerAfterCatchUp(asked)
       const initialize = session.scope.server && catalog.servers.get(session.scope.server)?.initialize
       const isModernServer = jsonScalarAt(initialize ?? '{}', 'protocolVersion') === modernRevision
-      return finish(listMessage(id, { lists, list, params, isModernServer }))
+      const hasApps = supportsApps(this.#options.sessions.find(session.id)?.capabilities ?? asJsonText('{}'))
+      return finish(listMessage(id, { lists, list, params, isModernServer, hasApps }))
     }
     if (method === 'ping') return finish(resultMessage(id, asJsonText('{}')))
     const at: ClientRequest = { session, context, id, reply }
     const { server } = session.scope
     if (server !== null) return this.#call(at, request, { server, params, result: 'plain' })
     const shown = lists ?? emptyScope
-    const target = findTarget(request, {
+    const endpoint: TargetContext = {
       catalog,
       lists: shown,
       searchServersMax: this.#options.limits.searchServersMax,
       subscriptions: () => this.#options.sessions.find(session.id)?.subscriptions ?? [],
-    })
-    if (target?.kind === 'call') return this.#call(at, request, target)
-    if (target?.kind === 'search') {
+    }
+    const { group } = session.scope
+    if (group !== null && shown.curation !== undefined && method === 'tools/call') {
+      const found = findGroupTarget(params, { ...endpoint, group, services: this.#options.groups, context })
+      return this.#routeWhenFound(asked, at, found, isCaughtUp)
+    }
+    const target = findTarget(request, endpoint)
+    if (target !== undefined) return this.#route(asked, at, target, isCaughtUp)
+    const fanOut = this.#fanOut(session, request, shown)
+    if (fanOut !== undefined) return this.calls.gather(at, fanOut)
+    return finish(errorMessage(id, rpcError(rpcCodes.methodNotFound, 'Method not found')))
+  }
+
+  async #routeWhenFound(
+    asked: RequestInSession,
+    at: ClientRequest,
+    found: Promise<Target>,
+    isCaughtUp: boolean,
+  ): Promise<void> {
+    if (await this.calls.isWantedAfter(at, found)) return this.#route(asked, at, await found, isCaughtUp)
+  }
+
+  #route(asked: RequestInSession, at: ClientRequest, target: Target, isCaughtUp: boolean): Promise<void> {
+    const { session, context, id, reply } = at
+    const { request } = asked
+    const { method, params } = request
+    if (target.kind === 'call') return this.#call(at, request, target)
+    if (target.kind === 'search') {
       const [first, ...others] = target.calls
       const wantsEvents = hasProgressToken(params)
       const callOf = (each: TargetCall): ClientCall => this.#callOf(session, request, each, wantsEvents)
       return this.calls.search(at, { calls: [callOf(first), ...others.map(callOf)], notFound: target.notFound })
     }
-    if (target?.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
-    if (target?.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
-    if (target?.uri !== undefined) this.#options.access.reportUnknownUri(context, method, target.uri)
-    if (target !== undefined) return finish(errorMessage(id, target.error))
-    const fanOut = this.#fanOut(session, request, shown)
-    if (fanOut !== undefined) return this.calls.gather(at, fanOut)
-    return finish(errorMessage(id, rpcError(rpcCodes.methodNotFound, 'Method not found')))
+    if (target.kind === 'unknown' && !isCaughtUp) return this.#answerAfterCatchUp(asked, target.missing)
+    if (target.kind === 'answer') reply.finish(resultMessage(id, target.result))
+    else {
+      if (target.missing !== undefined) this.#options.access.reportUnknown(context, target.missing)
+      if (target.uri !== undefined) this.#options.access.reportUnknownUri(context, method, target.uri)
+      reply.finish(target.result === undefined ? errorMessage(id, target.error) : resultMessage(id, target.result))
+    }
+    return Promise.resolve()
   }
 
   /**
@@ -133,13 +163,13 @@ export class LegacyRequests {
 
   #callOf(
     session: LocalSession,
-    { method, params }: Request,
-    { server, params: own, result }: TargetCall,
+    { method }: Request,
+    { server, params, result }: TargetCall,
     wantsEvents: boolean,
   ): ClientCall & Setting {
     const { before, confirm } = settingOf(this.#options.sessions, session, { method, params }, server)
     const first = (): ServerCall | null => this.#levelFirst(session, server)
-    return { server, method, params: own, result, wantsEvents, before, first, confirm }
+    return { server, method, params, result, wantsEvents, before, first, confirm }
   }
 
   async #performAfter(before: () => Promise<void>, at: ClientRequest, call: ClientCall): Promise<void> {
@@ -179,12 +209,16 @@ type ListRequest = {
   readonly params: JsonText
   /** Whether the endpoint belongs to a single server that speaks only the modern era. */
   readonly isModernServer: boolean
+  /** Whether the client supports MCP Apps. */
+  readonly hasApps: boolean
 }
 
-function listMessage(id: RequestId, { lists, list, params, isModernServer }: ListRequest): JsonText {
+function listMessage(id: RequestId, { lists, list, params, isModernServer, hasApps }: ListRequest): JsonText {
   const cursor = cursorOf(params)
   if (lists === undefined && cursor === undefined) return resultMessage(id, emptyPage(list))
-  const page = cursor === undefined || typeof cursor === 'string' ? lists?.[list].page(cursor ?? null) : undefined
+  const all = lists && listed(lists, list)
+  const listing = all === undefined || hasApps ? all : withoutAppOnly(all)
+  const page = cursor === undefined || typeof cursor === 'string' ? listing?.page(cursor ?? null) : undefined
   return page === undefined
     ? errorMessage(id, rpcError(rpcCodes.invalidParams, 'invalid cursor'))
     : resultMessage(id, isModernServer ? withObjectSchemasOnly(page) : page)

@@ -23,13 +23,16 @@ import {
   supportsTasks,
   tasksExtension,
 } from '../../protocol/modern.ts'
-import { emptyScope, type Catalog, type CatalogScope } from '../../routing/catalog.ts'
+import { splitQualifiedUri } from '../../routing/links.ts'
+import { type Catalog, type CatalogScope } from '../../routing/catalog.ts'
 import type { ListingEntry } from '../../routing/listing.ts'
-import { findTarget, type Target } from '../shared/call-targets.ts'
+import { findTarget, type Target, type TargetContext } from '../shared/call-targets.ts'
 import { outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { searchResource, type Candidate } from '../shared/resource-search.ts'
-import { listsOf, type Scope } from '../shared/scope.ts'
+import { findGroupTarget } from '../shared/group-calls.ts'
+import { withLinks, withQualifiedContents } from '../shared/result-links.ts'
+import { endpointOf, listsOf, type Scope } from '../shared/scope.ts'
 import type { Exchange } from './exchange.ts'
 import { modernError, type Results } from './results.ts'
 import type { Ticket, Tickets } from './tickets.ts'
@@ -49,10 +52,11 @@ export class ModernCalls {
   }
 
   async call(exchange: Exchange, isCaughtUp = false): Promise<void> {
-    const { access, limits, sessions, refreshMissing, calls } = this.#options
+    const { access, limits, sessions, refreshMissing, calls, groups } = this.#options
     const { request, scope, context } = exchange
     const catalog = access.catalog(context)
-    const mismatch = this.#mismatchedParam(exchange, listsOf(catalog, scope))
+    const lists = listsOf(catalog, scope)
+    const mismatch = this.#mismatchedParam(exchange, lists)
     if (mismatch !== undefined)
       return exchange.fail(
         rpcError(
@@ -60,8 +64,18 @@ export class ModernCalls {
           `the ${mismatch.header} header must match arguments.${mismatch.path.join('.')}`,
         ),
       )
-    const target = targetOf(request, scope, catalog, limits)
+    const { group } = scope
+    const isCurated = group !== null && lists?.curation !== undefined && request.method === 'tools/call'
+    const target = isCurated
+      ? await findGroupTarget(request.params, {
+          ...contextOf(catalog, scope, limits),
+          group,
+          services: groups,
+          context,
+        })
+      : targetOf(request, scope, catalog, limits)
     if (target === undefined) return exchange.fail(methodNotFound)
+    if (target.kind === 'answer') return this.#results.answer(exchange, target.result)
     if ('error' in target) {
       if (target.kind === 'unknown' && !isCaughtUp) {
         if (target.missing !== undefined) await refreshMissing?.(target.missing)
@@ -70,6 +84,7 @@ export class ModernCalls {
       }
       if (target.missing !== undefined) access.reportUnknown(context, target.missing)
       if (target.uri !== undefined) access.reportUnknownUri(context, request.method, target.uri)
+      if (target.result !== undefined) return this.#results.answer(exchange, target.result)
       return exchange.fail(modernError(target.error))
     }
     if (request.requestState !== undefined)
@@ -145,8 +160,10 @@ export class ModernCalls {
     this.#settle(exchange, chosen, outcome)
   }
 
-  #callOf({ request: { method, client }, context, res }: Exchange, { server, params }: Destination): Call {
-    const paramHeaders = paramHeadersIn(res.req.headers)
+  #callOf({ request: { method, client }, scope, context, res }: Exchange, { server, params }: Destination): Call {
+    // A group may have changed the arguments, and a header must not bring back the client's value.
+    const isCurated = scope.group !== null && listsOf(this.#options.catalog(), scope)?.curation !== undefined
+    const paramHeaders = isCurated ? undefined : paramHeadersIn(res.req.headers)
     return {
       id: this.#options.nextCallId(),
       server,
@@ -161,7 +178,8 @@ export class ModernCalls {
   }
 
   #settle(exchange: Exchange, call: Call, outcome: Outcome): void {
-    if (outcome.kind === 'result') return this.#results.result(exchange, call, outcome.result)
+    if (outcome.kind === 'result')
+      return this.#results.result(exchange, call, this.#withLinks(exchange, call, outcome.result))
     if (outcome.kind === 'error') return this.#results.error(exchange, call, outcome.error)
     if (!('error' in outcome))
       return exchange.fail(rpcError(rpcCodes.outcomeUnknown, 'the call was interrupted and may have been executed'))
@@ -171,6 +189,12 @@ export class ModernCalls {
     if (error.code === 'internal') this.#options.log.error('mcp-call-accident', fields)
     else this.#options.log[kind === 'rejected' ? 'debug' : 'info']('mcp-call-failed', fields)
     return exchange.fail(modernError(outcomeError(kind, error, traceId)), error)
+  }
+
+  #withLinks({ request: { method, name }, scope, context }: Exchange, { server }: Call, result: JsonText): JsonText {
+    if (scope.server !== null) return result
+    if (method === 'resources/read') return splitQualifiedUri(name) ? withQualifiedContents(server, result) : result
+    return withLinks(server, result, () => endpointOf(this.#options.access.catalog(context), scope))
   }
 
   #mismatchedParam({ request, res }: Exchange, lists: CatalogScope | undefined): HeaderParam | undefined {
@@ -190,15 +214,14 @@ export function targetOf(
   request: Pick<Request, 'method' | 'params'>,
   scope: Scope,
   catalog: Catalog,
-  { searchServersMax }: EraOptions['limits'],
+  limits: EraOptions['limits'],
 ): Target | undefined {
   if (scope.server !== null) return { kind: 'call', server: scope.server, params: request.params, result: 'plain' }
-  return findTarget(request, {
-    catalog,
-    lists: listsOf(catalog, scope) ?? emptyScope,
-    searchServersMax,
-    subscriptions: () => [],
-  })
+  return findTarget(request, contextOf(catalog, scope, limits))
+}
+
+function contextOf(catalog: Catalog, scope: Scope, { searchServersMax }: EraOptions['limits']): TargetContext {
+  return { ...endpointOf(catalog, scope), searchServersMax, subscriptions: () => [] }
 }
 
 function paramHeadersIn(headers: IncomingHttpHeaders): MirrorHeaders | undefined {

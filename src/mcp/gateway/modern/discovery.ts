@@ -5,22 +5,22 @@ import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
 import type { Scope } from '../shared/scope.ts'
 import type { Results } from './results.ts'
 import { modernRevision } from '../../protocol/revisions.ts'
-import { clusterInstructions } from '../shared/scope.ts'
+import { extensionsOf } from '../../routing/capabilities.ts'
+import { combinedInstructions } from '../shared/instructions.ts'
 
 /** The result of `server/discover`, made from the catalog. */
 export function discoveryOf(catalog: Catalog, scope: Scope, lists: CatalogScope, results: Results): JsonText {
   const own = scope.server === null ? undefined : catalog.servers.get(scope.server)
-  const hasTasks = [...lists.servers].some((server) => {
-    const extensions = catalog.servers.get(server)?.capabilities['extensions']
-    return isObject(extensions) && isObject(extensions[tasksExtension])
-  })
-  // `tasks` is the legacy era's form of tasks, which is not bridged.
+  const hasTasks = [...lists.servers].some((server) =>
+    isObject(extensionsOf(catalog.servers.get(server)?.capabilities ?? {})[tasksExtension]),
+  )
+  // `tasks` is the legacy era's form of tasks, which a stateless client never sees.
   const capabilities = {
-    ...(hasTasks && { extensions: { [tasksExtension]: {} } }),
     ...lists.capabilities,
+    ...(hasTasks && { extensions: { [tasksExtension]: {}, ...extensionsOf(lists.capabilities) } }),
     tasks: undefined,
   }
-  const instructions = own === undefined ? clusterInstructions : (own.instructions ?? undefined)
+  const instructions = own === undefined ? combinedInstructions(catalog, lists) : (own.instructions ?? undefined)
   const result = results.uncacheable(toJsonText({ supportedVersions: [modernRevision], capabilities, instructions }))
   const serverInfo = objectAt(own?.initialize ?? emptyObject, 'serverInfo')
   return serverInfo === undefined ? result : withMeta(result, { [metaKeys.serverInfo]: serverInfo })

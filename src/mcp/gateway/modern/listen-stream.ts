@@ -2,13 +2,22 @@ import { randomUUID } from 'node:crypto'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
 import { subscriptionUriLengthMax } from '../../../model/session-limits.ts'
 import type { Timer } from '../../../std/clock.ts'
-import { jsonElements, jsonKind, jsonScalar, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import {
+  jsonElements,
+  jsonKind,
+  jsonScalar,
+  jsonScalarAt,
+  toJsonText,
+  withJsonMember,
+  type JsonText,
+} from '../../../std/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { Call, Outcome } from '../../calls/call.ts'
 import { subscriptionLeaseMs } from '../../calls/stateless.ts'
 import { notificationText } from '../../protocol/json-rpc.ts'
 import { acknowledgedMethod, emptyObject, metaKeys, objectAt, textAt, withMeta } from '../../protocol/modern.ts'
 import { emptyScope } from '../../routing/catalog.ts'
+import type { TargetCall } from '../shared/call-targets.ts'
 import type { ListDigests } from '../shared/event-ids.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { changingLists, digestLists, type ChangingList } from '../shared/list-digests.ts'
@@ -42,7 +51,9 @@ export class ListenStream {
     const { lists, uris } = this.#filter
     const known = this.#digests()
     this.#exchange.cancelled.addEventListener('abort', () => this.#isRenewing || this.#release())
-    this.#leases = uris.flatMap((uri) => this.#serversOf(uri).map((server) => ({ uri, server, node: undefined })))
+    this.#leases = uris.flatMap((uri) =>
+      this.#targetsOf(uri).map(({ server, params }) => ({ uri, server, params, node: undefined })),
+    )
     await this.#renew()
     const accepted = [...new Set(this.#leases.map(({ uri }) => uri))]
     const notifications = {
@@ -61,9 +72,15 @@ export class ListenStream {
   }
 
   /** Takes a `notifications/resources/updated`. */
-  resourceUpdated(from: NodeId, message: JsonText): void {
-    if (this.#known !== null && this.#leases.some(({ node }) => node === from))
-      this.#send('notifications/resources/updated', objectAt(message, 'params') ?? emptyObject)
+  resourceUpdated(from: { readonly node: NodeId; readonly server: string }, message: JsonText): void {
+    const leases = this.#leases.filter(({ node, server }) => node === from.node && server === from.server)
+    if (this.#known === null || leases.length === 0) return
+    const params = objectAt(message, 'params') ?? emptyObject
+    const subscribed = leases.filter((lease) => jsonScalarAt(lease.params, 'uri') === jsonScalarAt(params, 'uri'))
+    // The update may concern a part of the subscribed resource.
+    const updates =
+      subscribed.length === 0 ? [params] : subscribed.map(({ uri }) => withJsonMember(params, 'uri', toJsonText(uri)))
+    for (const update of updates) this.#send('notifications/resources/updated', update)
   }
 
   /** Tells the client to listen again on another node. */
@@ -85,7 +102,7 @@ export class ListenStream {
     return digestLists(listsOf(this.#options.access.catalog(context), scope) ?? emptyScope)
   }
 
-  #serversOf(uri: string): ServerName[] {
+  #targetsOf(uri: string): readonly TargetCall[] {
     const { access, limits } = this.#options
     const { context, scope } = this.#exchange
     const target = targetOf(
@@ -94,8 +111,8 @@ export class ListenStream {
       access.catalog(context),
       limits,
     )
-    if (target?.kind === 'search') return target.calls.map(({ server }) => server)
-    return target?.kind === 'call' ? [target.server] : []
+    if (target?.kind === 'search') return target.calls
+    return target?.kind === 'call' ? [target] : []
   }
 
   async #renew(): Promise<void> {
@@ -138,19 +155,22 @@ export class ListenStream {
       if (lease.node !== undefined) void this.#call('resources/unsubscribe', lease)
   }
 
-  async #call(method: string, { server, uri, node }: Lease): Promise<{ outcome: Outcome; node: NodeId | undefined }> {
+  async #call(
+    method: string,
+    { server, params, node }: Lease,
+  ): Promise<{ outcome: Outcome; node: NodeId | undefined }> {
     const { context, request } = this.#exchange
     const call: Call = {
       id: this.#options.nextCallId(),
       server,
       method,
-      params: toJsonText({ uri }),
+      params,
       timeoutMs: subscribeTimeoutMs,
       origin: null,
       context,
       client: request.client,
       continuation: { node },
-      stream: { node: this.#options.node, id: this.id },
+      stream: { node: this.#options.node, id: `${this.id}/${server}` },
     }
     let routedTo = node
     const outcome = await this.#options.calls.call(call, {
@@ -172,8 +192,8 @@ export class ListenStream {
 }
 
 type Filter = { readonly lists: readonly ChangingList[]; readonly uris: readonly string[] }
-/** `node` is undefined while no replica holds the subscription. */
-type Lease = { readonly uri: string; readonly server: ServerName; node: NodeId | undefined }
+/** `uri` is the client's, and `params` hold the server's. `node` is undefined while no replica holds the subscription. */
+type Lease = { readonly uri: string; readonly server: ServerName; readonly params: JsonText; node: NodeId | undefined }
 
 const urisMax = 256
 const subscribeTimeoutMs = 15_000

@@ -2,12 +2,21 @@ import type { ServerResponse } from 'node:http'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { ChurningMap } from '../../../std/churning-map.ts'
-import type { JsonText } from '../../../std/json-text.ts'
+import { jsonElements, type JsonText } from '../../../std/json-text.ts'
 import { ignoreRefusal } from '../../calls/ignore-refusal.ts'
 import type { IncomingBody } from '../../protocol/client-messages.ts'
 import { rpcCodes } from '../../protocol/json-rpc.ts'
-import { listenMethod, taskMethods } from '../../protocol/modern.ts'
+import {
+  listenMethod,
+  missingCapabilityError,
+  supportsTasks,
+  taskMethods,
+  tasksExtension,
+  textAt,
+} from '../../protocol/modern.ts'
 import { emptyScope, type CatalogScope } from '../../routing/catalog.ts'
+import { supportsApps } from '../../protocol/apps.ts'
+import { listed, withoutAppOnly } from '../../routing/listed.ts'
 import type { ListKind } from '../../routing/listing.ts'
 import { abandonedError, outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
@@ -89,8 +98,10 @@ export class ModernEra {
     for (const stream of this.#streams.values()) stream.catalogChanged()
   }
 
-  resourceUpdated(stream: string, from: NodeId, message: JsonText): void {
-    this.#streams.get(stream)?.resourceUpdated(from, message)
+  /** `address` is `{stream}/{server}`. */
+  resourceUpdated(address: string, from: NodeId, message: JsonText): void {
+    const [stream = '', server = ''] = address.split('/')
+    this.#streams.get(stream)?.resourceUpdated({ node: from, server }, message)
   }
 
   /** Ends every open request, for a node that is drained or stopping. */
@@ -127,7 +138,9 @@ export class ModernEra {
     const lists = this.#listsOf(exchange) ?? emptyScope
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)
-    const page = cursor === undefined || typeof cursor === 'string' ? lists[list].page(cursor ?? null) : undefined
+    const all = listed(lists, list)
+    const listing = supportsApps(exchange.request.client.capabilities) ? all : withoutAppOnly(all)
+    const page = cursor === undefined || typeof cursor === 'string' ? listing.page(cursor ?? null) : undefined
     return page === undefined
       ? exchange.rejectParams('invalid cursor')
       : exchange.succeed(this.#results.uncacheable(page))
@@ -137,6 +150,10 @@ export class ModernEra {
     const { streamsMax } = this.#options.limits
     const filter = readFilter(exchange.request.params)
     if (typeof filter === 'string') return exchange.rejectParams(filter)
+    const { params, client } = exchange.request
+    const namesTasks = jsonElements(textAt(params, 'notifications', 'taskIds') ?? '[]', 0, 1).length > 0
+    if (namesTasks && !supportsTasks(client.capabilities))
+      return exchange.fail(missingCapabilityError({ extensions: { [tasksExtension]: {} } }))
     if (this.#streams.size >= streamsMax) return this.#overloaded(exchange, `${streamsMax} listen streams open`)
     if (exchange.cancelled.aborted) return
     const stream = new ListenStream(exchange, filter, this.#options)
@@ -158,7 +175,7 @@ export class ModernEra {
   }
 }
 
-/** Removed from the protocol, or internal. Other unknown methods may be extensions, and pass through `/mcp/{server}`. */
+/** Removed from the protocol, or internal. Other unknown methods may be extensions. */
 const unavailableMethods =
   /^(?:initialize|ping|logging\/setLevel|resources\/(?:un)?subscribe)$|^(?:tasks|notifications|quorate)\//
 

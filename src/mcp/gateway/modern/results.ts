@@ -45,6 +45,11 @@ export class Results {
     return asJsonText(`${this.#head}"ttlMs":0,"cacheScope":"private",${result.slice(1)}`)
   }
 
+  /** For a tool result that the gateway makes itself. */
+  answer(exchange: Exchange, result: JsonText): void {
+    exchange.succeed(this.#complete(result))
+  }
+
   result(exchange: Exchange, call: Call, result: JsonText): void {
     const { method, name } = exchange.request
     if (jsonKind(result) !== 'object')

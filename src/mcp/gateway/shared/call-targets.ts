@@ -1,5 +1,8 @@
 import { findCompletionTarget, findResource, serversWithResources } from '../../routing/catalog.ts'
 import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
+import { customExtensionsOf } from '../../routing/capabilities.ts'
+import { splitQualifiedUri } from '../../routing/links.ts'
+import type { ListingEntry } from '../../routing/listing.ts'
 import type { Subscription } from '../../../model/client-session.ts'
 import { jsonAt, jsonKind, jsonMember, jsonScalarAt, replaceJson, toJsonText } from '../../../std/json-text.ts'
 import type { JsonText } from '../../../std/json-text.ts'
@@ -16,7 +19,9 @@ import type { ResultKind } from './translation.ts'
  * error. The params carry the server's original names. A single-server endpoint needs no lookup.
  */
 export type Target =
-  | ({ readonly kind: 'call' } & TargetCall)
+  | ({ readonly kind: 'call'; readonly entry?: ListingEntry } & TargetCall)
+  /** The gateway has the result itself. */
+  | { readonly kind: 'answer'; readonly result: JsonText }
   /** No list contains the resource, and any of these servers may have it. In search order. */
   | {
       readonly kind: 'search'
@@ -30,6 +35,8 @@ export type Target =
       readonly error: JsonText
       readonly missing?: UnknownName
       readonly uri?: string
+      /** A tool error to return in place of `error`. */
+      readonly result?: JsonText
     }
 
 export type TargetCall = { readonly server: ServerName; readonly params: JsonText; readonly result: ResultKind }
@@ -51,9 +58,9 @@ export function findTarget({ method, params }: RoutedRequest, context: TargetCon
   const { lists } = context
   switch (method) {
     case 'tools/call':
-      return named(context, 'tools', params)
+      return findNamed(context, 'tools', params)
     case 'prompts/get':
-      return named(context, 'prompts', params)
+      return findNamed(context, 'prompts', params)
     case 'resources/read':
     case 'resources/subscribe':
       return resource(context, { method, params })
@@ -67,14 +74,36 @@ export function findTarget({ method, params }: RoutedRequest, context: TargetCon
     case 'tasks/result':
       return task(params, { method, result: 'plain', lists })
     default:
-      return undefined
+      return coreMethods.test(method) ? undefined : extensionCall(context, { method, params })
   }
 }
 
-function named({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {
+/** The other methods of MCP itself, and Quorate's internal ones. */
+const coreMethods = /^(?:initialize|ping)$|^(?:tools|prompts|completion|logging|tasks|notifications|quorate)\//
+
+/** Nothing says which extension a method belongs to, so it is routed only if one server has custom extensions. */
+function extensionCall({ catalog, lists }: TargetContext, { method, params }: RoutedRequest): Target | undefined {
+  const extended = [...lists.servers].filter(
+    (server) => customExtensionsOf(catalog.servers.get(server)?.capabilities ?? {}).length > 0,
+  )
+  const [server] = extended
+  if (server === undefined) return undefined
+  // The capabilities count all servers, also those that the caller's role hides.
+  if (customExtensionsOf(lists.capabilities).length > 0) return call(server, paramsToServer(server, params, { method }))
+  const urls = extended.slice(0, 5).map((each) => `/mcp/${each}`)
+  return refused(rpcCodes.methodNotFound, `Method not found; for the extensions of a server, use ${urls.join(' or ')}`)
+}
+
+export function findNamed({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {
   const name = jsonScalarAt(params, 'name')
   if (typeof name !== 'string') return refused(rpcCodes.invalidParams, 'params.name must be a string')
-  const entry = lists[list].find(name)
+  let entry = lists[list].find(name)
+  const meant = entry === undefined && list === 'tools' ? lists.viewCalls?.get(name) : undefined
+  if (meant !== undefined) {
+    const visible = meant.flatMap((each) => (each === null ? [] : (lists.tools.find(each) ?? [])))
+    if (meant.length === 1) [entry] = visible
+    else if (visible.length > 0) return ambiguous(name, visible)
+  }
   if (entry === undefined) {
     const missing = { scope: lists, list, name }
     const message = `Unknown ${list === 'tools' ? 'tool' : 'prompt'}: ${quoted(name)}${unavailableOwnerHint(catalog, missing)}`
@@ -82,13 +111,31 @@ function named({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', par
   }
   const task = jsonMember(params, 'task')
   const result = task !== undefined && jsonKind(params, task.start) === 'object' ? 'task-made' : 'plain'
-  return call(entry.server, renamed(params, ['name'], { from: name, to: entry.own }), result)
+  const own = renamed(params, ['name'], { from: name, to: entry.own })
+  return { kind: 'call', server: entry.server, params: own, result, entry }
+}
+
+function ambiguous(name: string, candidates: readonly ListingEntry[]): Target {
+  const names = candidates.slice(0, 5).map((each) => each.name)
+  const advice = `call ${names.join(' or ')}, or connect the app to /mcp/{server}`
+  return refused(rpcCodes.invalidParams, `Unknown tool: ${quoted(name)} (the name is ambiguous here; ${advice})`)
+}
+
+/** Returns undefined unless the URI is a link that names a server. */
+function linked({ lists }: TargetContext, { method, params }: RoutedRequest, uri: string): Target | undefined {
+  const link = splitQualifiedUri(uri)
+  if (link === undefined) return undefined
+  if (!lists.servers.has(link.server)) return { kind: 'unknown', error: notFoundError(uri), uri: link.own }
+  const own = paramsToServer(link.server, renamed(params, ['uri'], { from: uri, to: link.own }), { method })
+  return call(link.server, own, method === 'resources/read' ? 'linked' : 'plain')
 }
 
 function resource(context: TargetContext, { method, params }: RoutedRequest): Target {
   const { catalog, lists, searchServersMax } = context
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
+  const link = linked(context, { method, params }, uri)
+  if (link !== undefined) return link
   const subscribes = method === 'resources/subscribe'
   const owner = findResource(lists, uri) ?? (subscribes ? subscribedAt(context, uri) : undefined)
   const servers = owner === undefined ? serversWithResources(catalog, lists, { subscribes }) : [owner]
@@ -103,7 +150,12 @@ function resource(context: TargetContext, { method, params }: RoutedRequest): Ta
 function unsubscribed(context: TargetContext, { method, params }: RoutedRequest): Target {
   const uri = jsonScalarAt(params, 'uri')
   if (typeof uri !== 'string') return refused(rpcCodes.invalidParams, 'params.uri must be a string')
-  const server = subscribedAt(context, uri) ?? findResource(context.lists, uri)
+  const link = linked(context, { method, params }, uri)
+  if (link !== undefined) return link
+  const owner = findResource(context.lists, uri)
+  // The session may also have subscribed to the same URI of another server, through a link.
+  const isAtOwner = context.subscriptions().some((each) => each.uri === uri && each.server === owner)
+  const server = isAtOwner ? owner : (subscribedAt(context, uri) ?? owner)
   if (server === undefined) return { kind: 'unknown', error: notFoundError(uri) }
   return { kind: 'call', ...resourceCall(server, method, params) }
 }

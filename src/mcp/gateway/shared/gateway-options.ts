@@ -7,6 +7,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { CallId, NodeId } from '../../../model/ids.ts'
 import type { GatewayLimits } from './limits.ts'
 import type { ClusterSessions } from './sessions-port.ts'
+import type { GroupServices } from './group-calls.ts'
 import type { GatewayAccess } from './access-port.ts'
 
 /**
@@ -26,6 +27,7 @@ export type GatewayOptions = {
   onCatalogChanged(listener: () => void): () => void
   /** Asks the servers that could own an unknown name to refresh their lists. Never rejects. */
   readonly refreshMissing?: (missing: UnknownName) => Promise<void>
+  readonly groups: GroupServices
   /** The revision of the last entry that this node has applied. */
   revision(): Revision
   /** Performs a call anywhere in the cluster. */

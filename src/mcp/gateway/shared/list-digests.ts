@@ -1,4 +1,5 @@
 import type { CatalogScope } from '../../routing/catalog.ts'
+import { listed } from '../../routing/listed.ts'
 import type { Listing } from '../../routing/listing.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import type { ListDigests } from './event-ids.ts'
@@ -9,7 +10,7 @@ export const changingLists: readonly ChangingList[] = ['tools', 'resources', 'pr
 
 export function digestLists(lists: CatalogScope): ListDigests {
   return {
-    tools: digest(lists.tools),
+    tools: digest(listed(lists, 'tools')),
     resources: `${digest(lists.resources)}${digest(lists.resourceTemplates)}`,
     prompts: digest(lists.prompts),
   }

@@ -1,4 +1,6 @@
-import type { Catalog, CatalogScope } from '../../routing/catalog.ts'
+import { emptyScope, type Catalog, type CatalogScope } from '../../routing/catalog.ts'
+import type { Endpoint } from '../../routing/links.ts'
+import { groupNamePattern } from '../../../model/group.ts'
 import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
@@ -19,8 +21,6 @@ export const allServers: Scope = { path: '/mcp', server: null, group: null }
 const builtinScope: Scope = { path: `/mcp/${builtinServerName}`, server: null, group: null }
 const groupPath = '/mcp/group/'
 const serverPath = '/mcp/'
-/** Matches the group names that the configuration allows. */
-const groupPattern = /^[A-Za-z0-9_-]{1,48}$/
 
 /**
  * Returns undefined if the path cannot be an endpoint. `listsOf` tells whether it currently has servers. A trailing
@@ -31,7 +31,7 @@ export function scopeOfPath(asked: string): Scope | undefined {
   if (path === '/mcp') return allServers
   if (path.startsWith(groupPath)) {
     const group = path.slice(groupPath.length)
-    return groupPattern.test(group) ? groupScope(group) : undefined
+    return groupNamePattern.test(group) ? groupScope(group) : undefined
   }
   const name = path.startsWith(serverPath) ? path.slice(serverPath.length) : ''
   if (name === builtinServerName) return builtinScope
@@ -53,5 +53,7 @@ export function listsOf(catalog: Catalog, { path, server, group }: Scope): Catal
   return group === null ? catalog.all : catalog.groups.get(group)
 }
 
-export const clusterInstructions =
-  'This endpoint combines the MCP servers of a cluster. A prefixed tool or prompt name has the form server__name.'
+/** The catalog and the lists of a combined endpoint, as one caller sees them. */
+export function endpointOf(catalog: Catalog, scope: Scope): Endpoint {
+  return { catalog, lists: listsOf(catalog, scope) ?? emptyScope }
+}

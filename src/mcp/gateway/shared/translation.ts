@@ -1,6 +1,7 @@
 import { asJsonText, editJson, jsonAt, jsonElements, sliceJson, toJsonText } from '../../../std/json-text.ts'
 import type { JsonEdit, JsonRange, JsonText } from '../../../std/json-text.ts'
 import type { ServerName } from '../../../model/ids.ts'
+import { withQualifiedContents } from './result-links.ts'
 
 /**
  * On an endpoint with several servers, task ids become `{server}:{id}`, because two servers may use the same id. They
@@ -25,8 +26,11 @@ export function messageToClient(server: ServerName, message: JsonText): JsonText
   ])
 }
 
-/** Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. */
-export const resultKinds = ['plain', 'task-made', 'task', 'task-list'] as const
+/**
+ * Where a result holds task ids outside `_meta`: nowhere, in a created task, at its top level, or in a list. A `linked`
+ * result answers the read of a qualified URI.
+ */
+export const resultKinds = ['plain', 'task-made', 'task', 'task-list', 'linked'] as const
 export type ResultKind = (typeof resultKinds)[number]
 
 export function isResultKind(text: string): text is ResultKind {
@@ -34,6 +38,7 @@ export function isResultKind(text: string): text is ResultKind {
 }
 
 export function resultToClient(server: ServerName, kind: ResultKind, result: JsonText): JsonText {
+  if (kind === 'linked') return withQualifiedContents(server, result)
   if (!mayNameTask(result)) return result
   if (kind === 'task-list') return editJson(result, taskListEdits(server, result))
   return withPrefix(server, result, [...pathsOfTask[kind], ['_meta', relatedTask, 'taskId']])

@@ -1,0 +1,35 @@
+/** Evaluates the expressions in a tool's fixed arguments for one caller. */
+import { depthMax } from '../../../config/document/tree.ts'
+import { Budget, ValueError } from '../../../expressions/budget.ts'
+import { compileExpression } from '../../../expressions/expression.ts'
+import { principalVariable } from '../../../expressions/principal.ts'
+import { compileValue } from '../../../expressions/template.ts'
+import type { FixedArguments } from '../../../model/group.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { stringifyExact } from '../../../std/exact-json.ts'
+import { asJsonText, type JsonText } from '../../../std/json-text.ts'
+
+/** Every call pays for its expressions, so they get less than a workflow's. */
+const costMax = 100_000
+
+export function fixedArgumentsRenderer(fixed: FixedArguments): (context: RequestContext) => JsonText {
+  const render = compileValue(fixed, [], {
+    expression: (source) => compileExpression(source),
+    report(_, message) {
+      throw failure(message)
+    },
+    depthMax,
+  })
+  return ({ principal }) => {
+    try {
+      return asJsonText(stringifyExact(render({ principal: principalVariable(principal) }, new Budget(costMax))))
+    } catch (error) {
+      throw error instanceof ValueError ? failure(error.message) : error
+    }
+  }
+}
+
+function failure(message: string): OperatingError {
+  return new OperatingError('denied', `a fixed argument has no value for this caller: ${message}`)
+}

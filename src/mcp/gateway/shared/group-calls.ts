@@ -1,0 +1,103 @@
+/**
+ * Turns a `tools/call` on a curated group into a call of the real tool with its final arguments, before the call enters
+ * the pipeline. The params are rebuilt, so no repeated or differently spelled member reaches the server.
+ */
+import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import { asJsonText, jsonKind, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { isAppOnly } from '../../protocol/apps.ts'
+import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { emptyObject, membersOf, objectAt, objectText, patched, textAt } from '../../protocol/modern.ts'
+import { searchResultsDefault, searchResultsMax } from '../../routing/listed.ts'
+import type { Listing, ListingEntry } from '../../routing/listing.ts'
+import { findNamed, type Target, type TargetContext } from './call-targets.ts'
+
+/** The parts of groups that load on first use. */
+export type GroupServices = {
+  /** Evaluates the expressions, and returns a JSON object. Rejects with an OperatingError. */
+  evaluate(fixed: FixedArguments, context: RequestContext): Promise<JsonText>
+  /** The matches among `visible`, best first. */
+  search(group: string, query: string, visible: Listing): Promise<readonly ListingEntry[]>
+}
+
+export type GroupCall = TargetContext & {
+  readonly group: string
+  readonly services: GroupServices
+  readonly context: RequestContext
+}
+
+export async function findGroupTarget(params: JsonText, at: GroupCall): Promise<Target> {
+  const name = at.lists.curation?.discovery === 'search' ? jsonScalarAt(params, 'name') : undefined
+  const given = objectAt(params, 'arguments') ?? emptyObject
+  if (name === searchToolName) return search(given, at)
+  if (name !== callToolName) return realCall(params, at)
+  const [tool, args] = [jsonScalarAt(given, 'name'), textAt(given, 'arguments')]
+  if (typeof tool !== 'string') return toolError(`name must be the name of a tool; find one with ${searchToolName}`)
+  if (!isArguments(args)) return toolError('arguments must be a JSON object')
+  const target = await realCall(patched(params, { name: toJsonText(tool), arguments: args }), at)
+  if (target.kind !== 'unknown') return target
+  // A model can correct itself after a tool error, while many clients stop at a protocol error.
+  const message = `${String(jsonScalarAt(target.error, 'message'))}; find tools with ${searchToolName}`
+  return { ...target, result: toolError(message).result }
+}
+
+async function realCall(params: JsonText, at: GroupCall): Promise<Target> {
+  const target = findNamed(at, 'tools', params)
+  if (target.kind !== 'call' || target.entry === undefined) return target
+  const { entry } = target
+  const given = textAt(params, 'arguments')
+  if (!isArguments(given)) return refused(rpcCodes.invalidParams, 'params.arguments must be an object')
+  let args = given === 'null' ? undefined : given
+  try {
+    if (entry.fixed !== undefined && Object.keys(entry.fixed).length > 0)
+      args = withFixed(args ?? emptyObject, await at.services.evaluate(entry.fixed, at.context), entry)
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error
+    return refused(rpcCodes.rejected, `tool ${entry.name} of group ${at.group} was not called: ${error.message}`)
+  }
+  const others = membersOf(params).filter(([member]) => !['name', 'arguments'].includes(folded(member)))
+  return { ...target, params: objectText([['name', toJsonText(entry.own)], ['arguments', args], ...others]) }
+}
+
+/** Drops every argument that a server could take for a fixed one. */
+function withFixed(given: JsonText, fixed: JsonText, tool: ListingEntry): JsonText {
+  const values = membersOf(fixed)
+  const taken = new Set(values.map(([name]) => folded(name)))
+  const isFree = (name: string): boolean =>
+    !taken.has(folded(name)) || textAt(tool.text, 'inputSchema', 'properties', name) !== undefined
+  return objectText([...membersOf(given).filter(([name]) => isFree(name)), ...values])
+}
+
+/** Go and .NET match member names in any case, and Pydantic models often accept both `project_id` and `projectId`. */
+function folded(name: string): string {
+  return name.toUpperCase().toLowerCase().replaceAll(/[_-]/g, '')
+}
+
+async function search(given: JsonText, { group, services, lists }: GroupCall): Promise<Target> {
+  const query = jsonScalarAt(given, 'query') ?? ''
+  const limit = jsonScalarAt(given, 'limit') ?? searchResultsDefault
+  if (typeof query !== 'string' || query.length > queryLengthMax)
+    return toolError(`query must be a string of at most ${queryLengthMax} characters`)
+  if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 1)
+    return toolError(`limit must be a whole number from 1 to ${searchResultsMax}`)
+  const found = /^[\s*]*$/.test(query) ? lists.tools.entries : await services.search(group, query, lists.tools)
+  const tools = found.map(({ text }) => text).filter((tool) => !isAppOnly(tool))
+  const page = `{"tools":[${tools.slice(0, Math.min(limit, searchResultsMax)).join()}],"total":${tools.length}}`
+  const content = toJsonText([{ type: 'text', text: page }])
+  return { kind: 'answer', result: asJsonText(`{"content":${content},"structuredContent":${page}}`) }
+}
+
+const queryLengthMax = 2000
+
+function isArguments(text: JsonText | undefined): boolean {
+  return text === undefined || text === 'null' || jsonKind(text) === 'object'
+}
+
+function toolError(text: string): Extract<Target, { kind: 'answer' }> {
+  return { kind: 'answer', result: toJsonText({ content: [{ type: 'text', text }], isError: true }) }
+}
+
+function refused(code: number, message: string): Target {
+  return { kind: 'refused', error: rpcError(code, message) }
+}

@@ -1,0 +1,69 @@
+/** Builds the lists of a group that has a definition. */
+import type { GroupDefinition } from '../../model/group.ts'
+import type { ServerName } from '../../model/ids.ts'
+import { toJsonText, withJsonMember } from '../../std/json-text.ts'
+import { includesServer, namesServer, selectionOf } from './group-selection.ts'
+import { Listing, type ListingEntry } from './listing.ts'
+import { publicLists, type Collision, type ListingSource, type PublicLists } from './public-lists.ts'
+import { publicName } from './public-name.ts'
+
+export type Curation = Pick<GroupDefinition, 'instructions' | 'discovery'> & {
+  /** The servers that contribute only chosen tools and prompts. */
+  readonly partial: ReadonlySet<ServerName>
+}
+
+export type GroupInput = {
+  readonly path: string
+  readonly definition: GroupDefinition
+  /** The servers whose `groups` name the group. */
+  readonly members: readonly ServerName[]
+  /** Every server of the cluster, sorted by name. */
+  readonly servers: ReadonlyMap<ServerName, { readonly source: ListingSource | null }>
+}
+
+export type CuratedGroup = {
+  readonly lists: PublicLists
+  readonly collisions: readonly Collision[]
+  readonly servers: readonly ServerName[]
+  readonly curation: Curation
+}
+
+export function curatedGroup({ path, definition, members, servers }: GroupInput): CuratedGroup {
+  const parts = [...servers].flatMap(([server, { source }]) => {
+    const isWhole = members.includes(server) || includesServer(definition, server)
+    const selection = source && selectionOf(definition, source, isWhole)
+    const { tools = [], prompts = [] } = selection?.source.contents.lists ?? {}
+    const isMember = isWhole || tools.length + prompts.length > 0 || namesServer(definition, server)
+    return isMember ? [{ server, isWhole, source, selection }] : []
+  })
+  const { lists, collisions } = publicLists(
+    parts.flatMap(({ selection }) => selection?.source ?? []),
+    { path, naming: 'conditional' },
+  )
+  // A view calls its server's tools by their original names, which therefore must not lead to another server.
+  const withViews = parts.flatMap(({ source }) => (source?.contents.hasViews === true ? [source] : []))
+  const isReserved = ({ server, name }: ListingEntry): boolean =>
+    Object.hasOwn(definition.tools, name) ||
+    withViews.some((other) => other.server !== server && other.contents.lists.tools.some(({ own }) => own === name))
+  const included = lists.tools.entries
+    .map((entry) => (isReserved(entry) ? withPrefix(entry) : withPrefixedAlias(entry)))
+    .filter(({ name }) => !Object.hasOwn(definition.tools, name))
+  const renamed = parts.flatMap(({ selection }) => selection?.renamed ?? [])
+  const partial = new Set(parts.filter(({ isWhole }) => !isWhole).map(({ server }) => server))
+  return {
+    lists: { ...lists, tools: new Listing('tools', [...included, ...renamed]) },
+    collisions,
+    servers: parts.map(({ server }) => server),
+    curation: { instructions: definition.instructions, discovery: definition.discovery, partial },
+  }
+}
+
+function withPrefix(entry: ListingEntry): ListingEntry {
+  const name = publicName(entry.server, entry.own)
+  return { ...entry, name, text: withJsonMember(entry.text, 'name', toJsonText(name)) }
+}
+
+/** The name that the definition uses also works. Unlike the short one, it does not depend on the other servers. */
+function withPrefixedAlias(entry: ListingEntry): ListingEntry {
+  return entry.alias === undefined ? { ...entry, alias: publicName(entry.server, entry.own) } : entry
+}

@@ -1,0 +1,90 @@
+/**
+ * Keeps a resource URI with the server that gave it. Where a combined endpoint would send the URI to another server, the
+ * client gets `link://quorate/{server}/{URI}` instead. Any node can resolve that without state. A view keeps its `ui` scheme.
+ */
+import { isServerName, type ServerName } from '../../model/ids.ts'
+import { isObject } from '../../std/is-object.ts'
+import { editJson, toJsonText, withJsonMember, type JsonText } from '../../std/json-text.ts'
+import { viewUrisOf } from '../protocol/apps.ts'
+import type { Catalog, CatalogScope } from './catalog.ts'
+import { Listing, type ListingEntry } from './listing.ts'
+import { findResource, serversWithResources } from './resource-owners.ts'
+
+export type Endpoint = { readonly catalog: Pick<Catalog, 'servers'>; readonly lists: CatalogScope }
+
+export function qualifiedUri(server: ServerName, uri: string): string {
+  // The round trip replaces lone surrogates, which cannot be encoded.
+  const encoded = encodeURIComponent(Buffer.from(uri).toString())
+  return `${uri.startsWith('ui://') ? 'ui' : 'link'}://quorate/${server}/${encoded}`
+}
+
+export function splitQualifiedUri(uri: string): { readonly server: ServerName; readonly own: string } | undefined {
+  const [, server, encoded] = /^(?:link|ui):\/\/quorate\/([^/]+)\/([^/]*)$/.exec(uri) ?? []
+  if (server === undefined || encoded === undefined || !isServerName(server)) return undefined
+  try {
+    return { server, own: decodeURIComponent(encoded) }
+  } catch {
+    return undefined
+  }
+}
+
+/** The URI under which the endpoint reads this resource of the server. */
+export function linkTo({ catalog, lists }: Endpoint, server: ServerName, uri: string): string {
+  // A server without resources can only mean somebody else's.
+  if (!isObject(catalog.servers.get(server)?.capabilities['resources'])) return uri
+  // The server may be another cluster.
+  if (splitQualifiedUri(uri) !== undefined) return qualifiedUri(server, uri)
+  const owner = findResource(lists, uri)
+  // Clients fetch web links themselves.
+  if (owner === undefined && /^https?:/i.test(uri)) return uri
+  const first = owner ?? serversWithResources(catalog, lists, { subscribes: false })[0]
+  return first === server ? uri : qualifiedUri(server, uri)
+}
+
+/** Like `linkTo`, for a URI that merely labels something. It changes only if the lists give it to another server. */
+export function labelFor({ lists }: Endpoint, server: ServerName, uri: string): string {
+  return (findResource(lists, uri) ?? server) === server ? uri : qualifiedUri(server, uri)
+}
+
+/** Rewrites the view that a tool or its result names. */
+export function withViewLinks(endpoint: Endpoint, server: ServerName, text: JsonText): JsonText {
+  const edits = viewUrisOf(text).flatMap(({ range, uri }) => {
+    const link = linkTo(endpoint, server, uri)
+    return link === uri ? [] : [{ ...range, text: toJsonText(link) }]
+  })
+  return edits.length === 0 ? text : editJson(text, edits)
+}
+
+/** Gives each tool of a combined endpoint its own server's view, and indexes the tools that views can call. */
+export function withViews(endpoint: Endpoint): CatalogScope {
+  const { catalog, lists } = endpoint
+  const servers = [...lists.servers].flatMap((name) => catalog.servers.get(name) ?? []).filter((own) => own.hasViews)
+  if (servers.length === 0) return lists
+  const views = new Map<string, ListingEntry>()
+  const tools = lists.tools.entries.map((tool) => {
+    const own = catalog.servers.get(tool.server)
+    const text = own?.hasViews === true ? withViewLinks(endpoint, tool.server, tool.text) : tool.text
+    if (text === tool.text) return tool
+    // The list entry of a view can carry its content security policy.
+    for (const { uri } of viewUrisOf(tool.text)) {
+      const [view, name] = [own?.sharedResource(uri), linkTo(endpoint, tool.server, uri)]
+      if (view !== undefined && name !== uri)
+        views.set(name, { ...view, name, text: withJsonMember(view.text, 'uri', toJsonText(name)) })
+    }
+    return { ...tool, text }
+  })
+  const viewCalls = new Map<string, (string | null)[]>()
+  const served = new Map<string, string[]>()
+  for (const { server, own, name } of tools)
+    served.set(`${server} ${own}`, [...(served.get(`${server} ${own}`) ?? []), name])
+  for (const { server, tools: all } of servers)
+    for (const { own } of all.entries)
+      viewCalls.set(own, [...(viewCalls.get(own) ?? []), ...(served.get(`${server} ${own}`) ?? [null])])
+  return {
+    ...lists,
+    tools: new Listing('tools', tools),
+    resources:
+      views.size === 0 ? lists.resources : new Listing('resources', [...lists.resources.entries, ...views.values()]),
+    viewCalls,
+  }
+}
