@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events'
 import pLimit from 'p-limit'
 import type { Counter, Histogram } from 'prom-client'
 import { OperatingError } from '../../../model/operating-error.ts'
-import type { Log } from '../../../std/log/log.ts'
+import type { Log, LogFields } from '../../../std/log/log.ts'
 import type { Operation, OperationContext } from '../../../operations/operation.ts'
 import type { Resolution } from './core/entities.ts'
 import type { Gathered } from './gather.ts'
@@ -35,21 +35,26 @@ export class Activity {
   async run<Value>(
     { name, mutates }: Pick<Operation, 'name' | 'mutates'>,
     context: OperationContext,
-    work: (context: OperationContext) => Promise<Value>,
+    work: (context: ActivityContext) => Promise<Value>,
   ): Promise<Value> {
     if (this.#active.size >= activeMax)
       throw new OperatingError('overloaded', `this node is already running ${activeMax} gathers and queries`)
     const stopped = new AbortController()
     const signal = AbortSignal.any([context.signal, stopped.signal])
     setMaxListeners(0, signal)
-    const observe = this.#durations.startTimer({ operation: name })
+    const stopTimer = this.#durations.startTimer({ operation: name })
+    const facts = {}
+    const observe = (outcome: string): void => {
+      const durationMs = Math.round(stopTimer({ outcome }) * 1000)
+      this.#options.log.info('query-operation', { operation: name, outcome, ...facts, durationMs })
+    }
     this.#active.add(stopped)
     try {
-      const value = await work({ ...context, signal })
-      observe({ outcome: 'ok' })
+      const value = await work({ ...context, signal, record: (fields) => void Object.assign(facts, fields) })
+      observe('ok')
       return value
     } catch (error) {
-      observe({ outcome: error instanceof OperatingError ? error.code : 'internal' })
+      observe(error instanceof OperatingError ? error.code : 'internal')
       if (!stopped.signal.aborted) throw error
       throw new OperatingError(mutates ? 'outcome-unknown' : 'stopped', `the node stopped during ${name}`)
     } finally {
@@ -73,6 +78,9 @@ export class Activity {
     for (const stopped of this.#active) stopped.abort()
   }
 }
+
+/** `record` adds fields to the operation's log line. They must hold no text of users or servers. */
+export type ActivityContext = OperationContext & { readonly record: (fields: LogFields) => void }
 
 type ActivityOptions = {
   readonly publish: (kind: string, data: Readonly<Record<string, unknown>>) => void

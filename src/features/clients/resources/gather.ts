@@ -3,16 +3,18 @@ import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { toJsonText } from '../../../std/json-text.ts'
+import type { Log } from '../../../std/log/log.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
+import type { ActivityContext } from './activity.ts'
 import type { Source } from './core/sources.ts'
 import type { GatheredResource, GatheredServer, resourceGather } from './operations.ts'
 import { ServerReader, sizeExceeded, type ReaderPorts } from './server-reader.ts'
 
 /** Reads the resources of many servers in parallel. Nothing is cached, and concurrent gathers share nothing. */
-export async function gather(ports: GatherPorts, input: GatherInput, context: OperationContext): Promise<Gathered> {
+export async function gather(ports: GatherPorts, input: GatherInput, context: ActivityContext): Promise<Gathered> {
   const { default: pLimit } = await import('p-limit')
   const { gather: limits, orchestration } = ports.config()
   const { domain, failFast = orchestration.failFast.gather, timeoutMs = limits.timeoutMs } = input
@@ -29,6 +31,7 @@ export async function gather(ports: GatherPorts, input: GatherInput, context: Op
       if (bytes + read.bytes > limits.bytesMax) throw sizeExceeded(limits.bytesMax)
       bytes += read.bytes
       const durationMs = Math.round(ports.clock.monotonic() - startedAt)
+      ports.log.debug('gather-server', { server: name, resources: read.resources.length, bytes: read.bytes, durationMs })
       return { name, priority, domains, capabilities, resources: read.resources, durationMs }
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error
@@ -39,9 +42,12 @@ export async function gather(ports: GatherPorts, input: GatherInput, context: Op
   })
   if (context.signal.aborted) throw new OperatingError('cancelled', 'the gather was cancelled')
   const failures = results.filter((result) => 'code' in result)
+  const servers = results.filter((result) => 'name' in result)
+  const resources = servers.reduce((sum, server) => sum + server.resources.length, 0)
+  context.record({ servers: servers.map(({ name }) => name), failures: failures.length, resources, bytes })
   if (failures.length > 0) ports.reportFailures(failures)
   if (failures.length > 0 && failFast) throw gatherError(failures, '; set failFast to false to use the other servers')
-  return { servers: results.filter((result) => 'name' in result), failures }
+  return { servers, failures }
 }
 
 export type GatherPorts = ReaderPorts & {
@@ -50,6 +56,7 @@ export type GatherPorts = ReaderPorts & {
   readonly sources: (context: OperationContext) => Promise<readonly Source[]>
   readonly mayRead: (context: RequestContext, server: ServerName, uri: string) => boolean
   readonly reportFailures: (failures: readonly Failure[]) => void
+  readonly log: Log
 }
 
 export type GatherInput = View<typeof resourceGather.input>

@@ -10,6 +10,7 @@ import type { OperationRegistry } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { findEntry, type CallerCatalog } from '../tools/discovery.ts'
 import type { Activity } from './activity.ts'
+import { keyDepthMax } from './core/entities.ts'
 import { gather, type GatherPorts } from './gather.ts'
 import { promptGet, resourceGather, resourceRead, resourceResolve } from './operations.ts'
 import { searchEntities } from './entity-search.ts'
@@ -24,12 +25,16 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
   operations.register(resourceResolve, ({ name, threshold, ...scope }, caller) =>
     activity.run(resourceResolve, caller, async (context) => {
       const { servers, failures } = await gather(ports, scope, context)
-      const resolution = await searchEntities(ports, servers, context, (index) => index.resolve(name, threshold))
+      const { resolution, isComplete } = await searchEntities(ports, servers, context, function* (index) {
+        return { resolution: yield* index.resolve(name, threshold), isComplete: index.isComplete }
+      })
       if (resolution === null) {
         const unread = failures.length === 0 ? '' : `; not searched: ${failures.map(({ server }) => server).join(', ')}`
-        const message = `no resource name or top-level JSON key matches ${quoted(name)}${unread}`
+        const skipped = isComplete ? '' : '; there are too many nested keys to search all, so choose a domain'
+        const message = `no resource name or JSON key, up to ${keyDepthMax} levels deep, matches ${quoted(name)}${unread}${skipped}`
         throw new OperatingError('not-found', message, { details: { failures } })
       }
+      context.record({ winner: resolution.server, conflicts: resolution.conflicts.length })
       activity.reportConflicts(resolution)
       return { ...resolution, failures }
     }),

@@ -43,6 +43,7 @@ const match = z.object({
     name: z.string(),
     kind: z.enum(['resource', 'key']),
     uri: z.string(),
+    path: z.array(z.string()).optional().describe('For a nested key: the keys that lead to it, and the key itself.'),
     value: rawJson.describe('JSON or text; null for a binary resource.'),
   }),
   priority: z.number(),
@@ -70,7 +71,7 @@ export const resourceGather = defineOperation({
 export const resourceResolve = defineOperation({
   name: 'resource.resolve',
   summary: 'Find the server that defines an entity, and its definition',
-  description: 'Searches resource names and the top-level keys of JSON resources. Tolerates case and typos.',
+  description: 'Searches resource names and the keys of JSON resources, five levels deep. Tolerates case and typos.',
   method: 'POST',
   path: '/v1/resources/resolve',
   input: z.strictObject({

@@ -79,3 +79,28 @@ it('lets the event loop turn while it indexes and searches many entities, and ca
     await expect(finish(work, abort.signal)).rejects.toMatchObject({ code: 'cancelled' })
   }
 })
+
+const holding = (name, priority, value) => ({
+  name,
+  priority,
+  resources: [{ uri: `${name}://x`, contents: [{ text: JSON.stringify(value) }] }],
+})
+
+it('finds nested keys to five levels, after top-level entities of the same name', async () => {
+  const deep = { a: { b: { c: { d: { fifth: { sixth: 1 } } } } }, terms: { churn_rate: 'lost', type: 'x' } }
+  const servers = [holding('high', 10, deep), holding('low', 1, { type: 'y', rows: [{ cell: 1 }], z: { fifth: 2 } })]
+  const index = await finish(Entities.index(servers))
+  const find = (name) => finish(index.resolve(name))
+  expect(await find('Churn Rtae')).toMatchObject({ entity: { path: ['terms', 'churn_rate'], value: { text: '"lost"' } } })
+  expect(await find('fifth')).toMatchObject({ server: 'high', conflicts: [{ server: 'low' }] })
+  expect(await find('type')).toMatchObject({ server: 'low', conflicts: [{ server: 'high' }] })
+  expect([await find('sixth'), await find('cell')]).toEqual([null, null])
+  expect(await finish(index.mentionedIn('What is our churn rate?'))).toMatchObject([{ mention: 'churn rate' }])
+})
+
+it('leaves out nested keys beyond the limit, and still resolves the others', async () => {
+  const wide = Object.fromEntries(Array.from({ length: 250_000 }, (_, at) => [`k${at}`, 0]))
+  const index = await finish(Entities.index([holding('s', 0, { wide, terms: { margin: 1 } })]))
+  expect(index.isComplete).toBe(false)
+  expect(await finish(index.resolve('margin'))).toMatchObject({ score: 1 })
+})

@@ -4,6 +4,7 @@ import { configSchema } from '../../../../src/config/schema.ts'
 import { operationContext } from '../../../../src/operations/registry.ts'
 import { gather } from '../../../../src/features/clients/resources/gather.ts'
 import { realClock } from '../../../../src/std/clock.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
 
 const result = (value) => ({ kind: 'result', result: JSON.stringify(value) })
 const holding = (text) => result({ resources: [{ uri: 'x://1' }], contents: [{ text }] })
@@ -15,11 +16,13 @@ function run(names, callOn, limits = {}) {
     sources: () => Promise.resolve(names.map((name) => ({ name, domains: [], hasResources: true, concurrencyMax: 8 }))),
     calls: { choose: () => `n${(choices += 1)}`, callOn },
     mayRead: () => true,
+    log: silentLog,
     reportFailures: vi.fn<() => unknown>(),
     nextCallId: () => 'id',
     clock: realClock,
   }
-  return gather(ports, { failFast: false }, operationContext({ request: { principal: null }, via: 'library' }))
+  const context = operationContext({ request: { principal: null }, via: 'library' })
+  return gather(ports, { failFast: false }, { ...context, record: vi.fn<() => void>() })
 }
 
 it('reads ten servers at once and keeps their order', async () => {

@@ -15,35 +15,75 @@ import type { GatheredResource, GatheredServer, resolution } from '../operations
 import { normalize, similarity, wordsOf } from './names.ts'
 
 /**
- * The entities of one gather: resource names and the top-level keys of JSON resources. An exact match beats one that differs
- * in case or separators, which beats a typo. Within each class, the order of the servers decides.
+ * The entities of one gather: resource names and the keys of JSON resources. An exact match beats one that differs in case or
+ * separators, which beats a typo. Within each class, the order of the servers decides. Nested keys such as `type` are often
+ * incidental, so they yield to every other entity of that name.
  */
 export class Entities {
-  readonly #byName = new Map<string, Entity[]>();
+  /** False if some nested keys exceeded the limit and were left out. */
+  isComplete = true
+  readonly #byName = new Map<string, Entity[]>()
+  readonly #nestedByName = new Map<string, Entity[]>();
 
   /** `servers` is in priority order. */
   static *index(servers: readonly GatheredServer[]): Work<Entities> {
     const entities = new Entities()
+    const objects: Entity[] = []
     let count = 0
     for (const [rank, { name: server, priority, resources }] of servers.entries())
       for (const resource of resources)
         for (const entity of entitiesOf(resource)) {
           if ((count += 1) > entitiesMax) throw tooManyEntities()
-          const key = normalize(entity.name)
-          const same = entities.#byName.get(key) ?? []
-          same.push({ server, priority, rank, entity })
-          entities.#byName.set(key, same)
+          const ranked = { server, priority, rank, entity }
+          add(entities.#byName, ranked)
+          if (entity.kind === 'key' && jsonKind(entity.value.text) === 'object') objects.push(ranked)
           if (entity.kind === 'resource' || count % batchSize === 0) yield
         }
+    yield* entities.#indexNested(objects, entitiesMax - count)
     return entities
+  }
+
+  /** Breadth first, so that the deepest keys are the ones left out at the limit. `objects` grows during the loop. */
+  *#indexNested(objects: Entity[], countMax: number): Work<void> {
+    let count = 0
+    for (const parent of objects) {
+      yield
+      const { name, uri, path = [name], value } = parent.entity
+      const left = countMax - count
+      if (jsonWidth(value.text, 0, left + 1) > left) {
+        this.isComplete = false
+        continue
+      }
+      for (const entity of keysOf(value.text, uri)) {
+        const nested = { ...parent, entity: { ...entity, path: [...path, entity.name] } }
+        add(this.#nestedByName, nested)
+        if (path.length + 1 < keyDepthMax && jsonKind(entity.value.text) === 'object') objects.push(nested)
+        if ((count += 1) % batchSize === 0) yield
+      }
+    }
   }
 
   *resolve(name: string, threshold = thresholdDefault): Work<Resolution | null> {
     const key = normalize(name)
-    const same = this.#byName.get(key)
-    if (same === undefined) return resolutionOf(yield* this.#similar(key, threshold))
-    const scored = same.map((each) => ({ ...each, score: each.entity.name === name ? 1 : normalizedScore }))
-    return resolutionOf(scored.filter(({ score }) => score >= threshold).sort((a, b) => b.score - a.score))
+    const groups = this.#named(key)
+    if (groups.every((same) => same.length === 0))
+      return resolutionOf([
+        ...(yield* similar(this.#byName, key, threshold)),
+        ...(yield* similar(this.#nestedByName, key, threshold)),
+      ])
+    return resolutionOf(
+      groups.flatMap((same) =>
+        same
+          .map((each) => ({ ...each, score: each.entity.name === name ? 1 : normalizedScore }))
+          .filter(({ score }) => score >= threshold)
+          .sort((a, b) => b.score - a.score),
+      ),
+    )
+  }
+
+  /** The entities and the nested keys with a normalized name, each in the order of the servers. */
+  #named(key: string): readonly (readonly Entity[])[] {
+    return [this.#byName.get(key) ?? [], this.#nestedByName.get(key)?.toSorted((a, b) => a.rank - b.rank) ?? []]
   }
 
   /** The entities that a question mentions, in its order. Case means nothing in a sentence, so priority outranks it. */
@@ -71,26 +111,14 @@ export class Entities {
         const phrase = words.slice(start, start + length).join(' ')
         const key = normalize(phrase)
         if (key.length < 2) continue
-        const same = this.#byName.get(key)?.map((each) => ({ ...each, score: 1 }))
-        if (same === undefined && (comparisonsLeft -= this.#byName.size) < 0) continue
-        const best = resolutionOf(same ?? (yield* this.#similar(key, thresholdDefault)))
+        const same = this.#named(key).flatMap((group) => group.map((each) => ({ ...each, score: 1 })))
+        if (same.length === 0 && (comparisonsLeft -= this.#byName.size) < 0) continue
+        const best = resolutionOf(same.length > 0 ? same : yield* similar(this.#byName, key, thresholdDefault))
         if (best === null) continue
         const positions = Array.from({ length }, (_, offset) => start + offset)
         candidates.push({ positions, weight: key.length * best.score ** 2, mention: { mention: phrase, ...best } })
       }
     return candidates
-  }
-
-  *#similar(key: string, threshold: number): Work<Scored[]> {
-    const matches: Scored[] = []
-    let count = 0
-    for (const [other, entities] of this.#byName) {
-      if ((count += 1) % batchSize === 0) yield
-      if (Math.min(key.length, other.length) / Math.max(key.length, other.length) < threshold) continue
-      const score = Math.min(typoScoreMax, similarity(key, other))
-      if (score > 0 && score >= threshold) for (const each of entities) matches.push({ ...each, score })
-    }
-    return matches.sort((a, b) => (a.priority === b.priority && b.score - a.score) || a.rank - b.rank)
   }
 }
 
@@ -102,6 +130,8 @@ type Entity = Pick<Resolution, 'server' | 'priority' | 'entity'> & { readonly ra
 type Scored = Entity & { readonly score: number }
 type Candidate = { readonly positions: readonly number[]; readonly weight: number; readonly mention: Mention }
 
+/** A top-level key has depth 1. The elements of arrays are data, and are not searched. */
+export const keyDepthMax = 5
 const thresholdDefault = 0.8
 const normalizedScore = 0.99
 const typoScoreMax = 0.98
@@ -130,9 +160,32 @@ function* entitiesOf({ uri, name, contents }: GatheredResource): Generator<Resol
   yield { name: name ?? uri, kind: 'resource', uri, value: new RawJson(asJsonText(whole)) }
   for (const json of values.filter((value) => jsonKind(value) === 'object')) {
     if (jsonWidth(json, 0, entitiesMax + 1) > entitiesMax) throw tooManyEntities()
-    for (const [key, range] of jsonMembers(json))
-      yield { name: key, kind: 'key', uri, value: new RawJson(sliceJson(json, range)) }
+    yield* keysOf(json, uri)
   }
+}
+
+function* keysOf(object: JsonText, uri: string): Generator<Resolution['entity']> {
+  for (const [name, range] of jsonMembers(object))
+    yield { name, kind: 'key', uri, value: new RawJson(sliceJson(object, range)) }
+}
+
+function add(byName: Map<string, Entity[]>, entity: Entity): void {
+  const key = normalize(entity.entity.name)
+  const same = byName.get(key) ?? []
+  same.push(entity)
+  byName.set(key, same)
+}
+
+function* similar(byName: ReadonlyMap<string, readonly Entity[]>, key: string, threshold: number): Work<Scored[]> {
+  const matches: Scored[] = []
+  let count = 0
+  for (const [other, entities] of byName) {
+    if ((count += 1) % batchSize === 0) yield
+    if (Math.min(key.length, other.length) / Math.max(key.length, other.length) < threshold) continue
+    const score = Math.min(typoScoreMax, similarity(key, other))
+    if (score > 0 && score >= threshold) for (const each of entities) matches.push({ ...each, score })
+  }
+  return matches.sort((a, b) => (a.priority === b.priority && b.score - a.score) || a.rank - b.rank)
 }
 
 const tooManyEntities = (): OperatingError =>
