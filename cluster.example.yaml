@@ -310,6 +310,8 @@ llm:
   model: # default: none
   # Sent as a bearer token. Refer to it as "${LLM_API_KEY}"
   apiKey: # default: none
+  # Further headers, for example {api-key: "${LLM_API_KEY}"}
+  headers: {} # default: {}
   # Further fields of each request, for example {temperature: 0}
   parameters: {} # default: {}
   # Time and attempts for one request to the model.
@@ -324,6 +326,7 @@ query:
   trustAnnotations: true # default: true
   # Limits of one query.
   toolsMax: 64 # default: 64; unit: tools
+  descriptionCharsMax: 4000 # default: 4000; unit: characters
   roundsMax: 8 # default: 8; unit: rounds
   contextCharsMax: 120000 # default: 120000; unit: characters
   timeoutMs: 300000 # default: 300000; unit: ms

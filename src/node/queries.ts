@@ -1,5 +1,5 @@
 import type { QueryPorts } from '../features/clients/query/answer.ts'
-import { queryRun } from '../features/clients/query/operations.ts'
+import { queryCheck, queryRun } from '../features/clients/query/operations.ts'
 import { Activity } from '../features/clients/resources/activity.ts'
 import { sourcesOf } from '../features/clients/resources/core/sources.ts'
 import { handleResources } from '../features/clients/resources/handlers.ts'
@@ -64,6 +64,13 @@ export function wireQueries(
     activity.run(queryRun, caller, async (context) => {
       const { answerQuery } = await import('../features/clients/query/answer.ts')
       return answerQuery(ports, input, context)
+    }),
+  )
+  operations.register(queryCheck, (_, caller) =>
+    activity.run(queryCheck, caller, async (context) => {
+      const { checkModel } = await import('../features/clients/query/check.ts')
+      const { modelOf } = await import('../features/clients/query/answer.ts')
+      return checkModel({ ...ports, model: modelOf(ports, context), limits: config.query }, context)
     }),
   )
 }

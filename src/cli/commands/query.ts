@@ -1,10 +1,10 @@
 /** `quorate query`: the answer goes to stdout and its trace to stderr. */
 import type { Command } from 'commander'
-import { queryRun } from '../../features/clients/query/operations.ts'
+import { queryCheck, queryRun } from '../../features/clients/query/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { fieldText, listOf } from '../client.ts'
 import { argumentText, withClient, type CommandContext } from '../command.ts'
-import type { ExitCode } from '../exit-codes.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJsonText } from '../printers/printers.ts'
 import { withProgress } from '../printers/progress-line.ts'
 import { takesScope, warnOfFailures, type ScopeOptions } from './resource.ts'
@@ -12,8 +12,28 @@ import { harmless, oneLine, say, warn, type Terminal } from '../printers/termina
 
 export function addQuery(program: Command, context: CommandContext): void {
   takesScope(program.command('query').description('answer a question with a model and the servers'))
-    .argument('<text...>', 'the question (- reads stdin)')
-    .action((words: string[], options: ScopeOptions) => context.run(() => query(context, words.join(' '), options)))
+    .argument('[text...]', 'the question (- reads stdin)')
+    .option('--check', "test the node's model with a two-round tool call, and ask nothing")
+    .action((words: string[], options: ScopeOptions & { readonly check?: boolean }) =>
+      context.run(() => {
+        if (options.check === true && words.length === 0) return check(context, options)
+        if (options.check !== true && words.length > 0) return query(context, words.join(' '), options)
+        throw new OperatingError('bad-request', 'give either a question or --check')
+      }),
+    )
+}
+
+async function check(context: CommandContext, options: ScopeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  let isWorking = false
+  const code = await withClient(context, options, async (client) => {
+    const { body, text } = await withProgress(terminal, (call) => client.callWithText(queryCheck, {}, call))
+    isWorking = body.ok
+    if (options.json === true) return printJsonText(terminal, text)
+    for (const { name, ok, detail } of body.checks)
+      terminal.stdout.write(`${ok ? 'ok' : 'failed'}\t${name}\t${oneLine(detail)}\n`)
+  })
+  return code === exitCodes.done && !isWorking ? exitCodes.failed : code
 }
 
 async function query(context: CommandContext, question: string, options: ScopeOptions): Promise<ExitCode> {
@@ -22,7 +42,7 @@ async function query(context: CommandContext, question: string, options: ScopeOp
   return withClient(context, options, async (client) => {
     const response = withProgress(terminal, (call) => client.callWithText(queryRun, input, call))
     const { body, text } = await response.catch((error: unknown) => {
-      if (error instanceof OperatingError && options.json !== true) printCalls(terminal, error.details)
+      if (error instanceof OperatingError && options.json !== true) printTrace(terminal, error.details)
       throw error
     })
     if (options.json === true) return printJsonText(terminal, text)
@@ -32,6 +52,11 @@ async function query(context: CommandContext, question: string, options: ScopeOp
     printCalls(terminal, body)
     terminal.stdout.write(`${harmless(terminal.stdout, body.answer.trimEnd())}\n`)
   })
+}
+
+function printTrace(terminal: Terminal, details: unknown): void {
+  for (const warning of listOf(details, 'warnings')) warn(terminal, String(warning))
+  printCalls(terminal, details)
 }
 
 function printCalls(terminal: Terminal, trace: unknown): void {

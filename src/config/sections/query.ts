@@ -1,6 +1,7 @@
 /** The `gather`, `llm` and `query` sections. */
 import { z } from 'zod'
-import { filled, flag, optionalText, structure, textList, wholeNumber } from '../keys.ts'
+import { filled, flag, optionalText, structure, textList, textMap, wholeNumber } from '../keys.ts'
+import { targetHeaders } from './http-target.ts'
 
 const duration = { unit: 'ms', min: 1, max: 3_600_000 }
 const attempts = { default: 3, unit: 'attempts', min: 1, max: 10 }
@@ -32,6 +33,7 @@ export const llmSection = z
       expected: 'a key without spaces or line breaks',
       test: (key) => /^[\x21-\x7e]*$/.test(key),
     }),
+    headers: textMap({ about: 'further headers of each request', ...targetHeaders }),
     parameters: structure(z.record(z.string(), z.unknown()).default({}), {
       about: 'further fields of each request',
       expected: 'a map, for example {temperature: 0}',
@@ -51,6 +53,13 @@ export const querySection = z.strictObject({
   denyTools: textList({ about: 'tools never offered to the model', ...toolPatterns }),
   trustAnnotations: flag({ default: true, about: "accept a server's readOnlyHint as a read-only mark" }),
   toolsMax: wholeNumber({ default: 64, unit: 'tools', min: 1, max: 128, about: 'tools offered to the model' }),
+  descriptionCharsMax: wholeNumber({
+    default: 4000,
+    unit: 'characters',
+    min: 100,
+    max: 100_000,
+    about: "size of a tool's description",
+  }),
   roundsMax: wholeNumber({ default: 8, unit: 'rounds', min: 1, max: 100, about: 'model replies in one query' }),
   contextCharsMax: wholeNumber({
     default: 120_000,

@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -293,6 +294,24 @@ describe('query', () => {
     expect(first.headers.authorization).toBe('Bearer model-key')
     expect(first.body.messages[1].content).toMatch(/what the shop sells.*CREATE TABLE/s)
     expect(JSON.stringify(first.body.tools)).not.toMatch(/sql__execute|quorate__/)
+  })
+
+  it('names withheld tools, and logs the operation without the question', async () => {
+    endpoint.script(says('Sixteen.'))
+    expect((await api('query', query)).body.warnings).toEqual([expect.stringMatching(/sql__execute.*query\.allowTools/)])
+    const line = () => readFileSync(n1.logFile, 'utf8').split('\n').findLast((each) => /query-operation.*query\.run/.test(each))
+    await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
+    expect(line()).toMatch(/glossary.*sql.*durationMs/)
+    expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
+  })
+
+  it('checks the model', async () => {
+    endpoint.script(calls([['get_tracking_code', '{"order":4711}']]), repeatsResult)
+    expect(await cli('query', '--check')).toMatchObject({ code: 0, stdout: expect.stringContaining('ok\ttool-result') })
+    endpoint.script(fails(404, 'no such model'))
+    expect(await cli('query', '--check')).toMatchObject({ code: 1, stdout: expect.stringMatching(/^failed.*no such model/) })
+    expect((await api('query/check', {}, { role: 'client' })).status).toBe(403)
+    expect((await cli('query')).code).toBe(2)
   })
 
   it('fails on a truncated reply and without a model', async () => {

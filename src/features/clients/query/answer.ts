@@ -2,10 +2,10 @@ import type { Config } from '../../../config/schema.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
-import type { Log } from '../../../std/log/log.ts'
 import type { OperationContext, View } from '../../../operations/operation.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
+import type { ActivityContext } from '../resources/activity.ts'
 import type { Mention } from '../resources/core/entities.ts'
 import { gather, gatherError, type Gathered } from '../resources/gather.ts'
 import type { ResourcePorts } from '../resources/handlers.ts'
@@ -13,26 +13,32 @@ import { searchEntities } from '../resources/entity-search.ts'
 import { toolCall } from '../tools/operations.ts'
 import type { ToolIndex } from '../tools/search-index.ts'
 import { Conversation } from './conversation.ts'
+import { portableSchema } from './core/portable-schema.ts'
 import { buildPrompt } from './core/prompt.ts'
 import { endpointModel } from './endpoint-model.ts'
 import type { Model } from './model.ts'
 import type { queryRun } from './operations.ts'
 import { samplingModel } from './sampling-model.ts'
-import { selectTools } from './toolbox.ts'
+import { selectionWarnings, selectTools } from './toolbox.ts'
 import { emptyObject } from '../../../mcp/protocol/modern.ts'
 
 /** Gathers resources, resolves the entities of the question, and lets the model call tools with the caller's rights. */
 export async function answerQuery(
   ports: QueryPorts,
   { query, ...scope }: View<typeof queryRun.input>,
-  context: OperationContext,
+  context: ActivityContext,
 ): Promise<View<typeof queryRun.output>> {
   const limits = ports.config().query
   const model = modelOf(ports, context)
   let steps = 0
   const progress = (message = ''): void => context.progress({ progress: (steps += 1), message })
 
-  const { servers, failures } = await gather(ports, scope, { ...context, progress: ({ message }) => progress(message) })
+  const { servers, failures } = await gather(
+    // The views of MCP Apps are script bundles for a browser.
+    { ...ports, mayRead: (request, server, uri) => !/^ui:/i.test(uri) && ports.mayRead(request, server, uri) },
+    scope,
+    { ...context, progress: ({ message }) => progress(message) },
+  )
   if (servers.length === 0 && failures.length > 0) throw gatherError(failures)
   if (servers.length === 0)
     throw new OperatingError('no-server', 'there is no server to query; add one, or ask for access to one')
@@ -40,7 +46,8 @@ export async function answerQuery(
   for (const entity of entities) ports.activity.reportConflicts(entity)
 
   const ranked = await rankTools(ports, { query, servers, entities }, context)
-  const { tools, omitted } = selectTools(ranked, limits, ports.policyOf)
+  // A model function receives the servers' own schemas.
+  const selection = selectTools(ranked, limits, ports.policyOf, ports.model ? undefined : portableSchema)
   const prompt = buildPrompt(query, { entities, servers }, Math.floor(limits.contextCharsMax / 3))
   // The tools' own progress would interleave with the query's under one token.
   // A stateless client cannot give a tool input in the middle of a query, so its calls declare no capabilities.
@@ -49,19 +56,26 @@ export async function answerQuery(
   const conversation = new Conversation({
     ...ports,
     model,
-    tools,
+    tools: selection.tools,
     limits,
+    warnings: [
+      ...(prompt.isTruncated ? ['the model saw only part of the resources; see query.contextCharsMax'] : []),
+      ...selectionWarnings(selection),
+    ],
     progress,
     async callTool(name, args, signal) {
       const input = { name, arguments: new RawJson(args) }
       return (await ports.operations.invoke(toolCall, input, { ...context, mcp, signal })).result.text
     },
   })
-  const warnings = [
-    ...(prompt.isTruncated ? ['the model saw only part of the resources; see query.contextCharsMax'] : []),
-    ...(omitted > 0 ? [`${omitted} tools were not offered; see query.toolsMax and query.contextCharsMax`] : []),
-  ]
-  return { ...(await conversation.run(prompt.text, context.signal)), entities, failures, warnings }
+  const answer = await conversation.run(prompt.text, context.signal)
+  context.record({
+    entities: entities.length,
+    tools: selection.tools.length,
+    rounds: answer.rounds,
+    calls: answer.calls.length,
+  })
+  return { ...answer, entities, failures }
 }
 
 export type QueryPorts = Omit<ResourcePorts, 'config'> & {
@@ -71,10 +85,9 @@ export type QueryPorts = Omit<ResourcePorts, 'config'> & {
   readonly operations: OperationRegistry
   readonly index: ToolIndex
   readonly policyOf: PolicyLookup
-  readonly log: Log
 }
 
-function modelOf({ model, config, clock }: QueryPorts, { mcp }: OperationContext): Model {
+export function modelOf({ model, config, clock }: QueryPorts, { mcp }: OperationContext): Model {
   const { baseUrl, ...llm } = config().llm
   const chosen = model ?? (baseUrl === null ? samplingModel(mcp) : endpointModel({ ...llm, baseUrl }, clock))
   if (chosen !== null) return chosen

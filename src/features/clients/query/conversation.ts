@@ -21,16 +21,18 @@ export class Conversation {
   readonly #ended = new AbortController()
   readonly #messages: ModelMessage[] = []
   readonly #calls: TracedCall[] = []
+  readonly #warnings: Set<string>
   #charsLeft: number
   #mayHaveWritten = false
 
   constructor(options: ConversationOptions) {
     this.#options = options
+    this.#warnings = new Set(options.warnings)
     const tools = JSON.stringify(options.tools.map(({ definition }) => definition))
     this.#charsLeft = options.limits.contextCharsMax - instructions.length - tools.length
   }
 
-  /** A failure carries the calls made so far in `details.calls`. */
+  /** A failure carries the calls made so far in `details.calls`, and the warnings in `details.warnings`. */
   async run(prompt: string, cancelled: AbortSignal): Promise<Answer> {
     const { clock, limits } = this.#options
     this.#append({ role: 'user', text: prompt })
@@ -46,7 +48,7 @@ export class Conversation {
       const { code, message, retry, retryAfterMs } = error
       throw new OperatingError(code, message, {
         ...(this.#mayHaveWritten ? { retry: 'outcome-unknown' } : { retry, ...(retryAfterMs && { retryAfterMs }) }),
-        details: { calls: [...this.#calls] },
+        details: { calls: [...this.#calls], warnings: [...this.#warnings] },
       })
     } finally {
       this.#ended.abort()
@@ -56,13 +58,15 @@ export class Conversation {
   async #rounds(): Promise<Answer> {
     const { roundsMax } = this.#options.limits
     for (let round = 1; ; round += 1) {
-      if (this.#charsLeft < 0) throw generationFailed('the conversation exceeds query.contextCharsMax')
+      this.#checkSize()
       const isLast = round === roundsMax || this.#charsLeft < roundCharsMin
-      const { text, toolCalls = [], truncated } = await this.#generate(round, isLast)
-      if (truncated === true) throw generationFailed("the model's reply was truncated; raise its output token limit")
+      const { text, toolCalls = [], truncated, providerMessage, warning } = await this.#generate(round, isLast)
+      if (warning !== undefined) this.#warnings.add(warning)
+      if (truncated === true)
+        throw generationFailed(`the model's reply was truncated; ${warning ?? 'raise its output token limit'}`)
       if (toolCalls.length === 0) {
         if (!text?.trim()) throw generationFailed('the model returned neither an answer nor a tool call')
-        return { answer: text, calls: this.#calls, rounds: round }
+        return { answer: text, calls: this.#calls, rounds: round, warnings: [...this.#warnings] }
       }
       if (isLast) {
         const limit = round === roundsMax ? 'roundsMax' : 'contextCharsMax'
@@ -73,7 +77,9 @@ export class Conversation {
       const calls = toolCalls.map((call, at) => requestedCall(call, `call_${round}_${at}`))
       // Endpoints refuse a history that contains malformed arguments.
       const echoed = calls.map(({ id, name, json, value }) => ({ id, name, arguments: value ? json : '{}' }))
-      this.#append({ role: 'assistant', text: text ?? '', toolCalls: echoed })
+      const original = providerMessage === undefined ? {} : { providerMessage }
+      this.#append({ role: 'assistant', text: text ?? '', toolCalls: echoed, ...original })
+      this.#checkSize()
       // Half of the remaining context stays free for later rounds.
       const outputMax = Math.floor(this.#charsLeft / 2 / calls.length)
       for (const call of calls) await this.#perform(call, round, outputMax)
@@ -81,7 +87,8 @@ export class Conversation {
   }
 
   async #generate(round: number, isLast: boolean): Promise<z.output<typeof replySchema>> {
-    const { model, tools, progress, log } = this.#options
+    const { model, tools, progress, log, clock } = this.#options
+    const startedAt = clock.monotonic()
     const { signal } = this.#ended
     signal.throwIfAborted()
     progress(`asking the model (round ${round})`)
@@ -94,6 +101,8 @@ export class Conversation {
         signal,
       })
       const { data } = replySchema.safeParse(typeof reply === 'string' ? { text: reply } : reply)
+      const durationMs = Math.round(clock.monotonic() - startedAt)
+      log.debug('query-round', { round, messages: this.#messages.length, calls: data?.toolCalls?.length, durationMs })
       if (data !== undefined) return data
     } catch (error) {
       if (signal.aborted || (error instanceof OperatingError && error.code === 'generation-failed')) throw error
@@ -104,7 +113,7 @@ export class Conversation {
   }
 
   async #perform(call: RequestedCall, round: number, outputMax: number): Promise<void> {
-    const { tools, clock } = this.#options
+    const { tools, clock, log } = this.#options
     this.#ended.signal.throwIfAborted()
     const tool = tools.find(({ definition }) => definition.name === call.name)
     const startedAt = clock.monotonic()
@@ -117,7 +126,9 @@ export class Conversation {
     const at = this.#calls.push({ ...traced, status: 'unknown', output: '', durationMs: 0 }) - 1
     const { status, output: whole } = await this.#execute(call, tool)
     const output = truncate(whole, outputMax)
-    this.#calls[at] = { ...traced, status, output, durationMs: Math.round(clock.monotonic() - startedAt) }
+    const durationMs = Math.round(clock.monotonic() - startedAt)
+    this.#calls[at] = { ...traced, status, output, durationMs }
+    log.debug('query-call', { round, tool: truncate(traced.tool, 200), status, chars: whole.length, durationMs })
     // The model would probably try again, which could apply the change twice.
     if (status === 'unknown' && tool?.isReadOnly === false)
       throw new OperatingError('outcome-unknown', `the query stopped because ${traced.tool} may have run: ${output}`)
@@ -126,7 +137,7 @@ export class Conversation {
 
   async #execute({ name, json, value }: RequestedCall, tool: OfferedTool | undefined): Promise<CallResult> {
     if (tool === undefined) return { status: 'rejected', output: `tool ${quoted(name)} is not available` }
-    const problem = value ? argumentProblem(tool.definition, value) : `expected a JSON object, got ${quoted(json)}`
+    const problem = value ? argumentProblem(tool, value) : `expected a JSON object, got ${quoted(json)}`
     if (problem !== null) return { status: 'rejected', output: `invalid arguments: ${problem}` }
     this.#options.progress(`calling ${tool.publicName}`)
     this.#mayHaveWritten ||= !tool.isReadOnly
@@ -141,7 +152,11 @@ export class Conversation {
 
   #append(message: ModelMessage): void {
     this.#messages.push(message)
-    this.#charsLeft -= message.text.length + ('toolCalls' in message ? JSON.stringify(message.toolCalls).length : 0)
+    this.#charsLeft -= sizeOf(message)
+  }
+
+  #checkSize(): void {
+    if (this.#charsLeft < 0) throw generationFailed('the conversation exceeds query.contextCharsMax')
   }
 }
 
@@ -149,13 +164,20 @@ export type ConversationOptions = {
   readonly model: Model
   readonly tools: readonly OfferedTool[]
   readonly limits: Config['query']
+  /** Those known before the first round. */
+  readonly warnings?: readonly string[]
   readonly callTool: (name: string, args: JsonText, signal: AbortSignal) => Promise<JsonText>
   readonly progress: (message: string) => void
   readonly clock: Clock
   readonly log: Log
 }
 
-type Answer = { readonly answer: string; readonly calls: readonly TracedCall[]; readonly rounds: number }
+type Answer = {
+  readonly answer: string
+  readonly calls: readonly TracedCall[]
+  readonly rounds: number
+  readonly warnings: readonly string[]
+}
 type CallResult = Pick<TracedCall, 'status' | 'output'>
 /** `value` is undefined unless `json` is a JSON object. */
 type RequestedCall = Readonly<Record<'id' | 'name' | 'json', string>> & { readonly value: object | undefined }
@@ -169,7 +191,15 @@ const replySchema = z.object({
     .array(z.object({ id: z.string().nullish(), name: z.string(), arguments: z.unknown().optional() }))
     .optional(),
   truncated: z.boolean().optional(),
+  providerMessage: z.unknown().optional(),
+  warning: z.string().optional(),
 })
+
+function sizeOf(message: ModelMessage): number {
+  if (message.role !== 'assistant') return message.text.length
+  const plain = message.text.length + JSON.stringify(message.toolCalls).length
+  return Math.max(plain, JSON.stringify(message.providerMessage ?? null).length)
+}
 
 function generationFailed(message: string): OperatingError {
   return new OperatingError('generation-failed', message)

@@ -25,6 +25,8 @@ export type ModelMessage =
       readonly text: string
       /** `arguments` is the text of a JSON object. */
       readonly toolCalls: readonly { readonly id: string; readonly name: string; readonly arguments: string }[]
+      /** As in the reply that this message records. */
+      readonly providerMessage?: unknown
     }
   | { readonly role: 'tool'; readonly toolCallId: string; readonly text: string; readonly isError: boolean }
 
@@ -33,6 +35,10 @@ export type ModelReply = {
   readonly toolCalls?: readonly ModelToolCall[] | undefined
   /** The model reached its token limit. The query fails, and none of this reply's calls run. */
   readonly truncated?: boolean | undefined
+  /** The provider's own form of this reply, as JSON data. It comes back unchanged in later rounds. */
+  readonly providerMessage?: unknown
+  /** Added to the warnings of the query. */
+  readonly warning?: string | undefined
 }
 
 /** `arguments` is an object or its JSON text. */

@@ -1,4 +1,4 @@
-/** The operation that answers a question with a language model. */
+/** The operations that answer a question with a language model, and test that model. */
 import { z } from 'zod'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { rawJson } from '../../../operations/raw-json.ts'
@@ -27,7 +27,7 @@ export const queryRun = defineOperation({
     calls: z.array(tracedCall),
     rounds: z.int(),
     failures: gatherFailures,
-    warnings: z.array(z.string()).describe('What was left out to fit the limits.'),
+    warnings: z.array(z.string()).describe('What the model did not see: withheld tools, and text cut to fit a limit.'),
   }),
   permission: 'use',
   // The operator may allow tools that write.
@@ -35,4 +35,23 @@ export const queryRun = defineOperation({
   drain: 'wait',
   reportsProgress: true,
   tool: { name: 'process_query', tier: 'all' },
+})
+
+export const queryCheck = defineOperation({
+  name: 'query.check',
+  summary: "Test this node's model with a two-round tool call",
+  description: 'Sends generated data only, and calls no server.',
+  method: 'POST',
+  path: '/v1/query/check',
+  input: z.strictObject({}),
+  output: z.object({
+    ok: z.boolean(),
+    checks: z
+      .array(z.object({ name: z.enum(['request', 'context', 'tool-call', 'tool-result']), ok: z.boolean(), detail: z.string() }))
+      .describe('A check is absent if an earlier failure prevented it.'),
+  }),
+  permission: 'operate',
+  mutates: false,
+  drain: 'wait',
+  reportsProgress: true,
 })

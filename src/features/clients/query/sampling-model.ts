@@ -73,8 +73,21 @@ function blocksOf(message: ModelMessage): object[] {
   if (message.role === 'user') return content
   if (message.role === 'tool')
     return [{ type: 'tool_result', toolUseId: message.toolCallId, content, isError: message.isError }]
+  if (Array.isArray(message.providerMessage)) return originalBlocks(message.providerMessage.filter(isObject), message)
   const uses = message.toolCalls.map(({ arguments: text, ...call }) => ({ ...call, input: parseObject(text) }))
   return [...content, ...uses.map((use) => ({ type: 'tool_use', ...use }))]
+}
+
+/** The client's own blocks, whose `_meta` may hold what its provider needs back. */
+function originalBlocks(
+  blocks: readonly Record<string, unknown>[],
+  { toolCalls }: Extract<ModelMessage, { role: 'assistant' }>,
+): object[] {
+  const calls = [...toolCalls]
+  return blocks.map((each) => {
+    const call = each['type'] === 'tool_use' ? calls.shift() : undefined
+    return call === undefined ? each : { ...each, id: call.id, input: parseObject(call.arguments) }
+  })
 }
 
 function textOf(message: ModelMessage): string {
@@ -85,7 +98,8 @@ function textOf(message: ModelMessage): string {
 }
 
 function replyOf(result: string): ModelReply {
-  const { data } = samplingResult.safeParse(parseObject(result))
+  const original = parseObject(result)
+  const { data } = samplingResult.safeParse(original)
   if (data === undefined)
     throw new OperatingError('generation-failed', 'the client returned an invalid sampling result')
   const blocks = [data.content].flat()
@@ -94,6 +108,7 @@ function replyOf(result: string): ModelReply {
     text: blocks.map(({ text }) => text).join(''),
     toolCalls: uses.map(({ id, name, input }) => ({ id, name, arguments: input })),
     truncated: data.stopReason === 'maxTokens',
+    providerMessage: [original?.['content']].flat(),
   }
 }
 

@@ -3,9 +3,10 @@ import { expect, it, vi } from 'vitest'
 import { querySection } from '../../../../src/config/sections/query.ts'
 import { Conversation } from '../../../../src/features/clients/query/conversation.ts'
 import { buildPrompt } from '../../../../src/features/clients/query/core/prompt.ts'
-import { argumentProblem, selectTools } from '../../../../src/features/clients/query/toolbox.ts'
+import { argumentProblem, selectionWarnings, selectTools } from '../../../../src/features/clients/query/toolbox.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { realClock } from '../../../../src/std/clock.ts'
+import { silentLog } from '../../../../src/std/log/log.ts'
 
 const entry = (own, rest = {}) => ({ server: 's', name: `s__${own}`, own, text: JSON.stringify(rest) })
 const entries = [entry('read', { annotations: { readOnlyHint: true } }), entry('marked'), entry('write')]
@@ -14,7 +15,7 @@ const select = (limits) =>
 const keepsCalling = (name) => () => ({ toolCalls: [{ name }] })
 
 function converse(model, callTool = () => Promise.resolve('{}'), limits = {}) {
-  const ports = { progress: vi.fn<() => unknown>(), clock: realClock, log: { warn: vi.fn<() => unknown>() } }
+  const ports = { progress: vi.fn<() => unknown>(), clock: realClock, log: silentLog }
   const options = { ...ports, model, callTool, tools: select(limits), limits: querySection.parse(limits) }
   return new Conversation(options).run('question', new AbortController().signal)
 }
@@ -26,6 +27,14 @@ it.each([
   [{ toolsMax: 1 }, ['s__read']],
 ])('offers tools by %j', (limits, names) => {
   expect(select(limits).map(({ publicName }) => publicName)).toEqual(names)
+})
+
+it('names withheld tools, except those that are denied or meant only for an app', () => {
+  const forApp = { annotations: { readOnlyHint: true }, _meta: { ui: { visibility: ['app'] } } }
+  const all = [...entries, entry('poll', forApp), entry('drop')]
+  const selection = selectTools(all, querySection.parse({ denyTools: ['*drop'] }), () => undefined)
+  expect(selection.tools.map(({ publicName }) => publicName)).toEqual(['s__read'])
+  expect(selectionWarnings(selection)).toEqual([expect.stringMatching(/: s__marked, s__write; .*query\.allowTools/)])
 })
 
 it('demands an answer in the last round and runs no call from it', async () => {

@@ -39,7 +39,16 @@ it.each([
   [fails(429, 'slow down'), 'HTTP 429: slow down', 3],
   [fails(429, 'later', { 'retry-after': '3600' }), 'HTTP 429', 1],
   [fails(429, 'no credit', {}, 'insufficient_quota'), 'no credit', 1],
-  [fails(401, 'bad key sk-se***'), 'HTTP 401; check llm.apiKey', 1],
+  [fails(401, 'bad key sk-se***'), 'HTTP 401; check llm.apiKey and llm.headers (bad key [redacted])', 1],
+  [{ status: 400, body: [{ error: { code: 400, message: 'no signature' } }] }, 'HTTP 400: no signature', 1],
+  [{ status: 400, body: { object: 'error', message: 'needs a parser' } }, 'HTTP 400: needs a parser', 1],
+  [{ status: 400, body: { error: 'Bad Request', message: 'no such field' } }, 'HTTP 400: no such field', 1],
+  [{ status: 422, body: { detail: [{ msg: 'extra field' }] } }, 'extra field', 1],
+  [{ status: 403, text: '<h1>Blocked</h1> sk-secret' }, 'HTTP 403: Blocked [redacted]', 1],
+  [{ body: { error: { code: 502, message: 'upstream', metadata: { raw: 'busy' } } } }, 'an error: upstream: busy', 3],
+  [{ body: { choices: [{ error: { code: 402, message: 'no credit' }, message: { content: 'Par' } }] } }, 'no credit', 1],
+  [says('Part of an ans', 'insufficient_system_resource'), 'stopped early', 3],
+  [fails(400, 'maximum context length is 8192 tokens'), 'lower query.contextCharsMax', 1],
   [fails(400, 'echo sk-secret'), 'echo [redacted]', 1],
   [fails(307, 'moved', { location: `${endpoint.baseUrl}/other` }), 'HTTP 307', 1],
   [{ body: { choices: [] } }, 'no chat completion', 1],
@@ -51,6 +60,13 @@ it.each([
     message: expect.stringContaining(message),
   })
   expect(endpoint.requests).toHaveLength(attempts)
+})
+
+it('sends llm.headers, and masks their values in errors', async () => {
+  endpoint.script(fails(403, 'unknown subscription 0123456789abcdef'))
+  const headers = { 'Ocp-Apim-Subscription-Key': '0123456789abcdef' }
+  await expect(ask({ headers })).rejects.toThrow('unknown subscription [redacted]')
+  expect(endpoint.requests[0].headers['ocp-apim-subscription-key']).toBe('0123456789abcdef')
 })
 
 it('times out', async () => {

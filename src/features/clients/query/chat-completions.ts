@@ -1,0 +1,100 @@
+/** Translates between a query's conversation and the request and response bodies of the Chat Completions API. */
+import type { ChatCompletionMessageParam } from 'openai/resources/chat/completions'
+import { z } from 'zod'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { isObject } from '../../../std/is-object.ts'
+import type { ModelMessage, ModelReply, ModelRequest } from './model.ts'
+
+export function bodyOf({ system, messages, tools, toolChoice }: ModelRequest): object {
+  const functions = tools.map(({ name, description, inputSchema }) => ({
+    type: 'function',
+    function: { name, description, parameters: { properties: {}, ...inputSchema } },
+  }))
+  // Ollama ignores `tool_choice`, so the last round also asks in words.
+  const content = toolChoice === 'none' ? `${system}\nAnswer now, without calling tools.` : system
+  return {
+    messages: [{ role: 'system', content }, ...messages.map(messageOf)],
+    // The API refuses an empty list of tools.
+    ...(tools.length > 0 && { tools: functions, tool_choice: toolChoice }),
+  }
+}
+
+/** The request as one message without tools. Some endpoints refuse earlier calls in a request that has no tools. */
+export function withoutTools(request: ModelRequest): ModelRequest {
+  const parts = request.messages.map((message) => {
+    if (message.role === 'user') return message.text
+    if (message.role === 'assistant') return `Earlier tool calls: ${JSON.stringify(message.toolCalls)}`
+    return `${message.isError ? 'Error' : 'Result'} of ${JSON.stringify(message.toolCallId)}: ${JSON.stringify(message.text)}`
+  })
+  const text = [...parts, 'Answer the question from these results.'].join('\n')
+  return { ...request, tools: [], messages: [{ role: 'user', text }] }
+}
+
+/** Null if the body is no chat completion. `sent` is the body of the request. */
+export function replyOf(body: unknown, sent: string): ModelReply | null {
+  const { data } = completion.safeParse(body)
+  const first = data?.choices[0]
+  if (first === undefined) return null
+  const { message, finish_reason: reason } = first
+  const { content, refusal, tool_calls: calls } = message
+  if (refusal || reason?.startsWith('content_filter'))
+    throw new OperatingError('generation-failed', `the model refused: ${refusal?.slice(0, 500) ?? 'content filter'}`)
+  if (reason && failedReasons.test(reason))
+    throw new OperatingError('generation-failed', `the model stopped early: ${reason.slice(0, 200)}`, { retry: 'after' })
+  return {
+    text: Array.isArray(content) ? content.map(({ text = '' }) => text).join('') : content,
+    toolCalls: calls?.map(({ id, function: { name, arguments: given } }) => ({ id, name, arguments: given })),
+    truncated: reason === 'length' || reason === 'model_length',
+    providerMessage: message,
+    warning: cutWarning(sent, data?.usage?.prompt_tokens ?? 0),
+  }
+}
+
+const toolCall = z.looseObject({
+  id: z.string().nullish(),
+  function: z.looseObject({ name: z.string(), arguments: z.unknown().optional() }),
+})
+const assistantMessage = z.looseObject({
+  content: z.union([z.string(), z.array(z.looseObject({ text: z.string().optional() }))]).nullish(),
+  refusal: z.string().nullish(),
+  tool_calls: z.array(toolCall).nullish(),
+})
+const completion = z.object({
+  choices: z.array(z.object({ finish_reason: z.string().nullish(), message: assistantMessage.prefault({}) })),
+  usage: z.object({ prompt_tokens: z.number() }).nullable().catch(null),
+})
+
+/** With these, the content is partial or absent although the status is 200. */
+const failedReasons = /^(?:error|abort|insufficient_system_resource)$|malformed_function_call|recitation|safety/i
+
+function messageOf(message: ModelMessage): ChatCompletionMessageParam {
+  const { text } = message
+  if (message.role === 'user') return { role: 'user', content: text }
+  if (message.role === 'tool')
+    return { role: 'tool', tool_call_id: message.toolCallId, content: message.isError ? `Error: ${text}` : text }
+  // Providers add fields that they need back, such as Gemini's thought signatures and DeepSeek's reasoning.
+  const original = isObject(message.providerMessage) ? message.providerMessage : { content: text || null }
+  const originalCalls = z.array(toolCall).safeParse(original['tool_calls']).data
+  const calls = message.toolCalls.map(({ id, ...call }, at) => ({
+    ...originalCalls?.[at],
+    id,
+    type: 'function' as const,
+    function: { ...originalCalls?.[at]?.function, ...call },
+  }))
+  return { ...original, role: 'assistant', tool_calls: calls }
+}
+
+/**
+ * Ollama cuts a prompt that exceeds its context without an error; only the token count shows it. Text has three to five
+ * characters per token. A count that sits at a power of two, as context lengths do, needs less of a margin.
+ */
+function cutWarning(sent: string, tokens: number): string | undefined {
+  // Escapes, indentation, rules and opaque signatures are long, but cost few tokens or none.
+  const chars = sent
+    .replaceAll(/\\+./g, ' ')
+    .replaceAll(/(.)\1{2,40}/g, '$1')
+    .replaceAll(/[\w+/=-]{200,400}/g, '').length
+  const isAtContextLength = tokens > 1000 && Math.abs(tokens - 2 ** Math.round(Math.log2(tokens))) <= 4
+  if (tokens <= 0 || chars < 6000 || chars / tokens < (isAtContextLength ? 4.5 : 7)) return undefined
+  return `the endpoint counted only ${tokens} prompt tokens, so it probably cut the prompt; raise its context length (OLLAMA_CONTEXT_LENGTH for Ollama) or lower query.contextCharsMax`
+}
