@@ -11,7 +11,7 @@ export function isSecretPath(path: Path): boolean {
     return false
   // The path of a chat service's webhook is its credential.
   if (section === 'alerts') return path[1] === 'webhook' && (key === 'url' || key === 'headers' || key === 'routingKey')
-  if (section === 'tracing' && key === 'headers') return true
+  if ((section === 'tracing' || section === 'llm') && key === 'headers') return true
   if (section === 'mcpServers' && path.length > 3 && (key === 'env' || key === 'headers')) return true
   if (section === 'mcpServers' && key === 'oauth' && (path[3] === 'tokenUrl' || path[3] === 'authorizationUrl'))
     return false

@@ -88,6 +88,7 @@ resource resolve customer
 prompt list
 prompt get docs__summarize --args '{"topic": "pricing"}'
 query 'Which products sold best last month?'
+query --check
 workflow apply report.yaml
 workflow list
 workflow show report

@@ -298,8 +298,13 @@ describe('query', () => {
 
   it('names withheld tools, and logs the operation without the question', async () => {
     endpoint.script(says('Sixteen.'))
-    expect((await api('query', query)).body.warnings).toEqual([expect.stringMatching(/sql__execute.*query\.allowTools/)])
-    const line = () => readFileSync(n1.logFile, 'utf8').split('\n').findLast((each) => /query-operation.*query\.run/.test(each))
+    expect((await api('query', query)).body.warnings).toEqual([
+      expect.stringMatching(/sql__execute.*query\.allowTools/),
+    ])
+    const line = () =>
+      readFileSync(n1.logFile, 'utf8')
+        .split('\n')
+        .findLast((each) => /query-operation.*query\.run/.test(each))
     await waitFor('the log line', () => /rounds\W+1\b/.test(line() ?? ''))
     expect(line()).toMatch(/glossary.*sql.*durationMs/)
     expect(readFileSync(n1.logFile, 'utf8')).not.toContain(query.query)
@@ -309,7 +314,10 @@ describe('query', () => {
     endpoint.script(calls([['get_tracking_code', '{"order":4711}']]), repeatsResult)
     expect(await cli('query', '--check')).toMatchObject({ code: 0, stdout: expect.stringContaining('ok\ttool-result') })
     endpoint.script(fails(404, 'no such model'))
-    expect(await cli('query', '--check')).toMatchObject({ code: 1, stdout: expect.stringMatching(/^failed.*no such model/) })
+    expect(await cli('query', '--check')).toMatchObject({
+      code: 1,
+      stdout: expect.stringMatching(/^failed.*no such model/),
+    })
     expect((await api('query/check', {}, { role: 'client' })).status).toBe(403)
     expect((await cli('query')).code).toBe(2)
   })

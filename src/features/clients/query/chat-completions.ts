@@ -40,7 +40,9 @@ export function replyOf(body: unknown, sent: string): ModelReply | null {
   if (refusal || reason?.startsWith('content_filter'))
     throw new OperatingError('generation-failed', `the model refused: ${refusal?.slice(0, 500) ?? 'content filter'}`)
   if (reason && failedReasons.test(reason))
-    throw new OperatingError('generation-failed', `the model stopped early: ${reason.slice(0, 200)}`, { retry: 'after' })
+    throw new OperatingError('generation-failed', `the model stopped early: ${reason.slice(0, 200)}`, {
+      retry: 'after',
+    })
   return {
     text: Array.isArray(content) ? content.map(({ text = '' }) => text).join('') : content,
     toolCalls: calls?.map(({ id, function: { name, arguments: given } }) => ({ id, name, arguments: given })),

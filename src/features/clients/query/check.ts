@@ -70,7 +70,11 @@ function checksOf({ promptChars, code, replies, wasCalled, warning }: Observatio
   if (replies === 0) return [{ name: 'request', ok: false, detail: failure ?? '' }]
   const first: Check[] = [
     { name: 'request', ok: true, detail: 'the model accepted a request with a tool' },
-    { name: 'context', ok: warning === undefined, detail: warning ?? `no sign that ${promptChars} characters were cut` },
+    {
+      name: 'context',
+      ok: warning === undefined,
+      detail: warning ?? `no sign that ${promptChars} characters were cut`,
+    },
   ]
   if (!wasCalled) {
     const cause = String(end).includes(toolName)

@@ -47,7 +47,13 @@ export const queryCheck = defineOperation({
   output: z.object({
     ok: z.boolean(),
     checks: z
-      .array(z.object({ name: z.enum(['request', 'context', 'tool-call', 'tool-result']), ok: z.boolean(), detail: z.string() }))
+      .array(
+        z.object({
+          name: z.enum(['request', 'context', 'tool-call', 'tool-result']),
+          ok: z.boolean(),
+          detail: z.string(),
+        }),
+      )
       .describe('A check is absent if an earlier failure prevented it.'),
   }),
   permission: 'operate',

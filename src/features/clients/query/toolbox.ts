@@ -63,7 +63,9 @@ export function selectionWarnings({ omitted, withheld }: ToolSelection): string[
   return [
     ...(omitted > 0 ? [`${omitted} tools were not offered; see query.toolsMax and query.contextCharsMax`] : []),
     ...(withheld.length > 0
-      ? [`tools that are not marked read-only were withheld: ${names}; list them in query.allowTools or query.denyTools`]
+      ? [
+          `tools that are not marked read-only were withheld: ${names}; list them in query.allowTools or query.denyTools`,
+        ]
       : []),
   ]
 }

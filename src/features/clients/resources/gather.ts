@@ -31,7 +31,12 @@ export async function gather(ports: GatherPorts, input: GatherInput, context: Ac
       if (bytes + read.bytes > limits.bytesMax) throw sizeExceeded(limits.bytesMax)
       bytes += read.bytes
       const durationMs = Math.round(ports.clock.monotonic() - startedAt)
-      ports.log.debug('gather-server', { server: name, resources: read.resources.length, bytes: read.bytes, durationMs })
+      ports.log.debug('gather-server', {
+        server: name,
+        resources: read.resources.length,
+        bytes: read.bytes,
+        durationMs,
+      })
       return { name, priority, domains, capabilities, resources: read.resources, durationMs }
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error

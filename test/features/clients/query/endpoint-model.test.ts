@@ -46,7 +46,11 @@ it.each([
   [{ status: 422, body: { detail: [{ msg: 'extra field' }] } }, 'extra field', 1],
   [{ status: 403, text: '<h1>Blocked</h1> sk-secret' }, 'HTTP 403: Blocked [redacted]', 1],
   [{ body: { error: { code: 502, message: 'upstream', metadata: { raw: 'busy' } } } }, 'an error: upstream: busy', 3],
-  [{ body: { choices: [{ error: { code: 402, message: 'no credit' }, message: { content: 'Par' } }] } }, 'no credit', 1],
+  [
+    { body: { choices: [{ error: { code: 402, message: 'no credit' }, message: { content: 'Par' } }] } },
+    'no credit',
+    1,
+  ],
   [says('Part of an ans', 'insufficient_system_resource'), 'stopped early', 3],
   [fails(400, 'maximum context length is 8192 tokens'), 'lower query.contextCharsMax', 1],
   [fails(400, 'echo sk-secret'), 'echo [redacted]', 1],

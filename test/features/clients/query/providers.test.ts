@@ -89,14 +89,18 @@ it('adapts any schema so that every provider accepts it', () => {
           required: fc.constantFrom(['a'], ['a', 'c'], true, {}),
           items: tie('schema'),
           enum: fc.constantFrom(['x'], [1], ['', 'x']),
-          ...Object.fromEntries(['anyOf', 'oneOf', 'allOf'].map((key) => [key, fc.array(tie('schema'), { maxLength: 2 })])),
+          ...Object.fromEntries(
+            ['anyOf', 'oneOf', 'allOf'].map((key) => [key, fc.array(tie('schema'), { maxLength: 2 })]),
+          ),
         },
         { requiredKeys: [] },
       ),
     ),
   }))
   const property = fc.property(schema, schema, (a, b) => {
-    const parameters = JSON.parse(JSON.stringify(portableSchema({ properties: { a }, ...(b?.constructor === Object && b) })))
+    const parameters = JSON.parse(
+      JSON.stringify(portableSchema({ properties: { a }, ...(b?.constructor === Object && b) })),
+    )
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })
@@ -115,7 +119,9 @@ it('keeps what the model needs to know in the adapted schema', () => {
 })
 
 it('bounds references that multiply', () => {
-  const level = (at) => ({ properties: Object.fromEntries(['a', 'b', 'c', 'd'].map((key) => [key, { $ref: `#/$defs/${at + 1}` }])) })
+  const level = (at) => ({
+    properties: Object.fromEntries(['a', 'b', 'c', 'd'].map((key) => [key, { $ref: `#/$defs/${at + 1}` }])),
+  })
   const $defs = Object.fromEntries(Array.from({ length: 40 }, (_, at) => [at, level(at)]))
   expect(JSON.stringify(portableSchema({ $defs, ...level(0) })).length).toBeLessThan(200_000)
 })

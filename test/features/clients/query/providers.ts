@@ -68,7 +68,9 @@ export const providers = {
         if (Array.isArray(schema.type)) return 'Proto field is not repeating, cannot start list.'
         if (schema.enum?.some((value) => typeof value !== 'string' || value === '')) return 'Invalid enum value'
         if (schema.type === 'array' && !schema.items) return 'items: missing field'
-        return schema.required?.some((name) => !Object.hasOwn(schema.properties ?? {}, name)) && 'property is not defined'
+        return (
+          schema.required?.some((name) => !Object.hasOwn(schema.properties ?? {}, name)) && 'property is not defined'
+        )
       })
     },
   },
@@ -78,7 +80,8 @@ export const providers = {
     problemOf(body) {
       if (turnsOf(body).some(({ reasoning_content }) => reasoning_content !== 'I need the data.'))
         return 'The reasoning_content in the thinking mode must be passed back to the API.'
-      if (![undefined, 'auto', 'none'].includes(body.tool_choice)) return 'Thinking mode does not support this tool_choice'
+      if (![undefined, 'auto', 'none'].includes(body.tool_choice))
+        return 'Thinking mode does not support this tool_choice'
       return rootProblem(body)
     },
   },

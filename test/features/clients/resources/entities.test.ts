@@ -91,7 +91,9 @@ it('finds nested keys to five levels, after top-level entities of the same name'
   const servers = [holding('high', 10, deep), holding('low', 1, { type: 'y', rows: [{ cell: 1 }], z: { fifth: 2 } })]
   const index = await finish(Entities.index(servers))
   const find = (name) => finish(index.resolve(name))
-  expect(await find('Churn Rtae')).toMatchObject({ entity: { path: ['terms', 'churn_rate'], value: { text: '"lost"' } } })
+  expect(await find('Churn Rtae')).toMatchObject({
+    entity: { path: ['terms', 'churn_rate'], value: { text: '"lost"' } },
+  })
   expect(await find('fifth')).toMatchObject({ server: 'high', conflicts: [{ server: 'low' }] })
   expect(await find('type')).toMatchObject({ server: 'low', conflicts: [{ server: 'high' }] })
   expect([await find('sixth'), await find('cell')]).toEqual([null, null])

@@ -57,7 +57,9 @@ function convert(given: unknown, walk: Walk, parents: readonly unknown[]): Schem
   })
   const described = description === '' ? {} : { description }
   if (named.length > 1) {
-    const structure = Object.fromEntries(['properties', 'required', 'items', ...bounds].map((key) => [key, schema[key]]))
+    const structure = Object.fromEntries(
+      ['properties', 'required', 'items', ...bounds].map((key) => [key, schema[key]]),
+    )
     return { ...described, anyOf: named.map((each) => inner({ ...structure, type: each })) }
   }
   const alternatives = listOf(schema['anyOf'] ?? schema['oneOf']).map((branch) =>
@@ -80,7 +82,8 @@ function expand(
   walk: Walk,
   parents: readonly unknown[],
 ): { readonly schema: Schema; readonly expanded: readonly unknown[] } {
-  if (!isObject(given) || (walk.nodesLeft -= 1) < 0 || parents.length > depthMax) return { schema: {}, expanded: parents }
+  if (!isObject(given) || (walk.nodesLeft -= 1) < 0 || parents.length > depthMax)
+    return { schema: {}, expanded: parents }
   const { $ref, allOf, ...own } = given
   const target = typeof $ref === 'string' ? resolve(walk.root, $ref) : undefined
   const referenced = isObject(target) && parents.includes(target) ? { type: target['type'] } : target

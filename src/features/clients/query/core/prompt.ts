@@ -19,7 +19,13 @@ export function buildPrompt(
   charsMax: number,
 ): Prompt {
   const definitions = fit(
-    entities.map(({ mention, server, entity }) => ({ mention, name: entity.name, path: entity.path, server, content: entity.value.text })),
+    entities.map(({ mention, server, entity }) => ({
+      mention,
+      name: entity.name,
+      path: entity.path,
+      server,
+      content: entity.value.text,
+    })),
     charsMax / 2,
   )
   const documents = fit(
