@@ -17,6 +17,8 @@ export type RequestContext = {
   readonly principal: Principal | null
   /** A W3C `traceparent` value. */
   readonly traceparent?: string
+  /** The W3C `tracestate` header that came with the `traceparent` header. */
+  readonly tracestate?: string
   /** The remote address of the client connection. */
   readonly address?: string
   /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */

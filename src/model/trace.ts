@@ -9,6 +9,15 @@ export function parseTraceparent(value: unknown): string | undefined {
   return match === null || (match[1] === '00' && match[3] !== '') ? undefined : `00${match[2]}`
 }
 
+const tracestateLengthMax = 512
+
+/** The header's leading entries that fit the length which the standard asks to pass on, or undefined if there are none. */
+export function parseTracestate(value: unknown): string | undefined {
+  if (typeof value !== 'string' || !/^[\t\x20-\x7e]*$/.test(value)) return undefined
+  const end = value.length <= tracestateLengthMax ? value.length : value.lastIndexOf(',', tracestateLengthMax)
+  return end > 0 ? value.slice(0, end) : undefined
+}
+
 export const traceIdOf = (context: Pick<RequestContext, 'traceparent'> | undefined): string | undefined =>
   context?.traceparent?.slice(3, 35)
 

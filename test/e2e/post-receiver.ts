@@ -3,8 +3,8 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 
-/** A webhook or collector on loopback. It answers with `status`, and keeps the posts that it accepts. */
-export async function startReceiver() {
+/** A webhook or collector on loopback. It answers with `status`, and keeps the posts that it accepts. With `path`, others get 404. */
+export async function startReceiver(path?: string) {
   const receiver = {
     url: '',
     status: 200,
@@ -14,6 +14,7 @@ export async function startReceiver() {
   }
   const server = createServer((req, res) => {
     const answer = (body) => {
+      if (path !== undefined && req.url !== path) return void res.writeHead(404).end()
       if (receiver.status === 200) receiver.posts.push({ path: req.url, headers: req.headers, body })
       else receiver.refused += 1
       res.writeHead(receiver.status).end()

@@ -11,7 +11,7 @@ import type { Log } from '../../std/log/log.ts'
 import { answerError } from './error-response.ts'
 import { rawPath } from './request-input.ts'
 import { challengeOf, metadataPath, sendMetadata } from './resource-metadata.ts'
-import { parseTraceparent, traceIdOf } from '../../model/trace.ts'
+import { parseTraceparent, parseTracestate, traceIdOf } from '../../model/trace.ts'
 import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
@@ -77,8 +77,10 @@ function makeContext(
   const context = principal === null ? anonymousContext : { principal, address: socket.remoteAddress ?? '' }
   // By default an MCP call is identified by its call id. An audited operation needs an id that links it to its calls.
   const startsTrace = tracer.isEnabled || (principal !== null && !isMcp)
-  const traceparent = parseTraceparent(headers['traceparent']) ?? (startsTrace ? tracer.newTrace() : undefined)
-  return traceparent === undefined ? context : { traceparent, ...context }
+  const traceparent = parseTraceparent(headers['traceparent'])
+  if (traceparent === undefined) return startsTrace ? { traceparent: tracer.newTrace(), ...context } : context
+  const tracestate = parseTracestate(headers['tracestate'])
+  return { traceparent, ...(tracestate !== undefined && { tracestate }), ...context }
 }
 
 function refuse(res: ServerResponse, cause: unknown, { access, gateway, onRefused, log }: AuthenticationOptions): void {

@@ -49,6 +49,7 @@ export function openApiDocument(operations: readonly Operation[], version: strin
   return {
     openapi: '3.1.0',
     info: { title: 'Quorate', version, description: 'The HTTP API that every node of a cluster serves.' },
+    servers: [{ url: '/', description: 'The node that serves this document.' }],
     // The empty alternative applies while authentication is off.
     security: [{ bearer: [] }, { apiKey: [] }, {}],
     paths,

@@ -16,13 +16,17 @@ import {
 export function withTraceFromMeta(context: RequestContext, params: string): RequestContext {
   if (!params.includes('traceparent')) return context
   const traceparent = parseTraceparent(jsonScalarAt(params, '_meta', 'traceparent'))
-  return traceparent === undefined ? context : { ...context, traceparent }
+  if (traceparent === undefined) return context
+  const { tracestate: _, ...rest } = context
+  return { ...rest, traceparent }
 }
 
 /** Every other value keeps its bytes. Malformed params are left for the server to refuse. */
-export function withMetaTraceparent(params: JsonText, traceparent: string): JsonText {
+export function withMetaTraceparent(params: JsonText, traceparent: string, tracestate?: string): JsonText {
   const range = jsonMember(params, '_meta')
   const meta = range === undefined ? asJsonText('{}') : sliceJson(params, range)
   if (jsonKind(params) !== 'object' || jsonKind(meta) !== 'object') return params
-  return withJsonMember(params, '_meta', withJsonMember(meta, 'traceparent', toJsonText(traceparent)))
+  const traced = withJsonMember(meta, 'traceparent', toJsonText(traceparent))
+  const whole = tracestate === undefined ? traced : withJsonMember(traced, 'tracestate', toJsonText(tracestate))
+  return withJsonMember(params, '_meta', whole)
 }

@@ -93,9 +93,13 @@ it('follows a run through a child run to its server', async () => {
     })
   await define('inner', { tool: 'echo__meta' }, '${{ steps.only.output }}')
   await define('outer', { workflow: 'inner' }, '${{ steps.only.output.meta }}')
-  const headers = { traceparent: parentIn('d'.repeat(32)) }
+  const headers = { traceparent: parentIn('d'.repeat(32)), tracestate: 'vendor=1' }
   const run = (await request(`${n1.url}/v1/workflows/outer/runs?wait=true`, { method: 'POST', headers })).body
-  expect(run).toMatchObject({ status: 'succeeded', traceId: 'd'.repeat(32) })
+  expect(run).toMatchObject({
+    status: 'succeeded',
+    traceId: 'd'.repeat(32),
+    outputs: { meta: { tracestate: 'vendor=1' } },
+  })
   const names = (await ancestry(run.outputs.meta.traceparent, callerSpan)).map(({ name }) => name)
   expect(names).toEqual(['workflow.run', 'run outer', 'run inner', 'step only', 'tools/call meta', 'tools/call meta'])
 })

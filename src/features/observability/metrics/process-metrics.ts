@@ -25,11 +25,11 @@ export function addProcessMetrics(metrics: Metrics): () => void {
   metrics.gauge('nodejs_heap_size_total_bytes', 'Size of the JavaScript heap.', () => memory().heapTotal)
   metrics.gauge('nodejs_heap_size_used_bytes', 'Used part of the JavaScript heap.', () => memory().heapUsed)
   metrics.gauge('nodejs_external_memory_bytes', 'Memory held outside the JavaScript heap.', () => memory().external)
-  metrics.gauge(
-    'nodejs_active_resources_total',
-    'Resources that keep the event loop alive.',
-    () => process.getActiveResourcesInfo().length,
+  const resources = metrics.oncePerScrape(() => process.getActiveResourcesInfo())
+  metrics.gauge('nodejs_active_resources', 'Resources that keep the event loop alive, by type.', ['type'], () =>
+    [...new Set(resources())].map((type) => [type, resources().filter((each) => each === type).length]),
   )
+  metrics.gauge('nodejs_active_resources_total', 'Resources that keep the event loop alive.', () => resources().length)
   metrics.gauge(
     'nodejs_eventloop_lag_mean_seconds',
     'Mean event loop delay since the previous scrape.',

@@ -3,11 +3,11 @@ import { errorTypeOf } from '../../../mcp/calls/error-type.ts'
 import { withMetaTraceparent } from '../../../mcp/protocol/trace-meta.ts'
 import { isWork } from '../../../mcp/routing/demand.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
-import { traceIdOf } from '../../../model/trace.ts'
+import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { withContext, type Invoke } from '../../../operations/registry.ts'
+import { describeCall } from './span-attributes.ts'
 import type { Tracer } from './tracer.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Execute, Receive } from '../../../mcp/calls/stages.ts'
@@ -29,9 +29,13 @@ export function traceAttempts(ports: TracePorts): Stage<Execute> {
     const parent = call.context?.traceparent
     if (parent === undefined) return next(call, listener, cancelled)
     // An MCP client's params reach the server byte for byte, unless the operator has turned tracing on.
-    const keepsParams = !ports.tracer.isEnabled && (call.origin !== null || 'client' in call)
+    // So do those of a trace that exists only to link our own records: a server would sample it under a parent that never arrives.
+    const keepsParams =
+      !ports.tracer.isEnabled && (call.origin !== null || 'client' in call || spanIdOf(parent) === noSpanId)
     return inSpan(ports, { kind: 'client', call, parent }, (traced, traceparent) => {
-      const sent = keepsParams ? traced : { ...traced, params: withMetaTraceparent(call.params, traceparent) }
+      const sent = keepsParams
+        ? traced
+        : { ...traced, params: withMetaTraceparent(call.params, traceparent, call.context?.tracestate) }
       return next(sent, listener, cancelled)
     })
   }
@@ -73,14 +77,12 @@ export function traceOperations({ tracer, clock }: TracePorts): Stage<Invoke> {
 
 export type TracePorts = { readonly tracer: Tracer; readonly clock: Clock; readonly log: Log }
 
-const nameLengthMax = 128
-
 async function inSpan(
   { tracer, clock, log }: TracePorts,
   { kind, call, parent }: { kind: 'server' | 'client'; call: Call; parent: string },
   run: (call: Call, traceparent: string) => Promise<Outcome>,
 ): Promise<Outcome> {
-  const { id, server, method, params, context } = call
+  const { id, server, method, context } = call
   const traceparent = tracer.childOf(parent)
   const traced =
     traceparent === context?.traceparent ? call : { ...call, context: { principal: null, ...context, traceparent } }
@@ -99,16 +101,6 @@ async function inSpan(
     durationMs: Math.round(durationMs),
   })
   if (!tracer.exports(traceparent)) return outcome
-  const given = jsonScalarAt(params, 'name')
-  const target = typeof given === 'string' ? given.slice(0, nameLengthMax) : undefined
-  const attributes = {
-    'mcp.method.name': method,
-    [method === 'prompts/get' ? 'gen_ai.prompt.name' : 'gen_ai.tool.name']: target,
-    'quorate.server': server,
-    'quorate.call.id': id,
-    'quorate.call.outcome': outcome.kind,
-  }
-  const name = target === undefined ? method : `${method} ${target}`
-  tracer.export({ name, kind, traceparent, parent, startedAt, durationMs, errorType, attributes })
+  tracer.export({ ...describeCall(kind, call, outcome), kind, traceparent, parent, startedAt, durationMs })
   return outcome
 }

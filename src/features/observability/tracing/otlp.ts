@@ -55,11 +55,40 @@ const kinds = { server: SpanKind.SERVER, client: SpanKind.CLIENT, internal: Span
 /** It also bounds how long an unreachable collector delays a shutdown. */
 const timeoutMillis = 3000
 
+const tracesPath = '/v1/traces'
+const notFoundAdvice = `check the path of tracing.otlp.url; the collector has nothing at ${tracesPath} below it`
+
+const isNotFound = (error: Error | undefined): boolean => error !== undefined && 'code' in error && error.code === 404
+
+/** A URL with a path may be complete or a base, such as `/otlp`. After a 404 the other reading is tried, and kept if it works. */
+function toTracesPath(given: URL, exporterTo: (url: string) => SpanExporter): SpanExporter {
+  const below = new URL(given)
+  below.pathname = given.pathname.replace(/\/$/, '') + tracesPath
+  if (given.pathname === '/') return exporterTo(below.href)
+  if (given.pathname.endsWith(tracesPath)) return exporterTo(given.href)
+  const both = [exporterTo(given.href), exporterTo(below.href)] as const
+  let order: readonly [SpanExporter, SpanExporter] = both
+  return {
+    export(spans, done) {
+      const [first, second] = order
+      first.export(spans, (result) => {
+        if (!isNotFound(result.error)) return done(result)
+        second.export(spans, (retried) => {
+          if (retried.error === undefined) order = [second, first]
+          done(retried)
+        })
+      })
+    },
+    shutdown: async () => void (await Promise.all(both.map((exporter) => exporter.shutdown()))),
+  }
+}
+
 function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExporter {
-  const url = new URL(otlp.url ?? '')
-  if (url.pathname === '/') url.pathname = '/v1/traces'
   const Exporter = otlp.protocol === 'http/json' ? JsonExporter : ProtobufExporter
-  const exporter = new Exporter({ url: url.href, headers: otlp.headers, timeoutMillis })
+  const exporter = toTracesPath(
+    new URL(otlp.url ?? ''),
+    (url) => new Exporter({ url, headers: otlp.headers, timeoutMillis }),
+  )
   const counter = metrics.eventCounter(
     'quorate_trace_spans_total',
     'Spans that the OTLP collector accepted, or whose export failed.',
@@ -70,7 +99,12 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
     export: (spans, done) =>
       exporter.export(spans, (result) => {
         const { error } = result
-        if (error !== undefined && !isFailing) log.warn('trace-export-failed', { collector: url.origin, error })
+        if (error !== undefined && !isFailing)
+          log.warn('trace-export-failed', {
+            collector: new URL(otlp.url ?? '').origin,
+            error,
+            advice: isNotFound(error) ? notFoundAdvice : undefined,
+          })
         isFailing = error !== undefined
         counter.inc({ result: isFailing ? 'failed' : 'exported' }, spans.length)
         done(result)

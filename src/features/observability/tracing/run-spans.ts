@@ -14,7 +14,8 @@ export class RunSpans {
 
   /** The context for the calls of a task or, without one, for child runs. */
   contextOf(spec: RunSpec, task = ''): RequestContext {
-    return { ...spec.context, traceparent: this.#spanOf(spec, task) }
+    const { tracestate: _, ...context } = spec.context
+    return { ...(starterOf(spec) ?? context), traceparent: this.#spanOf(spec, task) }
   }
 
   committed(spec: RunSpec, { tasks, progress }: RunUpdate): void {

@@ -1,11 +1,12 @@
 import { Metrics } from '../../../../src/std/metrics.ts'
 import { expect, it, onTestFinished } from 'vitest'
 import { tracingSection } from '../../../../src/config/sections/tracing.ts'
-import { traceAttempts } from '../../../../src/features/observability/tracing/call-spans.ts'
+import { traceAttempts, traceCalls } from '../../../../src/features/observability/tracing/call-spans.ts'
 import { startOtlp } from '../../../../src/features/observability/tracing/otlp.ts'
 import { RunSpans } from '../../../../src/features/observability/tracing/run-spans.ts'
 import { Tracer } from '../../../../src/features/observability/tracing/tracer.ts'
-import { isSampled, newTraceparent, parseTraceparent, traceIdOf } from '../../../../src/model/trace.ts'
+import { withTraceFromMeta } from '../../../../src/mcp/protocol/trace-meta.ts'
+import { isSampled, newTraceparent, parseTraceparent, parseTracestate, traceIdOf } from '../../../../src/model/trace.ts'
 import { realClock } from '../../../../src/std/clock.ts'
 import { silentLog } from '../../../../src/std/log/log.ts'
 import { startReceiver } from '../../../e2e/post-receiver.ts'
@@ -49,6 +50,68 @@ it("changes an MCP client's params only when tracing is on, and then only the tr
   }
   expect(await paramsSent(portsOf(false), { params })).toBe(traced)
   expect(await paramsSent(portsOf(true), { params: '{"_meta":null}' })).toBe('{"_meta":null}')
+})
+
+it('sends no made-up parent to a server while tracing is off', async () => {
+  const call = { params: '{}', context: { traceparent: newTraceparent('a'.repeat(32), 100) } }
+  expect(await paramsSent(portsOf(false), call)).toBe('{}')
+  expect(await paramsSent(portsOf(true), call)).toContain('traceparent')
+})
+
+it('passes on tracestate only with the traceparent that it came with', async () => {
+  const context = { traceparent, tracestate: 'a=1' }
+  expect(JSON.parse(await paramsSent(portsOf(false), { params: '{}', context }))).toEqual({ _meta: context })
+  expect(withTraceFromMeta(context, JSON.stringify({ _meta: { traceparent } }))).toEqual({ traceparent })
+  const spec = { id: '01900000-0000-7000-8000-000000000001', context }
+  const spans = new RunSpans(portsOf(false))
+  expect([spec, { ...spec, scheduledAt: 1 }].map((each) => spans.contextOf(each).tracestate)).toEqual([
+    'a=1',
+    undefined,
+  ])
+  expect([`a=1,b=${'x'.repeat(600)}`, 'x'.repeat(600), '', 'é=1'].map(parseTracestate)).toEqual([
+    'a=1',
+    undefined,
+    undefined,
+    undefined,
+  ])
+})
+
+it('describes calls by the semantic conventions, and keeps its own error code beside them', async () => {
+  const spansOf = async (outcome, method = 'tools/call', params = '{"name":"t"}') => {
+    const spans = []
+    const ports = portsOf(true, (span) => spans.push(span))
+    await traceCalls(ports)(traceAttempts(ports)(() => Promise.resolve(outcome)))({ method, params, origin: null })
+    return spans.map(({ errorType, attributes }) => ({ errorType, ...attributes }))
+  }
+  expect((await spansOf({ kind: 'result', result: '{"isError":true}' }))[1]).toMatchObject({
+    errorType: 'tool_error',
+    'quorate.error.code': 'tool-error',
+    'gen_ai.operation.name': 'execute_tool',
+    'gen_ai.tool.name': 't',
+  })
+  expect(await spansOf({ kind: 'error', error: '{"code":-32603}' })).toMatchObject([
+    { errorType: '-32603' },
+    { errorType: '-32603' },
+  ])
+  const missing = { kind: 'error', error: '{"code":-32002}' }
+  expect(await spansOf(missing, 'resources/read', '{"uri":"db://u:pw@host/a?sig=1"}')).toMatchObject([
+    { errorType: '-32002', 'gen_ai.operation.name': undefined, 'mcp.resource.uri': 'db://[redacted]@host/a' },
+    { errorType: null, 'rpc.status_code': '-32002', 'quorate.error.code': 'server-error' },
+  ])
+})
+
+it.each([
+  ['/otlp', '/otlp/v1/traces'],
+  ['/otlp/', '/otlp/v1/traces'],
+  ['/v2/trace/otlp', '/v2/trace/otlp'],
+])('exports with the URL path %s to a collector at %s', async (given, served) => {
+  const collector = await startReceiver(served)
+  onTestFinished(collector.stop)
+  const config = tracingSection.parse({ otlp: { url: collector.url + given } })
+  const otlp = startOtlp({ config, cluster: 'c', node: 'n1', version: '1', metrics: new Metrics(), log: silentLog })
+  await paramsSent(portsOf(true, otlp.exportSpan), { params: '{}' })
+  await otlp.stop()
+  expect(collector.posts).toMatchObject([{ path: served }])
 })
 
 it('gives a step the same span under any owner, and a scheduled run its own trace', () => {
