@@ -11,7 +11,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 COPY --from=build /opt/quorate/package.json /opt/quorate/LICENSE /opt/quorate/cluster.example.yaml /opt/quorate/
 COPY --from=build /opt/quorate/node_modules /opt/quorate/node_modules
 COPY --from=build /opt/quorate/dist /opt/quorate/dist
-RUN ln -s /opt/quorate/dist/cli/main.js /usr/local/bin/quorate && install -d -o node -g node /var/lib/quorate
+# A new named volume inherits this mode, so any user can create its private data directory there.
+RUN ln -s /opt/quorate/dist/cli/main.js /usr/local/bin/quorate && install -d -m 1777 -o node -g node /var/lib/quorate
 USER 1000:1000
 WORKDIR /var/lib/quorate
 EXPOSE 6270 6271 6272

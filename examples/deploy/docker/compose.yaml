@@ -6,6 +6,7 @@ x-node: &node
   pull_policy: never
   # The files that `quorate init` writes are readable only by their owner.
   user: '${HOST_USER:?set HOST_USER to the UID:GID that owns quorate-cluster}'
+  command: [start, --config, /etc/quorate/node/cluster.yaml, --data-dir, /var/lib/quorate/data]
   environment:
     HOME: /tmp
   restart: unless-stopped
@@ -27,17 +28,26 @@ services:
     <<: *node
     ports: ['127.0.0.1:6270:6270']
     volumes:
-      - ./quorate-cluster/n1:/var/lib/quorate
+      - n1:/var/lib/quorate
+      - ./quorate-cluster/n1:/etc/quorate/node:ro
       - ./quorate-cluster/ca.pem:/etc/quorate/ca.pem:ro
   n2:
     <<: *node
     ports: ['127.0.0.1:6280:6270']
     volumes:
-      - ./quorate-cluster/n2:/var/lib/quorate
+      - n2:/var/lib/quorate
+      - ./quorate-cluster/n2:/etc/quorate/node:ro
       - ./quorate-cluster/ca.pem:/etc/quorate/ca.pem:ro
   n3:
     <<: *node
     ports: ['127.0.0.1:6290:6270']
     volumes:
-      - ./quorate-cluster/n3:/var/lib/quorate
+      - n3:/var/lib/quorate
+      - ./quorate-cluster/n3:/etc/quorate/node:ro
       - ./quorate-cluster/ca.pem:/etc/quorate/ca.pem:ro
+
+# Docker Desktop shares a bind mount with a virtual machine, which is not safe for a data directory.
+volumes:
+  n1:
+  n2:
+  n3:

@@ -1,4 +1,5 @@
-# Three nodes with TLS and authentication. Create the two Secrets first; see docs/deployment-examples.md.
+# Three nodes with TLS and authentication: the chart in ../helm with its defaults, for use without Helm.
+# Create the two Secrets first; see docs/deployment-examples.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -29,7 +30,13 @@ data:
       allowedHosts:
         - localhost
         - quorate
+        - quorate.${POD_NAMESPACE}
         - quorate.${POD_NAMESPACE}.svc
+        - quorate.${POD_NAMESPACE}.svc.cluster.local
+        - quorate-peers
+        - quorate-peers.${POD_NAMESPACE}
+        - quorate-peers.${POD_NAMESPACE}.svc
+        - quorate-peers.${POD_NAMESPACE}.svc.cluster.local
     tls:
       certFile: /etc/quorate/tls/tls.crt
       keyFile: /etc/quorate/tls/tls.key
@@ -143,7 +150,8 @@ spec:
             # Lets the Service stop sending new requests before the node drains.
             preStop:
               exec: { command: [sleep, '5'] }
-          # Stdio servers count against these too. There is no CPU limit, because throttling delays Raft heartbeats.
+          # Stdio servers count against these too, and one that exceeds the memory limit takes the node down with it.
+          # There is no CPU limit, because throttling delays Raft heartbeats.
           resources:
             requests: { cpu: 500m, memory: 512Mi }
             limits: { memory: 2Gi }

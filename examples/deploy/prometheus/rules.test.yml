@@ -25,6 +25,8 @@ tests:
         values: 1+0x30
       - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="failed"}
         values: 0+1x30
+      - series: quorate_alert_notifications_total{job="quorate",instance="n1",result="dropped"}
+        values: 0+0x5 1+0x24
       - series: quorate_tls_certificate_expiry_timestamp_seconds{job="quorate",instance="n1"}
         values: 86400+0x30
     promql_expr_test:
@@ -40,6 +42,7 @@ tests:
           - { labels: '{alertname="QuorateServerDown"}', value: 1 }
           - { labels: '{alertname="QuorateWarning"}', value: 1 }
           - { labels: '{alertname="QuorateWebhookFailing"}', value: 1 }
+          - { labels: '{alertname="QuorateWebhookDropping"}', value: 1 }
           - { labels: '{alertname="QuorateCertificateExpiring"}', value: 1 }
 
   - name: no rule fires on a healthy cluster

@@ -54,18 +54,25 @@ groups:
           summary: 'A server has no healthy replica; run quorate alert list'
 
       - alert: QuorateWarning
-        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|compensation_failed|volume_full"}) > 0
+        expr: max by (job, rule) (quorate_alerts_firing{rule=~"high_latency|resource_exhaustion|run_stuck|run_failed|compensation_failed|volume_full"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.rule }} is firing; run quorate alert list'
 
       - alert: QuorateWebhookFailing
-        expr: sum by (job) (increase(quorate_alert_notifications_total{result!="delivered"}[5m])) > 0
+        expr: sum by (job) (increase(quorate_alert_notifications_total{result="failed"}[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: 'Alerts are not reaching the webhook'
+
+      # A drop raises the counter only once, so this rule cannot wait for it to keep rising.
+      - alert: QuorateWebhookDropping
+        expr: sum by (job) (increase(quorate_alert_notifications_total{result="dropped"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A notification was dropped; run quorate alert test and check alerts.webhook.format'
 
       - alert: QuorateCertificateExpiring
         expr: quorate_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

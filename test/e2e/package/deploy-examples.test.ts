@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -71,6 +71,16 @@ it("starts, reloads and stops with the systemd unit's command, and passes the Co
   await expect(check()).rejects.toThrow('ECONNREFUSED')
 })
 
+it("keeps the data in the volume with the Compose file's command", async () => {
+  const { services, volumes } = parse(example('docker/compose.yaml'), { merge: true })
+  expect(services.n2.volumes).toContain('n2:/var/lib/quorate')
+  expect(volumes).toHaveProperty('n2')
+  const mounted = (arg) =>
+    arg.replace('/etc/quorate/node', path.join(dir, 'n2')).replace('/var/lib/quorate', path.join(dir, 'volume'))
+  await start(services.n2.command.map(mounted), {})
+  expect([existsSync(path.join(dir, 'volume/data')), existsSync(path.join(dir, 'n2/data'))]).toEqual([true, false])
+})
+
 it('serves the Kubernetes probes without a key, and the metrics of the Prometheus rules with one', async () => {
   const objects = parseAllDocuments(example('kubernetes/quorate.yaml')).map((each) => each.toJS())
   const pod = objects.find(({ kind }) => kind === 'StatefulSet').spec.template.spec
@@ -101,7 +111,11 @@ it('serves the Kubernetes probes without a key, and the metrics of the Prometheu
   const host = '10.1.2.3:6270'
   for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe'])
     expect(await ask(container[probe].httpGet.path, { host })).toMatchObject({ status: 200 })
-  expect(await ask('/v1/status', { host: 'quorate.default.svc:6270' })).toMatchObject({ status: 401 })
+  for (const service of ['quorate', 'quorate-peers'])
+    for (const suffix of ['', '.default', '.default.svc', '.default.svc.cluster.local'])
+      expect(await ask('/v1/status', { host: `${service}${suffix}:6270` }), service + suffix).toMatchObject({
+        status: 401,
+      })
   const { body } = await ask('/metrics', { host, authorization: `Bearer ${generated('admin.key')}` })
   const used = example('prometheus/rules.yml').match(/quorate_\w+/g)
   expect(used?.filter((name) => !body.includes(`# TYPE ${name} `))).toEqual([])
