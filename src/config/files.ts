@@ -1,9 +1,9 @@
 /** Reads the configuration file and the files that it refers to. */
 import { readFileSync, statSync } from 'node:fs'
-import { parseEnv } from 'node:util'
 import { OperatingError } from '../model/operating-error.ts'
 import { decodeText, encodingOf } from '../std/decode-text.ts'
 import { keyText } from './document/tree.ts'
+import { parseEnvFile } from './env-file.ts'
 import type { Config } from './schema.ts'
 import { placeText, type Source } from './source.ts'
 
@@ -62,14 +62,14 @@ export function readEnvFiles(config: Config, source: Source): void {
     if (server.envFile === null) continue
     const path = ['mcpServers', name, 'envFile']
     try {
-      const variables = parseEnv(
-        decodeText(readBounded(server.envFile, fileBytesMax)).replaceAll(/\r\n?/g, '\n'),
-      ) as Record<string, string>
-      for (const variable of Object.keys(variables)) {
-        if (!/^[\w.-]+$/.test(variable)) source.reject(path, `${server.envFile} has a line that is not NAME=value`)
+      const { variables, invalidLine, warnings } = parseEnvFile(decodeText(readBounded(server.envFile, fileBytesMax)))
+      // The line is not quoted, because it may hold a secret.
+      if (invalidLine !== null)
+        source.reject(path, `${server.envFile}:${invalidLine}: expected NAME=value or a # comment`)
+      for (const { line, text } of warnings.slice(0, 10)) source.warn(path, `${server.envFile}:${line}: ${text}`)
+      for (const variable of Object.keys(variables))
         if (!Object.hasOwn(server.env, variable))
           source.places.set(keyText(['mcpServers', name, 'env', variable]), source.placeOf(path))
-      }
       server.env = { ...variables, ...server.env }
     } catch (error) {
       source.rejectUnresolved(

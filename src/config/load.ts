@@ -10,6 +10,7 @@ import { keyText } from './document/tree.ts'
 import { readConfigFile, readEnvFiles, readSecretFile } from './files.ts'
 import { keptAddresses } from './kept-addresses.ts'
 import { overridesFromEnvironment, overridesFromFlags, type FlagOverride, type Override } from './override.ts'
+import { omitUnsetVariables } from './pass-through.ts'
 import type { Config } from './schema.ts'
 import { problemsShownMax, problemText, Source, type Place, type Problem } from './source.ts'
 import { validate } from './validate.ts'
@@ -60,6 +61,8 @@ function load(source: Source, options: LoadOptions): LoadedConfig {
   if (options.needsSecret !== false && !hasCredentials(config) && !source.problems.has('cluster'))
     source.reject(['cluster', 'secret'], missingSecret)
   checkConfig(config, source)
+  for (const [name, server] of Object.entries(config.mcpServers))
+    omitUnsetVariables(server, valueAt(source.written, ['mcpServers', name]), options.env ?? {})
   readEnvFiles(config, source)
   omitUnresolvedServers(config, source)
   if (source.problems.size > 0) throw badConfig(source)

@@ -4,6 +4,7 @@ import { OperatingError } from '../model/operating-error.ts'
 import { checkServer } from './check-server.ts'
 import { normalizeServer } from './dialects/server.ts'
 import { treeOf } from './document/parse.ts'
+import { omitUnsetVariables } from './pass-through.ts'
 import { orchestrationSection, type OrchestrationConfig } from './sections/orchestration.ts'
 import type { ServerConfig } from './server-schema.ts'
 import { resolveServer } from './servers.ts'
@@ -51,5 +52,6 @@ export function parseServerEntry(name: string, entry: unknown, options: ServerEn
     })
   }
   const written = valueAt(source.written, ['mcpServers', name]) as ServerEntry['written']
+  omitUnsetVariables(config, written, env)
   return { server: resolveServer(name, config, orchestration), config, written, warnings: source.warnings }
 }

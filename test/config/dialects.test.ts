@@ -55,6 +55,62 @@ describe('client files', () => {
     ])
   })
 
+  it("leaves Codex's variables unset if the node lacks them", () => {
+    const toml = '[mcp_servers.db]\ncommand = "db"\nenv_vars = ["SSL_CERT_FILE", { name = "DIR" }]\nenv.E = "${E:-}"'
+    expect(servers(toml, 'c.toml').db.env).toEqual({ DIR: 'books', E: '' })
+  })
+
+  it('reads Continue', () => {
+    const yaml = `name: Assistant
+schema: v1
+models: [{ name: m, apiKey: "\${{ secrets.UNSET }}" }]
+mcpServers:
+  - { name: My DB, command: db, args: ["\${{ inputs.db-pin }}"], connectionTimeout: 9000 }
+  - uses: owner/block
+  - { name: web, type: sse, url: "${url}", apiKey: "\${{secrets.DB_TOKEN}}", requestOptions: { headers: { A: b } } }
+`
+    expect(servers(yaml)).toMatchObject({
+      'My-DB': { args: ['s3cr3t'], startTimeoutMs: 9000 },
+      web: { type: 'sse', headers: { A: 'b', Authorization: 'Bearer s3cr3t' } },
+    })
+    expect(load(yaml).warnings.join()).toMatch(/c.yaml:6: .*only Continue/)
+    expect(() => load(`${yaml}  - { name: web, command: x }`)).toThrow(/c.yaml:8: .*earlier server/)
+    expect(() => load(`${yaml}  - { command: x }`)).toThrow(/c.yaml:8: .*with a name/)
+  })
+
+  it('reads goose and its recipes', () => {
+    const stdio = {
+      name: 'db',
+      type: 'stdio',
+      cmd: 'db',
+      envs: { A: 1 },
+      env_keys: ['DIR'],
+      timeout: 7200,
+      bundled: null,
+    }
+    const headers = { Authorization: 'Bearer ${DB_TOKEN}', Team: '$TEAM' }
+    const web = {
+      type: 'streamable_http',
+      uri: url,
+      headers,
+      envs: { TEAM: 'a' },
+      env_keys: ['DB_TOKEN'],
+      enabled: false,
+    }
+    const extensions = {
+      developer: { type: 'builtin', enabled: true },
+      db: { ...stdio, available_tools: [] },
+      web: { ...web, available_tools: ['read'] },
+    }
+    const found = servers({ GOOSE_MODEL: 'm', extensions }, 'config.yaml')
+    expect(Object.keys(found)).toEqual(['db', 'web'])
+    expect(found).toMatchObject({
+      db: { ...db, env: { A: '1', DIR: 'books' }, timeoutMs: 7_200_000, deny: { tools: [] } },
+      web: { url, disabled: true, headers: { Authorization: 'Bearer s3cr3t', Team: 'a' }, allow: { tools: ['read'] } },
+    })
+    expect(servers({ title: 'Recipe', extensions: [stdio] })).toMatchObject({ db })
+  })
+
   it('reads Codex, with its variables and timeouts', () => {
     const toml = `approval_policy = "never"\n[mcp_servers.db]\ncommand = "db"\nenv_vars = ["DIR"]\nstartup_timeout_sec = 2.5\n[mcp_servers.web]\nurl = "${url}"\nbearer_token_env_var = "DB_TOKEN"\nenv_http_headers = { X-Dir = "DIR" }\n`
     expect(servers(toml, 'c.toml')).toMatchObject({
@@ -149,6 +205,25 @@ describe('client files', () => {
       '007',
       'True',
     ])
+  })
+
+  it.each([
+    ['A=1\n   \n  # indented\n\tB = 2 # why\n# C=3', { A: '1', B: '2' }],
+    ['A="one\ntwo"\n# C="\nB=\'#\'\nE=', { A: 'one\ntwo', B: '#', E: '' }],
+    ['A="C:\\dir\\"\nB="a=b"\nC={"k": "v"}', { A: 'C:\\dir\\', B: 'a=b', C: '{"k": "v"}' }],
+    ['', {}],
+  ])('reads the envFile %j', (text, variables) => {
+    expect(servers({ mcpServers: { db: { ...db, envFile: write('x.env', text) } } }).db.env).toEqual(variables)
+  })
+
+  it('names the line of a mistake in an envFile, without its text', () => {
+    const loadWith = (text) => load({ mcpServers: { db: { ...db, envFile: write('x.env', text) } } })
+    expect(() => loadWith('A="1\n2"\ns3cr3t\nB=2')).toThrow(/x\.env:3: expected NAME=value or a # comment$/)
+    expect(loadWith('A=1\nB="open\nC="3"\nD="4"')).toMatchObject({
+      config: { mcpServers: { db: { env: { C: '3', D: '4' } } } },
+      warnings: [expect.stringContaining('x.env:2: the quote')],
+    })
+    expect(loadWith('A=1 # one\nB=pa#ss').warnings).toEqual([expect.stringContaining('x.env:2: "#"')])
   })
 
   it('reads envFile and inputs, and masks them', () => {

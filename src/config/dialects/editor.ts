@@ -4,6 +4,7 @@ import {
   mapNode,
   plainValue,
   scalarNode,
+  walk,
   type Diagnostic,
   type MapNode,
   type Path,
@@ -95,6 +96,36 @@ export class MapEditor {
     else if (!isDeepStrictEqual(target.value(to), plainValue(node)))
       this.reject(name, `conflicts with ${[...target.#path, to].join('.')}; keep one`)
     this.remove(name)
+  }
+
+  /** Turns a list of maps into a map by their `name`. An item for which `whySkipped` gives a reason is dropped with a warning. */
+  keyByName(name: string, whySkipped: (item: MapEditor) => string | null = () => null): MapEditor {
+    const list = this.get(name)
+    const path = [...this.#path, name]
+    const map = new MapEditor(mapNode(list?.line ?? this.node.line), path, this.#diagnostics)
+    for (const [index, node] of list?.kind === 'list' ? list.items.entries() : []) {
+      const place = { line: node.line, path: [...path, index] }
+      const item = node.kind === 'map' ? new MapEditor(node, place.path, this.#diagnostics) : undefined
+      const reason = item === undefined ? null : whySkipped(item)
+      const key = item?.value('name')
+      if (reason !== null) this.#diagnostics.warnings.push({ ...place, text: `ignored: ${reason}` })
+      else if (typeof key !== 'string')
+        this.#diagnostics.problems.push({ ...place, text: 'expected a map with a name' })
+      else if (map.has(key)) item?.reject('name', 'an earlier server has this name; rename one of them')
+      else {
+        item?.remove('name')
+        map.node.entries.set(key, node)
+      }
+    }
+    this.node.entries.set(name, map.node)
+    return map
+  }
+
+  /** Converts every string in the map, at any depth. */
+  mapStrings(convert: (text: string) => string): void {
+    walk(this.node, (node) => {
+      if (node.kind === 'scalar' && typeof node.value === 'string') node.value = convert(node.value)
+    })
   }
 
   /** Removes those of `names` that are present, with one warning. */

@@ -3,10 +3,11 @@ import { distance } from 'fastest-levenshtein'
 import { isServerName } from '../../model/ids.ts'
 import { isObject } from '../../std/is-object.ts'
 import { formatOf } from '../document/parse.ts'
-import { walk } from '../document/tree.ts'
 import { namesUnder } from '../schema.ts'
 import { clientSettingKeys, isCommentKey } from './client-keys.ts'
+import { collectContinueServers } from './continue.ts'
 import type { MapEditor } from './editor.ts'
+import { collectGooseServers } from './goose.ts'
 import { normalizeOrchestration } from './orchestration.ts'
 import { translateClientRestrictions } from './restrictions.ts'
 import { ignoreSharedAllowRules } from './sandbox.ts'
@@ -17,8 +18,10 @@ export function normalizeConfig(root: MapEditor, file = ''): void {
   wrapBareServers(root)
   const hasSnakeCase = root.has('mcp_servers')
   const isOpencode = collectOpencodeServers(root)
+  const isAgentFile = [collectContinueServers(root), collectGooseServers(root)].includes(true)
   const isSettingsFile =
     isOpencode ||
+    (isAgentFile && !root.has('cluster') && !root.has('node')) ||
     /(?:^|[/\\])settings(?:\.local)?\.json$/.test(file) ||
     root.has('context_servers') ||
     root.has('numStartups') ||
@@ -107,7 +110,7 @@ function collectOpencodeServers(root: MapEditor): boolean {
   for (const name of names) {
     const server = mcp.child(name)
     if (server === undefined) continue
-    mapStrings(server, (text) => {
+    server.mapStrings((text) => {
       if (text.includes('{file:')) mcp.reject(name, "opencode's {file:...} is not supported; use {env:NAME} or envFile")
       return text.replaceAll(/(?<!\$)\{env:(\w+)\}/g, '$${$1}')
     })
@@ -147,18 +150,12 @@ function normalizeServers(root: MapEditor, servers: MapEditor): void {
 function applyInputDefaults(root: MapEditor, servers: MapEditor): void {
   const inputs = [root.value('inputs'), root.child('mcp')?.value('inputs')].flat().filter(isObject)
   const defaults = new Map(inputs.map((input) => [input['id'], input['default']]))
-  mapStrings(servers, (text) =>
+  servers.mapStrings((text) =>
     text.replaceAll(/(?<!\$)\$\{input:([^{}]+)\}/g, (reference, id: string) => {
       const fallback = defaults.get(id)
       return typeof fallback === 'string' && !fallback.includes('}') ? `\${input:${id}:-${fallback}}` : reference
     }),
   )
-}
-
-function mapStrings(editor: MapEditor, convert: (text: string) => string): void {
-  walk(editor.node, (node) => {
-    if (node.kind === 'scalar' && typeof node.value === 'string') node.value = convert(node.value)
-  })
 }
 
 /** An editor's settings file has too many keys to list, so there any key counts that does not resemble one of ours. */

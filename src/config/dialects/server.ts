@@ -1,6 +1,8 @@
 /** Translates one server entry from the spellings of other MCP clients. Unrecognized keys are left for the schema to reject. */
 import { isLoopbackRedirect } from '../../model/oauth-settings.ts'
+import { isObject } from '../../std/is-object.ts'
 import { walk } from '../document/tree.ts'
+import { passThrough } from '../pass-through.ts'
 import { namesUnder } from '../schema.ts'
 import { clientOAuthKeys, clientServerKeys, isCommentKey, signInKeys } from './client-keys.ts'
 import type { MapEditor } from './editor.ts'
@@ -149,7 +151,13 @@ function translateVariableNames(server: MapEditor): void {
     for (const name of headers.names()) toHeader(headers, name, name, '')
     server.remove('env_http_headers')
   }
-  for (const name of server.strings('env_vars') ?? []) server.section('env')?.setDefault(name, `\${${name}:-}`)
+  const passed = server.value('env_vars')
+  if (Array.isArray(passed))
+    server.set(
+      'env_vars',
+      passed.map((each: unknown) => (isObject(each) ? each['name'] : each)),
+    )
+  for (const name of server.strings('env_vars') ?? []) server.section('env')?.setDefault(name, passThrough(name))
   server.remove('env_vars')
 }
 
