@@ -3,13 +3,15 @@
  * their data in one folder and a generated secret. `${VAR}` stays unexpanded, so the file's secrets are not copied.
  */
 import { randomBytes } from 'node:crypto'
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import path from 'node:path'
 import { stringify } from 'yaml'
 import { formatAddress, isLoopbackHost, parseAddress, type Address } from '../model/addresses.ts'
 import { OperatingError } from '../model/operating-error.ts'
 import { isObject } from '../std/is-object.ts'
+import { sha256Hex } from '../std/hash.ts'
+import { devAdminKeyName, devSecretName } from './dev-files.ts'
 import type { LoadedConfig } from './load.ts'
 import { readServerCertificate, type ServerCertificate } from './certificates.ts'
 
@@ -27,19 +29,23 @@ type DevOptions = {
   readonly baseFile?: string | undefined
   readonly count: number
   readonly dataDir: string
-  readonly allowCommands?: boolean | undefined
+  /** Overrides the file's value. */
+  readonly allowCommands?: true | 'sandboxed' | undefined
+  /** From `devAdminKey`. */
+  readonly adminKey?: string | undefined
 }
 
 /** Writes a configuration for each node and returns the nodes to start. Existing data under `dataDir` is kept. */
 export function deriveDevNodes(options: DevOptions): DevNode[] {
-  const { base, baseFile, count, dataDir, allowCommands = false } = options
+  const { base, baseFile, count, dataDir, allowCommands, adminKey } = options
   refuseOtherCount(dataDir, count)
   const { listen } = base.config
   const certificate = readServerCertificate(base.config.tls)
-  const secretFile = ensureSecret(dataDir)
+  const secretFile = ensureSecret(dataDir, devSecretName)
   const peers = Array.from({ length: count }, (_, index) => shifted(listen.peer, index))
   const privatePaths = [
     ...base.config.node.privatePaths,
+    ...(adminKey === undefined ? [] : [path.join(dataDir, devAdminKeyName)]),
     ...[baseFile, base.config.cluster.secretFile].filter((file) => typeof file === 'string'),
     ...peers.map((_, index) => path.join(dataDir, nodeName(index))),
   ]
@@ -52,6 +58,7 @@ export function deriveDevNodes(options: DevOptions): DevNode[] {
       cluster: { name: base.config.cluster.name, join: count === 1 ? [] : peers, bootstrapExpect: count, secretFile },
       node: { ...section(base, 'node'), id, dataDir: nodeDir, privatePaths },
       ...(allowCommands && { registry: { ...section(base, 'registry'), allowCommands } }),
+      ...(adminKey !== undefined && { auth: withAdminKey(section(base, 'auth'), adminKey) }),
       listen: { http, peer, raft: shifted(listen.raft, index) },
       advertise: {},
     }
@@ -127,8 +134,19 @@ function refuseOtherCount(dataDir: string, count: number): void {
     )
 }
 
-function ensureSecret(dataDir: string): string {
-  const file = path.join(dataDir, 'dev-secret')
+/** The generated admin key, if it is wanted or exists: a cluster cannot turn authentication off again. */
+export function devAdminKey(dataDir: string, isWanted: boolean): string | undefined {
+  if (!isWanted && !existsSync(path.join(dataDir, devAdminKeyName))) return undefined
+  return readFileSync(ensureSecret(dataDir, devAdminKeyName), 'utf8').trim()
+}
+
+function withAdminKey(auth: { readonly apiKeys?: unknown }, key: string): object {
+  const others: readonly unknown[] = Array.isArray(auth.apiKeys) ? auth.apiKeys : []
+  return { ...auth, apiKeys: [...others, { name: 'dev-admin', sha256: sha256Hex(key), roles: ['admin'] }] }
+}
+
+function ensureSecret(dataDir: string, name: string): string {
+  const file = path.join(dataDir, name)
   mkdirSync(dataDir, { recursive: true })
   if (!existsSync(file)) writeFileSync(file, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx' })
   return file

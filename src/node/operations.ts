@@ -12,6 +12,9 @@ import { handleOpenApi } from '../api/http/openapi.ts'
 import { wireBackup } from './backup.ts'
 import type { Parts } from './parts.ts'
 import { auditWarnings } from '../features/security/audit/warnings.ts'
+import { SettingDifferences } from '../features/cluster/membership/setting-differences.ts'
+import { outdatedSecretWarnings } from '../features/security/tls/outdated-secret.ts'
+import type { NodeId } from '../model/ids.ts'
 import { stateWarnings } from './upgrades.ts'
 import { handleNodeMetrics } from '../features/observability/status/node-metrics.ts'
 import { startAlerts } from './alerts.ts'
@@ -74,6 +77,7 @@ export function wireOperations(
 
 function nodeStatus(
   parts: Parts<
+    | 'reloader'
     | 'servers'
     | 'consensus'
     | 'cluster'
@@ -89,6 +93,11 @@ function nodeStatus(
   alerts: Alerts,
 ): NodeStatus {
   const { consensus, peers, namings, catchUp, publisher, stops } = parts
+  const settings = new SettingDifferences(parts.node, peers.gossip)
+  settings.publish(parts.config)
+  parts.reloader.onReloaded((config) => settings.publish(config))
+  const members = (): NodeId[] => parts.cluster.state.members().map(({ node }) => node)
+  const stateOf = (node: NodeId): ReadonlyMap<string, string> => peers.gossip.published(node).state
   return new NodeStatus({
     ...parts,
     checks: consensus.checks,
@@ -96,12 +105,11 @@ function nodeStatus(
     consensus: () => consensus.status(),
     warnings: () => [
       ...namings.warnings(),
+      ...settings.warnings(),
+      ...outdatedSecretWarnings(members(), stateOf),
       ...stateWarnings(consensus),
       ...alerts.warnings,
-      ...auditWarnings(
-        parts.cluster.state.members().map(({ node }) => node),
-        (node) => peers.gossip.published(node).state,
-      ),
+      ...auditWarnings(members(), stateOf),
       ...parts.access.policies.warnings(),
     ],
     reachable: (other) => peers.reachable(other),

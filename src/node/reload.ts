@@ -1,23 +1,37 @@
 import { configReload } from '../features/cluster/reload/operations.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import type { RpcMethod } from '../net/peers/rpc.ts'
+import type { View } from '../operations/operation.ts'
 import { LightSignal } from '../std/signal.ts'
 import type { Parts } from './parts.ts'
+
+const reloadNode: RpcMethod<null, View<typeof configReload.output>> = { name: 'config.reload' }
 
 /** Serves `config reload` and, with `node.watchConfig`, reloads when the file changes. */
 export function startReload({
   node,
   reloader,
   servers,
+  cluster,
+  peers,
   operations,
   config,
   stops,
   clock,
   log,
-}: Parts<'reloader' | 'operations' | 'servers'>): void {
+}: Parts<'reloader' | 'operations' | 'servers' | 'cluster' | 'peers'>): void {
   const { supervisor } = servers.runner
   const replacing = (): string[] =>
     supervisor.names().filter((name) => supervisor.attempt(name)?.spec.source === 'file')
-  operations.register(configReload, () => ({ node, ...reloader.reload(), replacing: replacing() }))
+  const reload = (): View<typeof configReload.output> => ({ node, ...reloader.reload(), replacing: replacing() })
+  peers.rpc.handle(reloadNode, reload)
+  operations.register(configReload, ({ node: target = node }, { signal, timeoutMs }) => {
+    if (target === node) return reload()
+    if (!cluster.state.members().some((member) => member.node === target))
+      throw new OperatingError('not-found', `node "${target}" is not a member of the cluster`)
+    return peers.rpc.request(target, reloadNode, null, { signal, timeoutMs })
+  })
   reloader.handle(['log.level'], (next) => () => log.setLevel?.(next.log.level))
   if (!config.node.watchConfig || reloader.file === undefined) return
   const signal = new LightSignal()

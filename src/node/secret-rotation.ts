@@ -1,3 +1,7 @@
+import { existsSync } from 'node:fs'
+import path from 'node:path'
+import { membershipFileName } from '../config/check.ts'
+import { OutdatedSecret } from '../features/security/tls/outdated-secret.ts'
 import { secretRotate, secretStatus } from '../features/security/tls/operations.ts'
 import { SecretRotation } from '../features/security/tls/rotation.ts'
 import { OperatingError } from '../model/operating-error.ts'
@@ -43,11 +47,22 @@ export function startSecretRotation(
     // The next start should not begin from a snapshot that only the old secret can unseal.
     consensus.snapshots.request()
   })
+  reportOutdatedSecret(parts)
   metrics.gauge(
     'quorate_secret_rotation_pending_nodes',
     'Nodes that have not finished the latest rotation of the cluster secret.',
     () => rotation.status().nodes.filter(({ state }) => state !== 'current').length,
   )
+}
+
+function reportOutdatedSecret({ config, consensus, peers, clock, stops }: Parts<'consensus' | 'peers'>): void {
+  const { secret, secretFile } = config.cluster
+  // A node that joined by token has no secret in its configuration.
+  if (secret === null || (secretFile === null && existsSync(path.join(config.node.dataDir, membershipFileName)))) return
+  const configured = { secret, secretFile }
+  const outdated = new OutdatedSecret({ configured, secrets: consensus.secrets, gossip: peers.gossip, clock })
+  stops.add('outdated-secret', () => outdated.stop())
+  void outdated.check()
 }
 
 /** The secret for a new join token. During a rotation, a token would hand out a secret that is about to be retired. */

@@ -1,6 +1,5 @@
 import { registerUpgradeOperations } from '../features/cluster/upgrades/handlers.ts'
 import type { NodeParts, Parts } from './parts.ts'
-import { sealedByAnotherSecret } from '../state/sealer.ts'
 
 /** Wires the feature level: the leader's reconciliation, operations, the event and the metric. */
 export function startUpgrades({
@@ -17,7 +16,7 @@ export function startUpgrades({
     if (isLeader()) void levels.reconcile(raiseTimeoutMs)
   })
   void consensus.regained.then(
-    () => consensus.sealer.isLocked && log.error('secrets-locked', { error: sealedByAnotherSecret() }),
+    () => consensus.sealer.isLocked && log.error('secrets-locked', { error: consensus.sealer.lockedError() }),
   )
   registerUpgradeOperations(operations, levels, () => cluster.state.members())
   metrics.gauge('quorate_feature_level', 'Feature level of the cluster.', () => levels.current)
@@ -26,7 +25,7 @@ export function startUpgrades({
 
 /** Shown by `quorate status`. */
 export function stateWarnings({ levels, sealer }: NodeParts['consensus']): string[] {
-  return [...levels.warnings(), ...(sealer.isLocked ? [sealedByAnotherSecret().message] : [])]
+  return [...levels.warnings(), ...(sealer.isLocked ? [sealer.lockedError().message] : [])]
 }
 
 const raiseTimeoutMs = 5000

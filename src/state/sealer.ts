@@ -109,17 +109,22 @@ export class Sealer {
       const wrapped = this.#keyring.tables.wrapped.get(secret.id)
       if (wrapped !== undefined) return (this.#dataKey = decrypt(wrappingKey(secret), wrapped, 'data key'))
     }
-    throw sealedByAnotherSecret()
+    throw this.lockedError()
+  }
+
+  lockedError(): OperatingError {
+    return sealedByAnotherSecret([...this.#keyring.tables.wrapped.keys()], this.#secrets()[0].id)
   }
 }
 
 /** The part of ClusterSecret that derives keys. */
 export type WrappingSecret = { readonly id: string; prove(label: string, parts: readonly Uint8Array[]): Uint8Array }
 
-export function sealedByAnotherSecret(): OperatingError {
+/** Takes fingerprints. During a rotation, either of two secrets opens the state. */
+export function sealedByAnotherSecret(needed: readonly string[], given: string): OperatingError {
   return new OperatingError(
     'wrong-secret',
-    'the cluster state holds secrets that were encrypted under a different cluster secret; use the original secret, or restore a snapshot with --discard-secrets',
+    `the cluster state holds secrets that were encrypted under a different cluster secret, with the fingerprint ${needed.join(' or ')}, and the given one is ${given}; use the secret that was current when the state was saved (after a rotation, the new one), or restore a snapshot with --discard-secrets`,
   )
 }
 

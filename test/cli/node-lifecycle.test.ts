@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { FakeNode, refuse, runAgainst } from './fake-node.ts'
 
 // The connected node, and another that outlives it.
@@ -11,6 +11,7 @@ beforeAll(async () => {
   otherUrl = await other.open()
 })
 afterAll(() => Promise.all([node.close(), other.close()]))
+beforeEach(() => void node.answers.set('GET /v1/servers', { body: { servers: [] } }))
 afterEach(() => {
   for (const each of [node, other]) {
     each.answers.clear()
@@ -35,7 +36,30 @@ describe('node drain', () => {
         'n2 is draining; waiting for calls in flight\n' +
         'n2 is drained and stays drained across restarts; next: stop or upgrade it, or quorate node drain n2 --cancel\n',
     })
-    expect(node.seen.filter(({ method }) => method === 'GET')).toHaveLength(3)
+    expect(node.seen.filter(({ url: path }) => path === '/v1/members')).toHaveLength(3)
+  })
+
+  it('warns only of servers that lose their data or their last replica', async () => {
+    const server = (name, nodes, more = {}) => ({
+      name,
+      desiredReplicas: nodes.length,
+      replicas: nodes.map((id) => ({ node: id, status: 'ready', transport: name === 'web' ? 'http' : 'stdio' })),
+      ...more,
+    })
+    const servers = [
+      ...['memory', 'stored', 'web'].map((name) => server(name, ['n2'])),
+      server('pinned', ['n2'], { desiredReplicas: null }),
+      server('twice', ['n2', 'n1']),
+      server('elsewhere', ['n1']),
+    ]
+    node.answers.set('GET /v1/servers', { body: { servers } })
+    node.answers.set('GET /v1/servers/memory', { body: { volume: null } })
+    node.answers.set('GET /v1/servers/stored', { body: { volume: {} } })
+    node.answers.set('POST /v1/nodes/n2/drain', { body: {} })
+    expect((await runAgainst(url, ['node', 'drain', 'n2', '--no-wait'])).stderr.match(/^warning: .*/gm)).toEqual([
+      expect.stringMatching(/only replica of server memory will move off n2; it has no volume/),
+      'warning: server pinned runs only on n2, and will be unavailable',
+    ])
   })
 
   it('--no-wait reports that the drain has begun, and --json prints the response', async () => {

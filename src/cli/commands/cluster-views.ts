@@ -1,46 +1,89 @@
 /** `quorate status`: the cluster as one node sees it. */
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import { clusterStatus } from '../../features/observability/status/operations.ts'
 import { serverList } from '../../features/servers/registry/operations.ts'
 import { fieldText, listOf, objectOf } from '../client.ts'
 import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { printJson, printPairs, printRows, type Column } from '../printers/printers.ts'
 import { serverColumns } from '../printers/server-printers.ts'
-import { say } from '../printers/terminal.ts'
+import { say, writeStyled, type Terminal } from '../printers/terminal.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
+import { pause } from '../../std/pause.ts'
+import { exitCodeOf, exitCodes, type ExitCode } from '../exit-codes.ts'
+import { withExamples } from '../help/examples.ts'
 
 type Row = Readonly<Record<string, unknown>>
 
+type StatusOptions = NodeOptions & { readonly watch?: boolean; readonly check?: boolean }
+
+const watchEveryMs = 2000
+const clearScreen = '\u001B[H\u001B[2J'
+
 export function addClusterViews(program: Command, context: CommandContext): void {
-  talksToNode(program.command('status').description("show the cluster's leader, log, members and servers")).action(
-    (options: NodeOptions) => context.run(() => status(context, options)),
+  const command = talksToNode(
+    program.command('status').description("show the cluster's leader, log, members and servers"),
   )
+    .option('--watch', 'show the status again whenever it changes, until interrupted')
+    .addOption(new Option('--check', 'exit with 4 if the node knows no leader').conflicts('watch'))
+    .action((options: StatusOptions) => context.run(() => status(context, options)))
+  withExamples(command, 'status', 'status --watch', 'status --check # For scripts: fail without a leader')
 }
 
-function status(context: CommandContext, options: NodeOptions): ReturnType<typeof withClient> {
+async function status(context: CommandContext, options: StatusOptions): Promise<ExitCode> {
   const { terminal } = context
-  return withClient(context, options, async (client) => {
-    const [body, serversBody] = await Promise.all([client.call(clusterStatus, {}), client.call(serverList, {})])
-    const view = objectOf(body)
-    const rows = listOf(serversBody, 'servers')
-    if (options.json === true) return printJson(terminal, { ...view, servers: rows })
-    printPairs(terminal, [
-      ['node', fieldText(view, 'node')],
-      ['version', fieldText(view, 'version')],
-      ['leader', fieldText(view, 'leader')],
-      ['term', fieldText(view, 'term')],
-      ['committed', fieldText(view, 'commitIndex')],
-      ['applied', fieldText(view, 'appliedIndex')],
-      ...sandboxRows(view),
-      ...autopilotRows(view),
-      ...troubles(view),
-    ])
-    const blank = terminal.stdout.isTTY === true ? '\n' : ''
-    terminal.stdout.write(blank)
-    printRows(terminal, listOf(body, 'members'), marked('member', terminal.stdout.isTTY === true, memberColumns))
-    terminal.stdout.write(blank)
-    printRows(terminal, rows, marked('server', terminal.stdout.isTTY === true, serverColumns))
-    if (view['leader'] === null) say(terminal, `no leader is known: ${whyNoLeader(view)}`)
+  let exit: ExitCode = exitCodes.done
+  await withClient(context, options, async (client) => {
+    if (options.watch === true) return watch(terminal, client, options)
+    const view = await readStatus(client)
+    printStatus(terminal, view, options)
+    if (options.check === true && view['leader'] === null) exit = exitCodes.unavailable
   })
+  return exit
+}
+
+async function readStatus(client: ApiClient): Promise<Row> {
+  const [body, servers] = await Promise.all([client.call(clusterStatus, {}), client.call(serverList, {})])
+  return { ...objectOf(body), servers: listOf(servers, 'servers') }
+}
+
+/** Outlasts the loss of the node, because that is when people watch. Load figures alone are no change. */
+async function watch(terminal: Terminal, client: ApiClient, options: StatusOptions): Promise<void> {
+  const { stdout, interrupted } = terminal
+  for (let shown = ''; !interrupted.aborted; await pause(watchEveryMs, { signal: interrupted })) {
+    const view = await readStatus(client).catch((error: unknown) => {
+      const isOutage = error instanceof OperatingError && exitCodeOf[error.code] === exitCodes.unavailable
+      if (isOutage || interrupted.aborted) return describeError(error)
+      throw error
+    })
+    const current = JSON.stringify(view, (key, value: unknown) => (key === 'metrics' ? undefined : value))
+    if (current === shown || interrupted.aborted) continue
+    shown = current
+    if (stdout.isTTY === true && options.json !== true) writeStyled(stdout, clearScreen)
+    if (typeof view === 'string') say(terminal, `${view}; trying again`)
+    else printStatus(terminal, view, options)
+  }
+}
+
+function printStatus(terminal: Terminal, view: Row, options: StatusOptions): void {
+  if (options.json === true) return printJson(terminal, view)
+  printPairs(terminal, [
+    ['node', fieldText(view, 'node')],
+    ['version', fieldText(view, 'version')],
+    ['leader', fieldText(view, 'leader')],
+    ['term', fieldText(view, 'term')],
+    ['committed', fieldText(view, 'commitIndex')],
+    ['applied', fieldText(view, 'appliedIndex')],
+    ...sandboxRows(view),
+    ...autopilotRows(view),
+    ...troubles(view),
+  ])
+  const blank = terminal.stdout.isTTY === true ? '\n' : ''
+  terminal.stdout.write(blank)
+  printRows(terminal, listOf(view, 'members'), marked('member', terminal.stdout.isTTY === true, memberColumns))
+  terminal.stdout.write(blank)
+  printRows(terminal, listOf(view, 'servers'), marked('server', terminal.stdout.isTTY === true, serverColumns))
+  if (view['leader'] === null) say(terminal, `no leader is known: ${whyNoLeader(view)}`)
 }
 
 const memberColumns: readonly Column<Row>[] = [
@@ -66,7 +109,7 @@ function sandboxRows(view: Row): (readonly [string, string])[] {
   return [['sandbox', sandbox['supported'] === true ? 'supported' : `unsupported: ${fieldText(sandbox, 'reason')}`]]
 }
 
-/** The leader's autopilot verdict. A follower's status only names the node to ask. */
+/** The leader's autopilot verdict. Up to 0.2.0, only the leader knows it. */
 function autopilotRows(view: Row): (readonly [string, string])[] {
   const { autopilot, leader } = view
   if (autopilot === null && typeof leader === 'string')

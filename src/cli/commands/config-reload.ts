@@ -1,12 +1,14 @@
-/** `quorate config reload`: make one running node read its configuration file again. */
-import type { Command } from 'commander'
+/** `quorate config reload`: make running nodes read their configuration files again. */
+import { Option, type Command } from 'commander'
 import type { ApiClient } from '../../api/client/client.ts'
+import { nodeList } from '../../features/cluster/membership/operations.ts'
 import { configReload } from '../../features/cluster/reload/operations.ts'
 import { serverShow } from '../../features/servers/registry/operations.ts'
-import { OperatingError } from '../../model/operating-error.ts'
+import { describeError, OperatingError, type ErrorCode } from '../../model/operating-error.ts'
 import type { View } from '../../operations/operation.ts'
 import { pause } from '../../std/pause.ts'
-import { talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import { withExamples } from '../help/examples.ts'
+import { onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
 import { printJson, printPairs } from '../printers/printers.ts'
 import { say, warn, type Terminal } from '../printers/terminal.ts'
 
@@ -15,30 +17,74 @@ export function addConfigReload(config: Command, context: CommandContext): void 
   const reload = config
     .command('reload')
     .description("apply the changes in a running node's file: all of them or none")
+    .option('--node <id>', 'reload this node instead of the one that answers')
+    .addOption(new Option('--all', 'reload every node, one after another').conflicts('node'))
     .option('--no-wait', 'do not wait for the new processes of changed servers')
-  talksToNode(reload).action((options: NodeOptions & { readonly wait: boolean }) =>
+  withExamples(talksToNode(reload), 'config reload --all', 'config reload --node n2').action((options: ReloadOptions) =>
     context.run(() =>
-      withClient(context, options, async (client) => {
-        const result = await client.call(configReload, {})
-        if (options.json === true) printJson(terminal, result)
-        else printReload(terminal, result)
-        if (options.wait) await awaitReplacements(terminal, client, result)
-      }),
+      withClient(context, options, (client) => (options.all ? reloadAll : reloadOne)(terminal, client, options)),
     ),
   )
 }
 
+async function reloadOne(terminal: Terminal, client: ApiClient, options: ReloadOptions): Promise<void> {
+  const result = await client.call(configReload, { node: options.node })
+  if (options.json === true) printJson(terminal, result)
+  else printReload(terminal, result, false)
+  if (options.node === undefined && result.node !== undefined)
+    say(
+      terminal,
+      `only ${result.node} has reloaded; for every node, run: ${onward(terminal, options, 'config reload --all')}`,
+    )
+  if (options.wait) await awaitReplacements(terminal, client, result)
+}
+
+/** Nodes have their own files, so a failure on one does not stop the others. */
+async function reloadAll(terminal: Terminal, client: ApiClient, options: ReloadOptions): Promise<void> {
+  const { members } = await client.call(nodeList, {})
+  const nodes: Reloaded[] = []
+  const skipped: string[] = []
+  const failures: { node: string; code: ErrorCode; message: string }[] = []
+  for (const { id: node } of members) {
+    try {
+      const result = await client.call(configReload, { node })
+      nodes.push(result)
+      if (options.json !== true) printReload(terminal, result, true)
+      if (options.wait) await awaitReplacements(terminal, client, result)
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code === 'cancelled') throw error
+      if (error.details?.['hasFile'] === false) skipped.push(node)
+      else failures.push({ node, code: error.code, message: describeError(error) })
+    }
+  }
+  if (options.json === true) printJson(terminal, { nodes, skipped, failures })
+  if (skipped.length > 0) warn(terminal, `no configuration file to reload on ${skipped.join(', ')}`)
+  const [first] = failures
+  if (first === undefined) return
+  const lines = failures.map(({ node, message }) => `\n  ${node}: ${message}`)
+  throw new OperatingError(
+    first.code,
+    `the reload failed on ${failures.length} of ${members.length} nodes:${lines.join('')}`,
+  )
+}
+
+type ReloadOptions = NodeOptions & { readonly wait: boolean; readonly all?: boolean; readonly node?: string }
 type Reloaded = View<typeof configReload.output>
 type Replacement = View<typeof serverShow.output>['replacements'][number]
 
 const pollMs = 200
 
-function printReload(terminal: Terminal, result: Reloaded): void {
+function printReload(terminal: Terminal, result: Reloaded, isOneOfMany: boolean): void {
   for (const warning of result.warnings) warn(terminal, warning)
   const kinds = ['added', 'changed', 'removed', 'settings'] as const
-  const changes = kinds.flatMap((kind) => result[kind].map((name) => [kind, name] as const))
+  const changes = kinds.flatMap((kind) =>
+    result[kind].map((name) => [isOneOfMany ? `${result.node}.${kind}` : kind, name] as const),
+  )
   printPairs(terminal, changes)
-  say(terminal, `reloaded ${result.file}${changes.length === 0 ? '; nothing has changed' : ''}`)
+  say(
+    terminal,
+    `reloaded ${result.file}${result.node === undefined ? '' : ` on ${result.node}`}${changes.length === 0 ? '; nothing has changed' : ''}`,
+  )
 }
 
 /** Throws if the node keeps the old process of a changed server. The node bounds each start. */

@@ -15,6 +15,7 @@ import { Random } from '../../std/random.ts'
 import { makeUpstreams } from '../../mcp/upstream/upstreams.ts'
 import type { UpstreamStatus } from '../../mcp/upstream/server/upstream.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { OperatingError } from '../../model/operating-error.ts'
 import { printsJson, wholeNumberOption, type CommandContext } from '../command.ts'
 import { fileOf, loadFor } from '../config-file.ts'
 import { addConfigReload } from './config-reload.ts'
@@ -29,15 +30,27 @@ type ValidateOptions = FileOptions & { readonly connect?: boolean; readonly time
 
 export function addConfig(program: Command, context: CommandContext): void {
   const config = program.command('config').description('validate and inspect node configuration')
-  printsJson(config.command('validate').description('check a configuration for errors'))
+  printsJson(config.command('validate [file]').description('check a configuration for errors'))
     .option('--config <file>', 'configuration file (default: cluster.yaml)')
     .option('--connect', 'also start and connect to every server, regardless of placement')
     .option('--timeout <ms>', 'time to wait for servers with --connect', '15000')
-    .action((options: ValidateOptions) => context.run(() => validate(context, options)))
-  printsJson(config.command('show').description('print each effective value and its origin, with secrets masked'))
+    .action((file: string | undefined, options: ValidateOptions) =>
+      context.run(() => validate(context, withFile(options, file))),
+    )
+  printsJson(
+    config.command('show [file]').description('print each effective value and its origin, with secrets masked'),
+  )
     .option('--config <file>', 'configuration file (default: cluster.yaml)')
-    .action((options: FileOptions) => context.run(() => show(context, options)))
+    .action((file: string | undefined, options: FileOptions) =>
+      context.run(() => show(context, withFile(options, file))),
+    )
   addConfigReload(config, context)
+}
+
+function withFile<Options extends FileOptions>(options: Options, file: string | undefined): Options {
+  if (file === undefined) return options
+  if (options.config === undefined) return { ...options, config: file }
+  throw new OperatingError('bad-request', 'name the file once: as an argument or with --config')
 }
 
 async function validate(context: CommandContext, options: ValidateOptions): Promise<ExitCode> {

@@ -6,7 +6,9 @@ import { connect } from 'node:net'
 import path from 'node:path'
 import { packageRoot } from '../../std/package-root.ts'
 import type { Command } from 'commander'
-import { deriveDevNodes, withClientDefaults, type DevNode } from '../../config/dev.ts'
+import { devAdminKeyName } from '../../config/dev-files.ts'
+import { probeSandbox } from '../../mcp/upstream/sandbox/support.ts'
+import { deriveDevNodes, devAdminKey, withClientDefaults, type DevNode } from '../../config/dev.ts'
 import type { LoadedConfig } from '../../config/load.ts'
 import { valueAt } from '../../config/values.ts'
 import { realClock } from '../../std/clock.ts'
@@ -29,6 +31,7 @@ type DevOptions = {
   readonly config?: string
   readonly dataDir: string
   readonly allowCommands?: boolean
+  readonly auth?: boolean
 }
 
 /** The example file in the package, which is also the configuration reference. */
@@ -47,6 +50,7 @@ export function addDev(program: Command, context: CommandContext): void {
     .option('--config <file>', 'Quorate or MCP client configuration file (default: the example)')
     .option('--data-dir <dir>', 'directory for node data, configurations and logs', 'data')
     .option('--allow-commands', 'let "server add" register any command, also without a sandbox')
+    .option('--auth', 'require API keys from now on, and write an admin key to the data directory')
     .action((options: DevOptions) => context.run(() => runCluster(context, options)))
 }
 
@@ -56,12 +60,14 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   if (count > nodesMax) throw new OperatingError('bad-request', `--nodes must be at most ${nodesMax}`)
   const given = loadFor(terminal, { file: options.config ?? relative(exampleFile), flags: [], needsSecret: false })
   const { base, singles } = withClientDefaults(options.config === undefined ? withBundledServers(given) : given)
+  const generatedKey = devAdminKey(options.dataDir, options.auth === true)
   const nodes = deriveDevNodes({
     base,
     count,
     baseFile: options.config,
     dataDir: options.dataDir,
-    allowCommands: options.allowCommands,
+    allowCommands: allowedCommands(options),
+    adminKey: generatedKey,
   })
   for (const node of nodes) await refuseTaken(node)
   say(terminal, `starting ${count} ${count === 1 ? 'node' : 'nodes'}, data in ${options.dataDir}`)
@@ -72,7 +78,8 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
   const signal = AbortSignal.any([terminal.interrupted, stopping.signal])
   // The launcher trusts the certificate that it gave to its nodes, whoever issued it.
   const launcher = { ...terminal, env: { ...terminal.env, QUORATE_CA_FILE: base.config.tls.certFile ?? '' } }
-  const adminKey = base.config.auth.apiKeys.find(({ key, roles }) => key !== null && roles.includes('admin'))?.key
+  const adminKey =
+    generatedKey ?? base.config.auth.apiKeys.find(({ key, roles }) => key !== null && roles.includes('admin'))?.key
   const env = { ...launcher.env, ...(adminKey && { QUORATE_API_KEY: adminKey }) }
   const client = makeClient({ ...launcher, env, interrupted: signal }, nodes.map((node) => node.httpUrl).join(','))
   try {
@@ -83,13 +90,22 @@ async function runCluster(context: CommandContext, options: DevOptions): Promise
       say(terminal, failed.process.lastLogLines())
       return exitCodes.failed
     }
-    await introduce({ terminal, processes, config: base.config, client, signal })
+    await introduce(
+      { terminal, processes, config: base.config, client, signal },
+      generatedKey === undefined ? null : path.join(options.dataDir, devAdminKeyName),
+    )
     return await untilEnd(terminal, processes)
   } finally {
     stopping.abort()
     await Promise.all([client.close(), ...processes.map((process) => process.stop())])
     say(terminal, 'all nodes have stopped')
   }
+}
+
+/** The example cluster accepts commands where it can confine them. A user's own file decides for itself. */
+function allowedCommands({ allowCommands, config }: DevOptions): true | 'sandboxed' | undefined {
+  if (allowCommands === true) return true
+  return config === undefined && probeSandbox().problem === null ? 'sandboxed' : undefined
 }
 
 /** The example's server paths are relative to the package folder, but `dev` may run anywhere. */
@@ -146,7 +162,7 @@ async function isReady(terminal: Terminal, process: DevProcess): Promise<boolean
   }
 }
 
-async function introduce(cluster: DevCluster): Promise<void> {
+async function introduce(cluster: DevCluster, adminKeyFile: string | null): Promise<void> {
   const { terminal, processes, client, signal } = cluster
   const { stdout, self } = terminal
   for (const { node, pid, logFile } of processes)
@@ -162,7 +178,10 @@ async function introduce(cluster: DevCluster): Promise<void> {
   ])
   if (signal.aborted) return
   if (!isSettled) say(terminal, `some servers are still starting; check them with: ${self} server list${url}`)
-  if (hasAuthentication(cluster.config.auth)) say(terminal, 'authentication is on; set QUORATE_API_KEY for commands')
+  if (adminKeyFile !== null)
+    say(terminal, `authentication is on; for commands, run: export QUORATE_API_KEY="$(cat ${shellWord(adminKeyFile)})"`)
+  else if (hasAuthentication(cluster.config.auth))
+    say(terminal, 'authentication is on; set QUORATE_API_KEY for commands')
   const tool = await toolToTry(client)
   stdout.write(`try: ${self} tool ${tool === null ? 'list' : `call ${shellWord(tool)}`}${url}\n`)
   if (second !== undefined)

@@ -1,8 +1,8 @@
 /** `quorate init`: writes the configuration, certificates and first admin key of a new cluster. It never overwrites a file. */
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
 import path from 'node:path'
-import type { Command } from 'commander'
+import { Option, type Command } from 'commander'
 import type { ClusterLayout } from '../../features/security/tls/initial-files.ts'
 import { isLoopbackHost, isWildcardHost } from '../../model/addresses.ts'
 import { isNodeId } from '../../model/ids.ts'
@@ -11,22 +11,58 @@ import { printsJson, wholeNumberOption, type CommandContext } from '../command.t
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { say, shellWord, type Terminal } from '../printers/terminal.ts'
+import { withExamples } from '../help/examples.ts'
+import { writeAll } from './init-files.ts'
+import { addNode } from './init-node.ts'
 
-type InitOptions = Readonly<{ hosts?: string; aliases?: string; name: string; port: string; json?: boolean }>
+type InitOptions = Readonly<
+  Partial<Record<'hosts' | 'aliases' | 'port' | 'addNode' | 'nodeId' | 'from', string>> & {
+    name: string
+    json?: boolean
+  }
+>
 
 const nodesMax = 7
 const portMax = 65_535 - 10 * nodesMax
 
 export function addInit(program: Command, context: CommandContext): void {
-  printsJson(program.command('init').description('write a cluster configuration with TLS and a first admin key'))
+  const command = printsJson(
+    program.command('init').description('write a cluster configuration with TLS and a first admin key'),
+  )
     .argument('[dir]', 'output directory', 'quorate-cluster')
     .option('--hosts <host,...>', 'name or IP address of each node (default: three nodes on 127.0.0.1)')
     .option('--aliases <host,...>', "further names that clients use, such as a load balancer's")
     .option('--name <name>', 'cluster name', 'quorate')
-    .option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two', '6270')
-    .action((dir: string, options: InitOptions) =>
-      context.run(() => init(context.terminal, path.resolve(dir), options)),
+    .option('--port <port>', 'HTTP port; the peer and Raft listeners use the next two (default: 6270)')
+    .addOption(
+      new Option('--add-node <host>', 'add a node to the cluster in the directory').conflicts(['hosts', 'name']),
     )
+    .option('--node-id <id>', 'id of the added node (default: the next of n1, n2, ...)')
+    .option('--from <id>', 'node whose settings the added node gets (default: the first)')
+    .action((dir: string, options: InitOptions) =>
+      context.run(() => (options.addNode === undefined ? init : extend)(context.terminal, path.resolve(dir), options)),
+    )
+  withExamples(command, 'init prod --add-node n4.example.org # One more node, with a certificate and the same settings')
+}
+
+async function extend(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
+  const { nodeId: id, from, port, aliases, json = false } = options
+  const [host, ...others] = hostList('--add-node', options.addNode ?? '')
+  if (host === undefined || others.length > 0) throw badUsage('--add-node takes one host; run it once for each node')
+  if (id !== undefined && !(isNodeId(id) && /^\w/.test(id)))
+    throw badUsage('--node-id must have 1 to 64 characters from A-Z a-z 0-9 . _ -, and start with a letter or digit')
+  if (id !== undefined && existsSync(path.join(dir, id)))
+    throw badUsage(`${dir} already contains ${id}; choose another --node-id`)
+  await addNode(terminal, {
+    dir,
+    host,
+    id,
+    from,
+    json,
+    aliases: aliases === undefined ? [] : hostList('--aliases', aliases),
+    port: port === undefined ? undefined : wholeNumberOption('--port', port, 1),
+  })
+  return exitCodes.done
 }
 
 async function init(terminal: Terminal, dir: string, options: InitOptions): Promise<ExitCode> {
@@ -57,13 +93,13 @@ async function init(terminal: Terminal, dir: string, options: InitOptions): Prom
 }
 
 function layoutOf(dir: string, options: InitOptions): ClusterLayout {
+  if ((options.nodeId ?? options.from) !== undefined) throw badUsage('--node-id and --from need --add-node')
   const hosts = hostList('--hosts', options.hosts ?? '127.0.0.1,127.0.0.1,127.0.0.1')
   const aliases = options.aliases === undefined ? [] : hostList('--aliases', options.aliases)
-  const port = wholeNumberOption('--port', options.port, 1)
+  const port = wholeNumberOption('--port', options.port ?? '6270', 1)
   const isLocal = hosts.every(isLoopbackHost)
   if (port > portMax) throw badUsage(`--port must be at most ${portMax}`)
-  if (hosts.length > nodesMax)
-    throw badUsage(`--hosts takes at most ${nodesMax} hosts; add more nodes with join tokens`)
+  if (hosts.length > nodesMax) throw badUsage(`--hosts takes at most ${nodesMax} hosts; add more nodes with --add-node`)
   if (!isLocal && hosts.some(isLoopbackHost))
     throw badUsage('--hosts includes a loopback address, which the other hosts cannot reach')
   if (!isNodeId(options.name)) throw badUsage('--name must have 1 to 64 characters from A-Z a-z 0-9 . _ -')
@@ -79,20 +115,6 @@ function hostList(flag: string, text: string): string[] {
     if ((isIP(host) !== 0 || /^[\w-]+(?:\.[\w-]+)*$/.test(host)) && !isWildcardHost(host)) return host
     throw badUsage(`${flag}: expected a reachable host name or IP address without a port, got ${JSON.stringify(entry)}`)
   })
-}
-
-function writeAll(dir: string, files: ReadonlyMap<string, string>): void {
-  const taken = [...files.keys()].find((name) => existsSync(path.join(dir, name)))
-  if (taken !== undefined) throw badUsage(`${dir} already contains ${taken}; choose another directory`)
-  try {
-    for (const [name, text] of files) {
-      const file = path.join(dir, name)
-      mkdirSync(path.dirname(file), { recursive: true, mode: 0o700 })
-      writeFileSync(file, text, { mode: name === 'ca.pem' ? 0o644 : 0o600, flag: 'wx' })
-    }
-  } catch (cause) {
-    throw new OperatingError('bad-request', `cannot write to ${dir}`, { cause })
-  }
 }
 
 function badUsage(message: string): OperatingError {

@@ -18,6 +18,7 @@ import { onward, talksToNode, withClient, type CommandContext, type NodeOptions 
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
+import { warnOfOnlyReplicas } from './drain-warnings.ts'
 
 type DrainOptions = NodeOptions & { readonly cancel?: boolean; readonly wait?: boolean }
 type RemoveOptions = NodeOptions & { readonly force?: boolean }
@@ -39,6 +40,7 @@ function drain(context: CommandContext, id: string, options: DrainOptions): Prom
   const { terminal } = context
   return withClient(context, options, async (client) => {
     const isCancelled = options.cancel === true
+    if (!isCancelled) await warnOfOnlyReplicas(terminal, client, id)
     const body = await client.call(isCancelled ? nodeUndrain : nodeDrain, { id })
     const again = onward(terminal, options, `node drain ${id} --cancel`)
     const isAwaited = options.wait !== false
@@ -91,6 +93,7 @@ function leave(context: CommandContext, given: string | undefined, options: Node
     const { node: asked } = await client.call(clusterStatus, {})
     const id = given ?? asked
     const before = (await client.call(nodeList, {})).members
+    await warnOfOnlyReplicas(terminal, client, id)
     const body = await client.call(nodeLeave, { id })
     say(terminal, `${id} is draining and will leave when its calls finish`)
     const others = before.filter((each) => each.id !== id && each.status === 'alive')

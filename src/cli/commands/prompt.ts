@@ -9,25 +9,28 @@ import { argumentText, talksToNode, withClient, type CommandContext, type NodeOp
 import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say } from '../printers/terminal.ts'
+import { ofServer } from './server-filter.ts'
 
+type ListOptions = NodeOptions & { readonly server?: string }
 type GetOptions = NodeOptions & { readonly args: string }
 
 export function addPrompt(program: Command, context: CommandContext): void {
   const prompt = program.command('prompt').description('list and render prompts')
-  talksToNode(prompt.command('list').description('list the prompts of all servers')).action((options: NodeOptions) =>
-    context.run(() => list(context, options)),
-  )
+  talksToNode(prompt.command('list').description('list the prompts of all servers'))
+    .option('--server <name>', 'only the prompts of this server')
+    .action((options: ListOptions) => context.run(() => list(context, options)))
   talksToNode(prompt.command('get <name>').description('render a prompt and print its messages'))
     .option('--args <json>', 'arguments as a JSON object of strings (- reads stdin)', '{}')
     .action((name: string, options: GetOptions) => context.run(() => get(context, name, options)))
 }
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
+function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
   const { terminal } = context
   const argumentsOf = (definition: unknown): string[] =>
     listOf(definition, 'arguments').map((each) => fieldText(each, 'name') + (each['required'] === true ? '' : '?'))
   return withClient(context, options, async (client) => {
-    const body = await client.call(promptList, {})
+    const all = await client.call(promptList, {})
+    const body = { ...all, prompts: await ofServer(client, all.prompts, options.server) }
     if (options.json === true) return printJson(terminal, body)
     printRows(terminal, body.prompts, [
       { title: 'PROMPT', text: (row) => row.name, max: 64 },

@@ -10,15 +10,16 @@ import type { ExitCode } from '../exit-codes.ts'
 import { printJson, printJsonText, printPairs, printRows } from '../printers/printers.ts'
 import { withProgress } from '../printers/progress-line.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
+import { ofServer } from './server-filter.ts'
 
 export type ScopeOptions = NodeOptions & Pick<GatherInput, 'domain' | 'failFast'>
 type Options = ScopeOptions & Partial<Readonly<Record<'server' | 'timeout' | 'threshold', string>>>
 
 export function addResource(program: Command, context: CommandContext): void {
   const resource = program.command('resource').description('list, read and gather resources, and resolve entities')
-  talksToNode(resource.command('list').description('list resources and resource templates')).action(
-    (options: Options) => context.run(() => list(context, options)),
-  )
+  talksToNode(resource.command('list').description('list resources and resource templates'))
+    .option('--server <name>', 'only the resources of this server')
+    .action((options: Options) => context.run(() => list(context, options)))
   talksToNode(resource.command('read <uri>').description('print the contents of a resource'))
     .option('--server <name>', 'read from this server (default: the highest-ranking one that has the URI)')
     .action((uri: string, options: Options) => context.run(() => read(context, uri, options)))
@@ -44,7 +45,12 @@ export function warnOfFailures(terminal: Terminal, { failures }: Pick<Gathered, 
 function list(context: CommandContext, options: Options): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
-    const body = await client.call(resourceList, {})
+    const all = await client.call(resourceList, {})
+    const body = {
+      ...all,
+      resources: await ofServer(client, all.resources, options.server),
+      resourceTemplates: await ofServer(client, all.resourceTemplates, options.server),
+    }
     if (options.json === true) return printJson(terminal, body)
     const rows = [...body.resources, ...body.resourceTemplates.map((entry) => ({ ...entry, uri: entry.uriTemplate }))]
     printRows(terminal, rows, [

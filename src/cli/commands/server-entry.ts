@@ -7,11 +7,13 @@ import { decodeText } from '../../std/decode-text.ts'
 import { isObject } from '../../std/is-object.ts'
 import { argumentText, wholeNumberOption } from '../command.ts'
 import type { Terminal } from '../printers/terminal.ts'
+import { checkCommand, checkServerName, explainsCommandOptions } from './server-mistakes.ts'
 import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandbox.ts'
 
 export type EntryOptions = Readonly<
   Partial<
-    Record<'file' | 'replicas' | 'spread', string> & Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
+    Record<'url' | 'file' | 'replicas' | 'spread', string> &
+      Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
   >
 > &
   SandboxOptions & { readonly exclusive?: boolean; readonly volume?: boolean }
@@ -20,7 +22,7 @@ type Entry = Record<string, unknown>
 
 export function takesEntry(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
-  return takesSandbox(command)
+  return takesSandbox(explainsCommandOptions(command))
     .argument('[target...]', "the server's URL, an entry as JSON, or -- followed by a command and its arguments")
     .option('-f, --file <file>', 'read the entry from a YAML, JSON or TOML file; - for stdin')
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
@@ -40,6 +42,7 @@ export async function entryFrom(
   name: string,
   given: EntryOptions & { target: readonly string[] },
 ): Promise<Entry> {
+  checkServerName(name, given.target)
   const entry = { ...(await fromFile(terminal, name, given.file)), ...fromTarget(given.target) }
   const set = (path: readonly string[], value: unknown): void => {
     if (value !== undefined) Object.assign(entry, withValue(entry, path, value))
@@ -55,7 +58,10 @@ export async function entryFrom(
   for (const [path, value] of sandboxKeysOf(given, entry['sandbox'])) set(path, value)
   for (const [key, value] of pairs('--set', given.set, /=/)) set(key.split('.'), parse(`--set ${key}`, value, 'yaml'))
   if (Object.keys(entry).length === 0)
-    throw new OperatingError('bad-request', 'give a URL, a command after --, --file or other options; see --help')
+    throw new OperatingError(
+      'bad-request',
+      `give a URL, a command after --, --file or other options; ${given.url === undefined ? 'see --help' : "--url names the Quorate node, and the server's URL follows its name"}`,
+    )
   return entry
 }
 
@@ -82,7 +88,10 @@ function replicasOption(text: string, { exclusive }: EntryOptions): number | nul
 function fromTarget([first, ...args]: readonly string[]): Entry {
   if (first === undefined) return {}
   const isUrl = /^\w+:\/\//.test(first)
-  if (!isUrl && !first.trimStart().startsWith('{')) return { command: first, args }
+  if (!isUrl && !first.trimStart().startsWith('{')) {
+    checkCommand(first, args)
+    return { command: first, args }
+  }
   if (args.length > 0) throw new OperatingError('bad-request', 'a URL or a JSON entry takes no further arguments')
   return isUrl ? { url: first } : (parse('the entry', first, 'json') as Entry)
 }

@@ -10,6 +10,7 @@ import { printJson, printPairs } from '../printers/printers.ts'
 import { say, shellWord } from '../printers/terminal.ts'
 
 type SaveOptions = NodeOptions & { readonly stale?: boolean; readonly force?: boolean }
+type InspectOptions = NodeOptions & { readonly secretFile?: string }
 type RestoreOptions = {
   readonly dataDir: string
   readonly nodeId: string
@@ -26,9 +27,9 @@ export function addSnapshot(program: Command, context: CommandContext): void {
     .option('--stale', "save this node's possibly outdated state (works without a quorum)")
     .option('--force', 'overwrite an existing file')
     .action((file: string, options: SaveOptions) => context.run(() => save(context, file, options)))
-  printsJson(snapshot.command('inspect <file>').description('verify and summarize a snapshot file (offline)')).action(
-    (file: string, options: NodeOptions) => context.run(() => inspect(context, file, options)),
-  )
+  printsJson(snapshot.command('inspect <file>').description('verify and summarize a snapshot file (offline)'))
+    .option('--secret-file <file>', "verify that this cluster secret decrypts the snapshot's stored secrets")
+    .action((file: string, options: InspectOptions) => context.run(() => inspect(context, file, options)))
   printsJson(
     snapshot
       .command('restore <file>')
@@ -67,10 +68,14 @@ const encodeMsMax = 300_000
 const silenceMs = 30_000
 const withoutQuorum: ReadonlySet<string> = new Set(['no-leader', 'no-quorum'])
 
-async function inspect(context: CommandContext, file: string, options: NodeOptions): Promise<ExitCode> {
+async function inspect(context: CommandContext, file: string, options: InspectOptions): Promise<ExitCode> {
   const { readSnapshotFile } = await import('../../features/cluster/backup/snapshot-file.ts')
-  const { facts } = await readSnapshotFile(file)
+  const { facts, image } = await readSnapshotFile(file)
   print(context, options, { file, ...facts })
+  if (options.secretFile === undefined) return exitCodes.done
+  const { verifySecret } = await import('../../features/cluster/backup/restore.ts')
+  await verifySecret(image, options.secretFile)
+  say(context.terminal, `the snapshot can be restored with the secret in ${options.secretFile}`)
   return exitCodes.done
 }
 
@@ -126,7 +131,10 @@ async function restore(context: CommandContext, file: string, options: RestoreOp
     ])
   say(terminal, `${dataDir} is node ${nodeId} of a new cluster, restored from ${cluster} at index ${savedIndex}`)
   if (facts.sealedSecrets && !discardSecrets && secretFile === undefined)
-    say(terminal, 'the snapshot holds encrypted secrets: start the nodes with the original cluster secret')
+    say(
+      terminal,
+      `the snapshot holds encrypted secrets: start the nodes with the cluster secret whose fingerprint is ${facts.secretIds?.join(' or ')}; check a file with: ${terminal.self} snapshot inspect ${shellWord(file)} --secret-file FILE`,
+    )
   sayNext(context, file, { ...founded, discardSecrets, isFirst: clusterId === null })
   return exitCodes.done
 }

@@ -59,6 +59,11 @@ function create(context: CommandContext, options: CreateOptions): Promise<ExitCo
     const made = out === undefined ? await make() : await intoFile(out, make)
     print(terminal, made, options)
     sayNext(terminal, made, { addresses, file: out ?? null })
+    if (client.url.startsWith('https:'))
+      say(
+        terminal,
+        `a token brings no certificate and no settings; a node directory with both comes from: ${terminal.self} init DIR --add-node HOST`,
+      )
   })
 }
 

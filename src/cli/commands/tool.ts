@@ -11,15 +11,17 @@ import type { CommandContext, NodeOptions } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say, type Terminal } from '../printers/terminal.ts'
+import { ofServer } from './server-filter.ts'
 import { addToolDiscovery } from './tool-discovery.ts'
 
+type ListOptions = NodeOptions & { readonly server?: string }
 type CallOptions = NodeOptions & { readonly args: string; readonly timeout?: string; readonly idempotencyKey?: string }
 
 export function addTool(program: Command, context: CommandContext): void {
   const tool = program.command('tool').description('list, search and call tools')
-  talksToNode(tool.command('list').description('list the tools of all servers')).action((options: NodeOptions) =>
-    context.run(() => list(context, options)),
-  )
+  talksToNode(tool.command('list').description('list the tools of all servers'))
+    .option('--server <name>', 'only the tools of this server')
+    .action((options: ListOptions) => context.run(() => list(context, options)))
   addToolDiscovery(tool, context)
   talksToNode(tool.command('call <name>').description('call a tool and print its result'))
     .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
@@ -28,19 +30,22 @@ export function addTool(program: Command, context: CommandContext): void {
     .action((name: string, options: CallOptions) => context.run(() => call(context, name, options)))
 }
 
-function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> {
+function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
   const { terminal } = context
   return withClient(context, options, async (client) => {
     const body = await client.call(toolList, {})
-    if (options.json === true) return printJson(terminal, body)
-    const rows = body.tools
+    const rows = await ofServer(client, body.tools, options.server)
+    if (options.json === true) return printJson(terminal, { ...body, tools: rows })
     printRows(terminal, rows, [
       { title: 'TOOL', text: (row) => row.name, max: 64 },
       { title: 'SERVER', text: (row) => row.server },
       { title: 'DESCRIPTION', text: (row) => fieldText(objectOf(row.definition), 'description') },
     ])
     if (rows.length === 0)
-      say(terminal, `no tools: check the servers with: ${onward(terminal, options, 'server list')}`)
+      say(
+        terminal,
+        `no tools: check the servers with: ${onward(terminal, options, options.server === undefined ? 'server list' : `server show ${options.server}`)}`,
+      )
   })
 }
 

@@ -15,7 +15,6 @@ dev
 dev --config .cursor/mcp.json # Serve the servers in a client's file
 stdio --url http://127.0.0.1:6270,http://127.0.0.1:6280
 stdio --path /mcp/files # Only one server, with its own tool names
-status
 version
 server list
 server list --health unhealthy

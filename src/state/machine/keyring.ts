@@ -44,6 +44,11 @@ export function isKeyringRow(row: { readonly table: string }): boolean {
   return row.table === 'keyring.wrapped'
 }
 
+/** The fingerprints of the cluster secrets that open a snapshot with these rows. */
+export function secretIdsOf(rows: readonly { readonly table: string; readonly key: string }[]): string[] {
+  return rows.filter(isKeyringRow).map(({ key }) => key)
+}
+
 export type WrappedKey = { readonly secretId: string; readonly wrapped: string }
 
 /** A change of the cluster secret, identified by the log index of its start. `from` and `to` are secret ids. */

@@ -48,7 +48,7 @@ describe('a fourth node', () => {
     const shown = await status(leader)
     expect(shown).toContain('autopilot\tvoter target 3; 1 more may fail\n')
     expect(shown).toContain(`autopilot\t${enough}\n`)
-    expect(await status(joiner(0))).toContain(`autopilot\truns on the leader, ${leader.id}; query it with --url\n`)
+    await waitFor('the verdict on a follower', async () => (await status(joiner(0))).includes(`autopilot\t${enough}\n`))
   })
 
   it('replaces a killed voter after the dead timeout, while writes continue', async () => {

@@ -13,7 +13,7 @@ import type { Founded } from './bootstrap-files.ts'
 import { readSnapshotFile } from './snapshot-file.ts'
 import type { SnapshotFacts } from './snapshot-file.ts'
 import { ClusterSecret } from '../../../net/identity/secret.ts'
-import { isKeyringRow } from '../../../state/machine/keyring.ts'
+import { isKeyringRow, secretIdsOf } from '../../../state/machine/keyring.ts'
 import { sealedByAnotherSecret } from '../../../state/sealer.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 
@@ -63,13 +63,14 @@ export async function restoreSnapshot(options: {
   return { founded, facts }
 }
 
-async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {
+/** Throws `wrong-secret` unless the file holds a secret that opens the sealed values. */
+export async function verifySecret({ rows }: StateImage, secretFile: string): Promise<void> {
   const text = await readFile(secretFile, 'utf8').catch((cause: unknown) => {
     throw new OperatingError('bad-request', `cannot read --secret-file ${secretFile}`, { cause })
   })
   const { id } = ClusterSecret.from(text.trim())
-  const keys = rows.filter(isKeyringRow)
-  if (keys.length > 0 && !keys.some(({ key }) => key === id)) throw sealedByAnotherSecret()
+  const needed = secretIdsOf(rows)
+  if (needed.length > 0 && !needed.includes(id)) throw sealedByAnotherSecret(needed, id)
 }
 
 /**

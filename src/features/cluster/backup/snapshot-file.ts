@@ -7,7 +7,7 @@ import { readRange } from '../../../std/read-range.ts'
 import type { ClusterId, NodeId } from '../../../model/ids.ts'
 import type { SnapshotMeta } from '../../../cluster/raft/effects.ts'
 import { runSteps } from '../../../state/machine/steps.ts'
-import { isKeyringRow } from '../../../state/machine/keyring.ts'
+import { isKeyringRow, secretIdsOf } from '../../../state/machine/keyring.ts'
 import { ClusterState } from '../../cluster-state/state.ts'
 import type { StateImage } from '../../cluster-state/snapshot.ts'
 import { isDamage } from '../../../cluster/storage/log-record.ts'
@@ -46,8 +46,10 @@ export type SnapshotFacts = {
   /** The CRC-32 of the rest of the file, as stored in it. */
   readonly checksum: string
   readonly featureLevel: number
-  /** Whether it holds values that only the original cluster secret can decrypt. */
+  /** Whether it holds values that only the cluster secret of that time can decrypt. */
   readonly sealedSecrets: boolean
+  /** The fingerprint of that secret, or of both during a rotation. Absent without sealed values. */
+  readonly secretIds?: readonly string[]
   /** The blobs that it holds, and those that could not be saved. Absent if there are neither. */
   readonly blobs?: number
   readonly blobsMissing?: number
@@ -76,6 +78,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
   const blobsMissing = (await readBlobs(file, listed)).length
   const { clusterId, voters, learners } = snapshot.configuration
   const { index, term, time } = snapshot
+  const secretIds = secretIdsOf(image.rows)
   const facts = {
     cluster: clusterId,
     voters,
@@ -90,6 +93,7 @@ export async function readSnapshotFile(file: string): Promise<SnapshotFile> {
     checksum: head.checksum.toString(16).padStart(8, '0'),
     featureLevel: image.featureLevel,
     sealedSecrets: image.rows.some(isKeyringRow),
+    ...(secretIds.length > 0 && { secretIds }),
     ...(listed.length > 0 && { blobs: listed.length - blobsMissing, blobsMissing }),
   }
   return { facts, snapshot, image }

@@ -9,6 +9,20 @@ export function autopilotView(verdict: Verdict | null): AutopilotView | null {
   return { voterTarget, failureTolerance, next: decision, holds: holds.map(({ why }) => why) }
 }
 
+/** The gossip key under which the leader publishes its view, so that any node can show it. */
+export const autopilotKey = 'autopilot'
+const gossipedHoldsMax = 8
+
+export function encodeVerdict(verdict: Verdict | null): string {
+  const view = autopilotView(verdict)
+  return JSON.stringify(view && { ...view, holds: view.holds.slice(0, gossipedHoldsMax) })
+}
+
+/** Null if the leader runs an older release, or its view has not arrived yet. */
+export function gossipedVerdict(leaderState: ReadonlyMap<string, string>): AutopilotView | null {
+  return JSON.parse(leaderState.get(autopilotKey) ?? 'null') as AutopilotView | null
+}
+
 /** Problems with the set of voters that an operator should fix. */
 export function voterWarnings(raft: RaftStatus | null): readonly string[] {
   const { voters = [], votersOutgoing = [] } = raft?.configuration ?? {}

@@ -57,6 +57,7 @@ export class AutopilotDriver {
     if (raft === null || raft.role !== 'leader') return this.#reset()
     this.#verdict = this.#core.observe(this.#observe(raft))
     this.#logVerdict(this.#verdict)
+    this.#options.onVerdict?.(this.#verdict)
     const { decision } = this.#verdict
     if (decision === null || this.#isChanging || this.#pause !== null) return
     // Raft status comes from another thread. Act only if its configuration is at least as new as the applied state.
@@ -80,6 +81,7 @@ export class AutopilotDriver {
     if (this.#verdict === null) return
     this.#core.reset()
     this.#verdict = null
+    this.#options.onVerdict?.(null)
     this.#logged = new Set()
   }
 
@@ -157,6 +159,8 @@ export type AutopilotDriverOptions = AutopilotOptions & {
   readonly change: (change: ConfigurationChange, timeoutMs: number) => Promise<void>
   /** Receives the reason for an upcoming change to a node, and null if the change was not made. */
   readonly events: { explain(node: NodeId, why: string | null): void }
+  /** Called after each evaluation, and with null when this node stops leading. */
+  readonly onVerdict?: (verdict: Verdict | null) => void
   readonly clock: Clock
   readonly random: Random
   readonly log: Log

@@ -1,15 +1,16 @@
 /** The operation that reloads a node's configuration file. */
 import { z } from 'zod'
+import { nodeId } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 
 const names = z.array(z.string())
 
 export const configReload = defineOperation({
   name: 'config.reload',
-  summary: "Read this node's configuration file again and apply all of its changes or none",
+  summary: "Read a node's configuration file again and apply all of its changes or none",
   method: 'POST',
   path: '/v1/config/reload',
-  input: z.strictObject({}),
+  input: z.strictObject({ node: nodeId.optional().describe('Default: the node that receives the request.') }),
   output: z.object({
     node: z.string().optional().describe('The node that reloaded. Absent up to 0.2.0.'),
     file: z.string(),

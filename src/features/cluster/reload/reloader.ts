@@ -11,6 +11,7 @@ import type { configReload } from './operations.ts'
 export class Reloader {
   readonly #options: ReloaderOptions
   readonly #handlers: { readonly keys: readonly string[]; readonly prepare: Prepare }[] = []
+  readonly #listeners: ((config: Config) => void)[] = []
   #loaded: LoadedConfig | undefined
 
   constructor(options: ReloaderOptions) {
@@ -30,6 +31,11 @@ export class Reloader {
   /** `keys` are sections (`registry`) or their members (`log.level`). `prepare` runs when one of them has changed. */
   handle(keys: readonly string[], prepare: Prepare): void {
     this.#handlers.push({ keys, prepare })
+  }
+
+  /** Runs after each successful reload. */
+  onReloaded(listener: (config: Config) => void): void {
+    this.#listeners.push(listener)
   }
 
   reload(): Reloaded {
@@ -58,7 +64,9 @@ export class Reloader {
   #apply(): Reloaded {
     const { source } = this.#options
     if (source === undefined || this.#loaded === undefined)
-      throw new OperatingError('conflict', 'this node was started without a configuration file')
+      throw new OperatingError('conflict', 'this node was started without a configuration file', {
+        details: { hasFile: false },
+      })
     const before = this.#loaded.config
     const next = source.load()
     const keys = changedKeys(before, next.config)
@@ -72,6 +80,7 @@ export class Reloader {
     const affected = this.#handlers.filter((handler) => keys.some((key) => covers(handler.keys, key)))
     for (const commit of affected.map(({ prepare }) => prepare(next.config))) commit()
     this.#loaded = next
+    for (const listener of this.#listeners) listener(next.config)
     const servers = changedMembers(before.mcpServers, next.config.mcpServers)
     const added = servers.filter((name) => !Object.hasOwn(before.mcpServers, name))
     const removed = servers.filter((name) => !Object.hasOwn(next.config.mcpServers, name))

@@ -3,7 +3,7 @@ import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus, QuarantineStatus } from '../../../cluster/consensus/consensus.ts'
 import type { GossipDriver } from '../../../cluster/gossip-driver/gossip-driver.ts'
 import type { AutopilotDriver } from '../../cluster/membership/autopilot.ts'
-import { autopilotView, voterWarnings } from '../../cluster/membership/autopilot-views.ts'
+import { autopilotView, gossipedVerdict, voterWarnings } from '../../cluster/membership/autopilot-views.ts'
 import type { Cluster } from '../../cluster-state/cluster.ts'
 import type { Draining } from '../../cluster/drain/draining.ts'
 import { memberViews } from '../../cluster/membership/member-views.ts'
@@ -20,7 +20,7 @@ export class NodeStatus {
   }
 
   status(): StatusView {
-    const { node, version, consensus, checks, autopilot } = this.#parts
+    const { node, version, consensus, checks, autopilot, gossip } = this.#parts
     const { leader, term, commitIndex, appliedIndex, quarantine } = this.raft()
     const { isDiskFull: diskFull, raft } = consensus()
     const { index, agreed, diverged } = checks.outcome
@@ -38,7 +38,9 @@ export class NodeStatus {
       quarantine,
       diskFull,
       sandbox: this.#sandbox(node),
-      autopilot: autopilotView(autopilot.verdict),
+      autopilot:
+        autopilotView(autopilot.verdict) ??
+        (raft?.leader ? gossipedVerdict(gossip.published(raft.leader).state) : null),
       warnings: [...voterWarnings(raft), ...this.#parts.warnings()],
     }
   }

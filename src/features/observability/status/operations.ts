@@ -31,7 +31,7 @@ const status = z.object({
   quarantine: quarantineSchema.nullable(),
   diskFull: z.boolean(),
   sandbox: sandboxSupportSchema,
-  autopilot: autopilotSchema.nullable().describe('Null except on the leader.'),
+  autopilot: autopilotSchema.nullable().describe("The leader's verdict. Null if this node does not know it."),
   warnings: z.array(z.string()),
 })
 export type StatusView = View<typeof status>

@@ -37,8 +37,7 @@ export async function initialFiles(
   ])
   const nodes = hosts.map((host, index) => {
     const first = port + 10 * hosts.slice(0, index).filter((other) => other === host).length
-    const bound = isLoopbackHost(host) ? host : host.includes(':') ? '::' : '0.0.0.0'
-    return { id: `n${index + 1}`, host, listen: addresses(bound, first), advertise: addresses(host, first) }
+    return { id: `n${index + 1}`, host, ...nodeAddresses(host, first) }
   })
   const join = nodes.map(({ advertise }) => advertise.peer)
   // Nodes that share a machine must also hide each other's directories from their sandboxes.
@@ -61,7 +60,7 @@ export async function initialFiles(
       registry: { allowCommands: 'sandboxed' },
       mcpServers: {},
     }
-    const { cert, key } = await authority.issue(id, [...new Set([host, ...aliases, 'localhost', '127.0.0.1'])])
+    const { cert, key } = await authority.issue(id, certificateNames(host, aliases))
     files.set(
       `${id}/cluster.yaml`,
       `# cluster.example.yaml describes every key.\n${stringify(config, { lineWidth: 0 })}`,
@@ -71,7 +70,18 @@ export async function initialFiles(
   return { files, nodes: nodes.map(({ id, host, advertise }) => ({ id, host, url: `https://${advertise.http}` })) }
 }
 
-function addresses(host: string, port: number): Record<'http' | 'peer' | 'raft', string> {
+export function certificateNames(host: string, aliases: readonly string[]): string[] {
+  return [...new Set([host, ...aliases, 'localhost', '127.0.0.1'])]
+}
+
+type Addresses = Record<'http' | 'peer' | 'raft', string>
+
+export function nodeAddresses(host: string, firstPort: number): Record<'listen' | 'advertise', Addresses> {
+  const bound = isLoopbackHost(host) ? host : host.includes(':') ? '::' : '0.0.0.0'
+  return { listen: addresses(bound, firstPort), advertise: addresses(host, firstPort) }
+}
+
+function addresses(host: string, port: number): Addresses {
   const at = (offset: number): string => formatAddress({ host, port: port + offset })
   return { http: at(0), peer: at(1), raft: at(2) }
 }
