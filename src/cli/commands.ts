@@ -4,6 +4,7 @@ import { addAlert } from './commands/alert.ts'
 import { addAudit } from './commands/audit.ts'
 import { addClusterViews } from './commands/cluster-views.ts'
 import { addConfig } from './commands/config.ts'
+import { addCredential } from './commands/credential.ts'
 import { addDev } from './commands/dev.ts'
 import { addHistory } from './commands/history.ts'
 import { addInit } from './commands/init.ts'
@@ -41,6 +42,7 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addSecret(program, context)
   addToken(program, context)
   addKey(program, context)
+  addCredential(program, context)
   addAudit(program, context)
   addRaft(program, context)
   addTool(program, context)

@@ -1,4 +1,5 @@
 import type { ConfiguredServer } from '../model/configured-server.ts'
+import { withCredentialUse } from '../model/credential-references.ts'
 import { compareIds, isServerName } from '../model/ids.ts'
 import { assert } from '../std/assert.ts'
 import type { Config } from './schema.ts'
@@ -51,7 +52,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
   const healthCheck = { ...defaults.healthCheck, ...server.healthCheck }
   // A cluster-wide default of `http` cannot apply to a stdio server.
   if (link.kind === 'stdio' && healthCheck.method === 'http') healthCheck.method = 'ping'
-  return {
+  return withCredentialUse({
     ...settings,
     name,
     link,
@@ -67,7 +68,7 @@ export function resolveServer(name: string, server: ServerConfig, defaults: Orch
     healthCheck,
     circuitBreaker: { ...defaults.circuitBreaker, ...server.circuitBreaker },
     retry: { ...defaults.retry, ...server.retry },
-  }
+  })
 }
 
 function linkOf(server: ServerConfig): ConfiguredServer['link'] {

@@ -141,7 +141,7 @@ export class Source {
   #expand(template: string, path: Path): unknown {
     const warning = literalWarning(template, path)
     if (warning !== undefined) this.warn(path, warning)
-    const { text, names, errors } = expand(template, { ...this.#scope, allowsVolume: mayReferToVolume(path) })
+    const { text, names, errors } = expand(template, { ...this.#scope, allowsVolume: mayReferToVolume(path) }, path)
     for (const error of errors) this.rejectUnresolved(path, error)
     if (names.length === 0) return text
     this.variables.set(keyText(path), names)

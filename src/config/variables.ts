@@ -1,4 +1,6 @@
 /** Expands `${NAME}`, `${NAME:-default}` and the variables of VS Code and Cursor. `$${` is a literal `${`. */
+import { mayReferToCredentials, referenceProblem } from './credential-references.ts'
+import type { Path } from './document/tree.ts'
 import { inputPrefix } from '../model/secrets.ts'
 import { volumeReference, volumeVariable } from '../model/volume.ts'
 import { homedir } from 'node:os'
@@ -21,6 +23,8 @@ export type Expansion = {
   readonly errors: readonly string[]
 }
 
+const escapedCredential = /^\$\$\{(?:credential|personal):[\w.-]+\}$/
+
 const editorVariables = new Map<string, () => string>([
   ['workspaceFolder', () => process.cwd()],
   ['workspaceRoot', () => process.cwd()],
@@ -31,14 +35,21 @@ const editorVariables = new Map<string, () => string>([
   ['/', () => path.sep],
 ])
 
-export function expand(template: string, { env, allowed, allowsVolume }: VariableScope): Expansion {
+/** References to stored credentials stay unexpanded and keep their escapes. `at` is the path of the key. */
+export function expand(template: string, { env, allowed, allowsVolume }: VariableScope, at: Path = []): Expansion {
   const names: string[] = []
   const errors: string[] = []
-  const text = template.replaceAll(/\$?\$\{[^}]*\}?/g, (reference) => {
-    if (reference.startsWith('$$')) return reference.slice(1)
+  const text = template.replaceAll(/\$?\$\{[^}]*\}?/g, (reference, offset: number) => {
+    if (reference.startsWith('$$'))
+      return mayReferToCredentials(at) && escapedCredential.test(reference) ? reference : reference.slice(1)
     const fail = (error: string): string => {
       errors.push(error)
       return reference
+    }
+    const [, kind, credential = ''] = /^\$\{(credential|personal):(.*)\}$/s.exec(reference) ?? []
+    if (kind !== undefined) {
+      const problem = referenceProblem(kind, credential, at, template.slice(0, offset))
+      return problem === null ? reference : fail(problem)
     }
     const [, input, variable, fallback] =
       /^\$\{(?:input:([\w ./@-]+)|(?:env:)?([A-Za-z_]\w*|\/))(?::-(.*))?\}$/s.exec(reference) ?? []

@@ -8,6 +8,7 @@ import { accessState } from './security/access/state.ts'
 import { sessionSettingsState } from './clients/sessions/state/settings.ts'
 import { auditState } from './security/audit/state.ts'
 import { credentialsState } from './security/credentials/state.ts'
+import { namedCredentialsState } from './security/credentials/named/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
@@ -21,6 +22,7 @@ export const stateModules: readonly StateModule[] = [
   auditState,
   callKeysState,
   credentialsState,
+  namedCredentialsState,
   pinningState,
   registryState,
   sessionSettingsState,

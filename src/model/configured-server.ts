@@ -1,3 +1,4 @@
+import type { CredentialUse } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
 import type { RateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
@@ -33,6 +34,10 @@ export type ConfiguredServer = {
   readonly pinning?: 'off' | 'report' | 'withhold'
   readonly sandbox?: SandboxSettings | null
   readonly volume?: VolumeSettings | null
+  /** Set if `link` or `endpoints` refer to stored credentials. */
+  readonly credentials?: CredentialUse
+  /** The values of its `${credential:NAME}` references, on a node that is about to run it. */
+  readonly secrets?: Readonly<Record<string, string>>
   readonly startTimeoutMs: number
   readonly concurrencyMax: number
   readonly queueMax: number

@@ -8,6 +8,7 @@ const level3Keys: readonly string[] = [
   'sandbox',
   'volume',
   'rollout',
+  'credentials',
   // Routing and sleep
   'affinity',
   'placement.idleMs',

@@ -4,7 +4,7 @@ import { withoutUnsetLevel3Keys } from './level-3-keys.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
-export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints'> & {
+export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints' | 'secrets'> & {
   readonly transport: ConfiguredServer['link']['kind']
   readonly endpoints: readonly Pick<ServerEndpoint, 'weight' | 'tier'>[]
 }
@@ -15,7 +15,7 @@ export type ServerPolicy = Omit<ConfiguredServer, 'link' | 'endpoints'> & {
  */
 export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 
-export function toPolicy({ link, endpoints, ...settings }: ConfiguredServer): ServerPolicy {
+export function toPolicy({ link, endpoints, secrets: _secrets, ...settings }: ConfiguredServer): ServerPolicy {
   return {
     ...withoutUnsetLevel3Keys(settings),
     transport: link.kind,

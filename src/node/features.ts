@@ -7,6 +7,7 @@ import { wireWorkflows } from './workflows.ts'
 import { startSecretRotation } from './secret-rotation.ts'
 import { wireQueries } from './queries.ts'
 import { wireCredentials } from './credentials.ts'
+import { wireStoredCredentials } from './stored-credentials.ts'
 import { wirePinning } from './pinning.ts'
 import { wireModernMcp } from './modern-mcp.ts'
 
@@ -17,6 +18,7 @@ export async function startFeatures(parts: NodeParts): Promise<void> {
 
 const features: readonly ((parts: NodeParts) => unknown)[] = [
   wireCredentials,
+  wireStoredCredentials,
   wirePinning,
   startServers,
   startReload,

@@ -34,6 +34,7 @@ import type { Cluster } from '../features/cluster-state/cluster.ts'
 import type { CatalogSource } from '../features/servers/registry/catalog-source.ts'
 import type { CallId } from '../model/ids.ts'
 import type { Authorizer } from '../features/security/access/authorizer.ts'
+import type { NamedCredentials } from '../features/security/credentials/named/named-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
@@ -66,6 +67,7 @@ export type NodeBase = {
   readonly tracer: Tracer
   readonly operations: OperationRegistry
   readonly access: Authorizer
+  readonly namedCredentials: NamedCredentials
 }
 
 /** The parts that exist once the peer listener is open. */

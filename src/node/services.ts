@@ -32,6 +32,7 @@ import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
 import { wireVolumes } from './volumes.ts'
 import { declarePipelines } from './call-pipeline.ts'
+import { makeNamedCredentials } from './stored-credentials.ts'
 import { startHistory } from './history.ts'
 
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
@@ -119,6 +120,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     tracer,
     operations,
     access,
+    namedCredentials: makeNamedCredentials({ consensus, cluster, access }),
   }
   if (certificate !== null) watchCertificate(base, http, certificate)
   let hasLeft = false
@@ -144,6 +146,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
     publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
+    credentials: base.namedCredentials,
     publisher: () => publisher,
     clock,
     random,

@@ -17,12 +17,14 @@ export type MaskSources = {
   /** The current OAuth tokens. The array stays the same object until they change. */
   readonly tokens?: (() => readonly string[]) | undefined
   readonly endpoints?: ConfiguredServer['endpoints']
+  /** The values of stored credentials, which may be any part of a setting. */
+  readonly credentials?: readonly string[]
 }
 
 export function makeMask(
   link: ConfiguredServer['link'],
   nodeEnv: Environment = process.env,
-  { tokens = () => noTokens, endpoints = [] }: MaskSources = {},
+  { tokens = () => noTokens, endpoints = [], credentials = [] }: MaskSources = {},
 ): Mask {
   if (link.kind === 'in-process') return redactText
   const named = Object.entries(link.kind === 'stdio' ? link.env : link.headers)
@@ -35,7 +37,7 @@ export function makeMask(
     return () => {
       const current = tokens()
       if (cached?.tokens !== current) {
-        const values = [...entries.map(([, value]) => value), ...certain, ...current]
+        const values = [...entries.map(([, value]) => value), ...certain, ...credentials, ...current]
         cached = { tokens: current, secrets: new KnownSecrets(values.flatMap(withParts)) }
       }
       return cached.secrets

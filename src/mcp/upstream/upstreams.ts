@@ -28,6 +28,7 @@ import { withVolume, type VolumeProvider } from './stdio/volume-link.ts'
 import { stdioLinks } from './stdio/stdio-link.ts'
 import type { ClientSessions, UpstreamStatus } from './server/upstream.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { withCredentialValues } from '../../model/credential-references.ts'
 import type { RootsSource } from './connection/roots.ts'
 import type { TokenSource } from './http/token-source.ts'
 import type { ToolPins } from './listings/pin-filter.ts'
@@ -204,12 +205,13 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   }
 
   const instantiate = (server: ConfiguredServer, given: InstanceOptions): ServerInstance => {
-    const { link, name } = server
+    const { link, name, endpoints } = withCredentialValues(server)
     const { lookup } = given
     const tokens = tokensOf?.(server)
     const mask = makeMask(link, process.env, {
       tokens: tokens && (() => tokens.secrets()),
-      endpoints: server.endpoints,
+      endpoints,
+      credentials: Object.values(server.secrets ?? {}),
     })
     const serverLimits = {
       ...limits,
@@ -220,7 +222,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       ...options.limits,
     }
     const common = {
-      server,
+      server: { ...server, link, endpoints },
       log: log.child({ server: name }),
       clock,
       random,
@@ -263,6 +265,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
         onStartFailed: () => options.onStartFailed?.(name),
       },
       given.role,
+      server,
     )
     masks.set(instance, mask)
     return instance

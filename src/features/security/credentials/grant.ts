@@ -1,5 +1,6 @@
 /** A server's tokens, and how they are bound to its definition. */
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import { withCredentialValues } from '../../../model/credential-references.ts'
 import type { OAuthSettings } from '../../../model/oauth-settings.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Sealer } from '../../../state/sealer.ts'
@@ -37,7 +38,8 @@ export type Grant = {
   readonly refusal?: string
 }
 
-export function targetOf({ name, link, endpoints }: ConfiguredServer, isRegistered: boolean): Target | undefined {
+export function targetOf(server: ConfiguredServer, isRegistered: boolean): Target | undefined {
+  const { name, link, endpoints } = withCredentialValues(server)
   if (link.kind !== 'http') return undefined
   const urls = [...new Set([link.url, ...endpoints.map(({ url }) => url)])]
   const oauth: Target['oauth'] = link.oauth ?? {}

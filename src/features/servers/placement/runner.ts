@@ -16,7 +16,14 @@ import type { Timer } from '../../../std/clock.ts'
 import { Reporter, startFailuresMax } from './reporter.ts'
 import { Retirements } from './retirements.ts'
 import type { placementState } from './state.ts'
-import { runsAlike, Supervisor, type Gate, type ReplicaSpec, type SupervisorOptions } from './supervisor.ts'
+import {
+  differsBySecrets,
+  runsAlike,
+  Supervisor,
+  type Gate,
+  type ReplicaSpec,
+  type SupervisorOptions,
+} from './supervisor.ts'
 
 /**
  * Decides which version of each server this node runs, from the registry, the assignments and the rollouts. It reads only local
@@ -216,7 +223,7 @@ export class Runner {
     const current = this.supervisor.running(name)
     if (current?.epoch !== spec.epoch || spec.restartedAt > current.restartedAt) return null
     if (upstreams.status(name)?.status !== 'ready') return null
-    if (source === 'file') return { healthyMs, rollout: null }
+    if (source === 'file' || differsBySecrets(current.server, spec.server)) return { healthyMs, rollout: null }
     // A rollback, or a node that missed the rollout: the version is already proven.
     return rollout === undefined || spec.epoch > 0 ? null : { healthyMs: 0, rollout: null }
   }

@@ -242,6 +242,11 @@ export function runsAlike(a: ConfiguredServer, b: ConfiguredServer): boolean {
   return a === b || sameValue({ ...a, ...liveSettings }, { ...b, ...liveSettings })
 }
 
+/** Whether only the value of a named credential has changed. */
+export function differsBySecrets(a: ConfiguredServer, b: ConfiguredServer): boolean {
+  return !sameValue(a.secrets, b.secrets) && runsAlike({ ...a, secrets: {} }, { ...b, secrets: {} })
+}
+
 /** After a reload that adds a sandbox or changes its bounds, the old process must not stay as a fallback. */
 function mustBeConfined(current: ReplicaSpec | undefined, { server }: ReplicaSpec): boolean {
   if (current === undefined || !server.sandbox) return false

@@ -1,3 +1,4 @@
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import { level3KeysIn } from '../../../model/level-3-keys.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
@@ -6,6 +7,7 @@ import { isObject } from '../../../std/is-object.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { isActive, type Rollout } from '../rollout/core/model.ts'
+import type { CredentialChange } from './credentials-port.ts'
 import { redirectedCredentials } from './core/redirected-credentials.ts'
 import { checkEntry, openEntry, toRegistration } from './registration.ts'
 import type { Registry, RegistryEntry } from './registry.ts'
@@ -26,7 +28,9 @@ export class RegistryChanges {
   /** Returns warnings about the entry. */
   async add(name: string, entry: Entry, { timeoutMs, idempotencyKey, request }: Write): Promise<readonly string[]> {
     checkInput(entry)
-    const { warnings, registration, disabled } = await this.#prepare(name, entry)
+    const { warnings, registration, disabled, server, written } = await this.#prepare(name, entry)
+    const approve = await this.#authorize({ server, written }, request)
+    if (!this.#registry.entries.has(name)) await approve?.()
     const { state } = this.#registry
     const [input, options] = [
       { name, registration, disabled },
@@ -64,11 +68,13 @@ export class RegistryChanges {
   async preview(
     name: string,
     { disabled, force = false, ifRevision, ...patch }: Patch,
-    { timeoutMs }: Write,
+    { timeoutMs, request }: Write,
   ): Promise<Revision> {
     checkInput(patch)
     await this.#registry.state.barrier(timeoutMs)
-    return this.#patched(name, patch, { disabled, force, ifRevision })
+    const revision = await this.#patched(name, patch, { disabled, force, ifRevision })
+    await this.#authorize(revision, request)
+    return revision
   }
 
   /** Ends an unfinished update, or rolls out an earlier definition as a new version. */
@@ -103,6 +109,7 @@ export class RegistryChanges {
     const version = updateToEnd(entry, target.version)?.previous ?? target.version
     const earlier = rollbackTarget(entry, historyOf(state.tables, name), version)
     const revision = await this.#revise(entry, () => openEntry(name, earlier.registration, registry), {})
+    await this.#authorize(revision, write.request)
     return { ...revision, restored: earlier.version }
   }
 
@@ -154,10 +161,10 @@ export class RegistryChanges {
     const current = state.tables.registered.get(name)
     if (current === undefined) throw notFound(name)
     const stored = openEntry(name, current, this.#registry)
-    const { registration, warnings, written } = await this.#prepare(name, edit(stored))
+    const prepared = await this.#prepare(name, edit(stored))
     const isDisabled = disabled ?? entry.disabled
     const isGated = state.supports('change') && force !== true && !isDisabled && this.#hasFallback(entry)
-    return { entry, stored, written, registration, warnings, disabled: disabled ?? null, isDisabled, isGated }
+    return { ...prepared, entry, stored, disabled: disabled ?? null, isDisabled, isGated }
   }
 
   /** Whether there is a working version to protect. The repair of a broken or disabled server takes effect at once. */
@@ -170,10 +177,17 @@ export class RegistryChanges {
     return wasHealthy || replicas.some(({ offer }) => offer !== null)
   }
 
+  /** Throws unless the caller may send the definition's credentials there. The result records that approval. */
+  async #authorize(change: CredentialChange, request: Write['request']): Promise<(() => Promise<void>) | undefined> {
+    return change.server.credentials && this.#registry.credentials?.authorize(change, request)
+  }
+
   /** Null if another change got in between. */
   async #commit(revision: Revision, { timeoutMs, request }: Write): Promise<Changed | null> {
     const { state } = this.#registry
     const { entry, registration, disabled, isGated, warnings } = revision
+    const approve = await this.#authorize(revision, request)
+    await approve?.()
     const update = { name: entry.name, registration, disabled, revision: entry.revision }
     const isServing = [...(this.#replicas().get(entry.name)?.values() ?? [])].some(({ status }) => status === 'ready')
     const result = state.supports('change')
@@ -192,8 +206,8 @@ export class RegistryChanges {
     const newKeys = level3KeysIn(checked.server)
     if (newKeys.length > 0) await this.#registry.state.requireLevel(3, `server "${name}": ${newKeys.join(', ')}`)
     const registration = await toRegistration(checked, this.#registry)
-    const { config, warnings, written } = checked
-    return { registration, disabled: disabled === true || config.disabled, warnings, written }
+    const { config, warnings, written, server } = checked
+    return { registration, disabled: disabled === true || config.disabled, warnings, written, server }
   }
 }
 
@@ -215,7 +229,13 @@ export type Revision = Omit<Prepared, 'disabled'> & {
   readonly isGated: boolean
 }
 
-type Prepared = { registration: Registration; disabled: boolean; warnings: readonly string[]; written: Entry }
+type Prepared = {
+  registration: Registration
+  disabled: boolean
+  warnings: readonly string[]
+  written: Entry
+  server: ConfiguredServer
+}
 
 const updateAttemptsMax = 32
 const entryBytesMax = 512 * 1024

@@ -19,6 +19,7 @@ import { sharedLookup } from '../../../std/shared-lookup.ts'
 import { leavingReplicas } from '../placement/leaving-replicas.ts'
 import { Runner, type RunnerOptions } from '../placement/runner.ts'
 import { placementState } from '../placement/state.ts'
+import type { RegistryCredentials } from './credentials-port.ts'
 import { guardedLookup } from './guarded-lookup.ts'
 import type { Publisher } from './publisher.ts'
 import { Registry } from './registry.ts'
@@ -75,6 +76,7 @@ export type LocalServersOptions = {
   readonly version: string
   readonly cluster: Pick<Cluster, 'watch' | 'module' | 'state'>
   readonly sealer: Sealer
+  readonly credentials: RegistryCredentials
   readonly sessions: ClientSessions
   readonly traffic: Traffic
   /** Whether this node still accepts forwarded calls. */
@@ -102,6 +104,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     state: cluster.module(registryState),
     env: process.env,
     sealer: options.sealer,
+    credentials: options.credentials,
     sandboxProblem: () => sandboxHost.support().problem,
   })
   const placement = cluster.module(placementState)

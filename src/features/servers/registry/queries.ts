@@ -5,7 +5,7 @@ import type { Clock } from '../../../std/clock.ts'
 import { pause } from '../../../std/pause.ts'
 import type { View } from '../../../operations/operation.ts'
 import type { StreamEvent } from '../../../operations/streams.ts'
-import { stuckReplicas, withReplacements } from '../rollout/views.ts'
+import { isReplacedByNodes, stuckReplicas, withReplacements } from '../rollout/views.ts'
 import type { VolumeRecord } from '../volumes/state.ts'
 import { volumeView } from '../volumes/views.ts'
 import { notFound } from './changes.ts'
@@ -50,9 +50,9 @@ export class ServerQueries {
     const asked = ready.filter(reachable).slice(0, replicasAskedMax)
     const entry = registry.entries.get(name)
     // Each node replaces its own process after a reload or a rollback, and only it knows how that went.
-    const mayReplace = entry?.source === 'file' || entry?.rollout !== undefined
+    const mayReplace = isReplacedByNodes(entry) || entry?.rollout !== undefined
     // An exclusive replica is not ready between a failed replacement and the return of its old process.
-    const hosts = entry?.source === 'file' && entry.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
+    const hosts = isReplacedByNodes(entry) && entry?.placement.exclusive ? view.replicas.map(({ node }) => node) : ready
     const replacing = new Set([entry?.rollout?.failure?.node ?? [], mayReplace ? hosts : []].flat() as NodeId[])
     // Read in the same turn as the definition, so that the two belong together.
     const revision = entry?.source === 'api' ? entry.revision : null

@@ -10,6 +10,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { isActive, type Rollout } from '../rollout/core/model.ts'
 import { duringUpdate, type Update } from '../rollout/entry.ts'
 import { guardViolation } from './core/guards.ts'
+import type { RegistryCredentials } from './credentials-port.ts'
 import { checkEntry, guardsOf, openEntry, type RegistrationContext } from './registration.ts'
 import type { Declaration, Registration, registryState, Variant } from './state/registry.ts'
 import { versionKey, type Registered } from './state/versions.ts'
@@ -23,6 +24,7 @@ export class Registry implements RegistrationContext {
   readonly env: RegistryOptions['env']
   readonly sealer: RegistryOptions['sealer']
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
+  readonly credentials: RegistryOptions['credentials']
   readonly #node: NodeId
   readonly #entries = new Map<string, RegistryEntry>()
   readonly #mounted = new Map<string, OwnServer>()
@@ -30,15 +32,20 @@ export class Registry implements RegistrationContext {
   #fromFile = new Map<string, OwnServer>()
   #config: Config
 
-  constructor({ node, config, state, env, sealer, sandboxProblem }: RegistryOptions) {
+  constructor({ node, config, state, env, sealer, sandboxProblem, credentials }: RegistryOptions) {
     this.#node = node
     this.#config = config
     this.state = state
     this.env = env
     this.sealer = sealer
     this.sandboxProblem = sandboxProblem
+    this.credentials = credentials
     this.configure(config)
-    sealer.onUnlocked(() => this.#refresh(state.tables.registered.keys()))
+    sealer.onUnlocked(() => this.#refresh([...state.tables.registered.keys(), ...this.#usersOf(() => true)]))
+    credentials?.onChanged((names) => {
+      const users = this.#usersOf((name) => names.has(name))
+      if (users.length > 0) this.#refresh(users)
+    })
     state.watch(({ keys }) =>
       this.#refresh([...keys.registered, ...keys.declared, ...keys.disabled, ...keys.restarts, ...keys.rollouts]),
     )
@@ -117,6 +124,13 @@ export class Registry implements RegistrationContext {
     return this.#registered({ ...registration, revision: 0 })
   }
 
+  /** The servers that refer to a matching named credential, also in the version that an update replaces. */
+  #usersOf(matches: (credential: string) => boolean): string[] {
+    return [...this.#entries.values()].flatMap(({ name, policy, update }) =>
+      [policy, update?.previous.policy].some((each) => each?.credentials?.credential.some(matches)) ? [name] : [],
+    )
+  }
+
   #refresh(names: readonly string[]): void {
     const changes = [...new Set(names)].map((name) => {
       const [before, after] = [this.#entries.get(name), this.#build(name)]
@@ -163,6 +177,7 @@ export class Registry implements RegistrationContext {
       ({ declaration }) => declaration.policy.volume && !(override ?? declaration.disabled),
     )
     const exclusive = [policy.placement, ...agreed].findLast((placement) => placement.exclusive)
+    let resolved: Runnable | OperatingError | undefined
     return {
       name,
       source,
@@ -184,7 +199,7 @@ export class Registry implements RegistrationContext {
           (declaration.policy.sandbox ? this.#lacksSandbox(id) : null)
         )
       },
-      resolve: () => this.own(name) ?? new OperatingError('not-here', `this node does not define server ${name}`),
+      resolve: () => (resolved ??= orError(() => this.#openOwn(name))),
     }
   }
 
@@ -220,7 +235,7 @@ export class Registry implements RegistrationContext {
           (isSandboxed ? this.#lacksSandbox(id) : null)
         )
       },
-      resolve: () => (resolved ??= this.#open(registration)),
+      resolve: () => (resolved ??= orError(() => this.#open(registration))),
     }
   }
 
@@ -229,14 +244,29 @@ export class Registry implements RegistrationContext {
     return problem === null ? null : `cannot run a sandbox: ${problem}`
   }
 
-  #open(registration: Registration): Runnable | OperatingError {
+  #openOwn(name: string): Runnable {
+    const own = this.own(name)
+    if (own === undefined) throw new OperatingError('not-here', `this node does not define server ${name}`)
+    return { ...own, server: this.#withSecrets(own.server) }
+  }
+
+  #open(registration: Registration): Runnable {
     const { name } = registration.policy
-    try {
-      return { server: checkEntry(name, openEntry(name, registration, this), this).server }
-    } catch (error) {
-      if (error instanceof OperatingError) return error
-      throw error
-    }
+    const written = openEntry(name, registration, this)
+    return { server: this.#withSecrets(checkEntry(name, written, this).server, written) }
+  }
+
+  #withSecrets(server: ConfiguredServer, written?: Readonly<Record<string, unknown>>): ConfiguredServer {
+    return (server.credentials && this.credentials?.resolve(server, written)) ?? server
+  }
+}
+
+function orError(open: () => Runnable): Runnable | OperatingError {
+  try {
+    return open()
+  } catch (error) {
+    if (error instanceof OperatingError) return error
+    throw error
   }
 }
 
@@ -246,6 +276,7 @@ export type RegistryOptions = Omit<RegistrationContext, 'config'> & {
   readonly state: ModuleHandle<typeof registryState>
   /** Why this node cannot run sandboxes, or null. */
   readonly sandboxProblem: () => string | null
+  readonly credentials?: RegistryCredentials | undefined
 }
 
 export type RegistryEntry = {
@@ -265,7 +296,7 @@ export type RegistryEntry = {
   readonly restartedAt: number
   /** Why a node may not run the server, or null. `labels` includes `node`. */
   readonly exclusion: (node: { readonly id: string; readonly labels: Labels }) => string | null
-  /** The full definition with this node's variables. Returns the same object each time. */
+  /** The full definition with this node's variables and the values of its named credentials. Returns the same object each time. */
   resolve(): Runnable | OperatingError
 }
 

@@ -26,6 +26,11 @@ export type Replacement = {
   readonly failure: { readonly reason: string; readonly stderr: readonly string[] } | null
 }
 
+/** Whether each node replaces its process by itself, as after the reload of a file or a change of a credential. */
+export function isReplacedByNodes(entry: RegistryEntry | undefined): boolean {
+  return entry?.source === 'file' || entry?.policy.credentials !== undefined
+}
+
 /** Adds what only the nodes know: the stderr of a failed process, and the replacements that follow the reload of a file. */
 export function withReplacements(
   entry: RegistryEntry | undefined,
@@ -38,7 +43,7 @@ export function withReplacements(
     const lines = replacements.get(node ?? '')?.failure?.stderr ?? []
     return lines.length === 0 ? {} : { stderr: [...lines] }
   }
-  if (entry?.source === 'file' && view.status !== 'running') {
+  if (entry !== undefined && isReplacedByNodes(entry) && view.status !== 'running') {
     const [[failed], starting, draining] = [nodesIn('failed'), nodesIn('starting'), nodesIn('draining')]
     const reason = replacements.get(failed ?? '')?.failure?.reason
     if (failed !== undefined && reason !== undefined) {

@@ -16,6 +16,8 @@ import type { UpstreamStatus } from './upstream.ts'
  * ready one queues calls while it starts, so that clients see no failures during an update.
  */
 export class ServerInstance {
+  /** The definition as it was given, with its references to credentials. */
+  readonly server: ServerOptions['server']
   readonly upstream: ServerUpstreams | EndpointSet
   /** The live sessions that have used this instance. */
   readonly sessions = new Set<SessionId>()
@@ -33,7 +35,8 @@ export class ServerInstance {
   #inFlight = 0
   #stopped: Promise<void> | null = null
 
-  constructor(options: ServerOptions, role: InstanceRole) {
+  constructor(options: ServerOptions, role: InstanceRole, server = options.server) {
+    this.server = server
     this.#options = options
     this.#role = role
     const Upstream = options.server.endpoints.length > 1 ? EndpointSet : ServerUpstreams
@@ -42,10 +45,6 @@ export class ServerInstance {
       onStatus: (status) => this.#report(status),
       onStartFailed: () => this.#role === 'serving' && options.onStartFailed?.(),
     })
-  }
-
-  get server(): ServerOptions['server'] {
-    return this.#options.server
   }
 
   get isBusy(): boolean {

@@ -1,0 +1,95 @@
+/** Handles the operations on named credentials. */
+import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
+import { withCredentialValues } from '../../../../model/credential-references.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import type { View } from '../../../../operations/operation.ts'
+import { pageOf } from '../../../../operations/paging.ts'
+import type { OperationRegistry } from '../../../../operations/registry.ts'
+import type { Registry } from '../../../servers/registry/registry.ts'
+import type { NamedCredentials } from './named-credentials.ts'
+import { credentialDelete, credentialList, credentialSet } from './operations.ts'
+import { approvalKey, namedCredentialsMax, type NewApproval } from './state.ts'
+import { checkNamedServers, presentRecipient, usersByCredential } from './users.ts'
+
+export type CredentialView = View<typeof credentialList.output>['credentials'][number]
+
+type Ports = { readonly named: NamedCredentials; readonly registry: Registry }
+
+export function handleNamedCredentials(operations: OperationRegistry, ports: Ports): void {
+  const { named, registry } = ports
+  const { state } = named
+  const viewOf = (name: string, servers: readonly string[] = []): CredentialView => {
+    const { setBy: owner = null, setAt = null } = state.tables.credentials.get(name) ?? {}
+    return { name, personal: false, owner, status: setAt === null ? 'missing' : 'set', setAt, servers }
+  }
+  const notOwner = (name: string): OperatingError =>
+    new OperatingError('denied', `another principal set credential "${name}"; only it or an admin can change that`)
+
+  operations.register(credentialSet, async ({ name, value, servers = [] }, { request, timeoutMs }) => {
+    await state.requireLevel(3, 'credential set', timeoutMs)
+    await state.barrier(timeoutMs)
+    const users = usersByCredential(registry, 'credential').get(name) ?? []
+    checkNamedServers(servers, users, `\${credential:${name}}`)
+    const sealed = await named.seal(name, value)
+    const [by, approver] = [request.principal?.id ?? null, named.approverOf(request)]
+    const isAdmin = approver === null
+    const current = state.tables.credentials.get(name)
+    if (current !== undefined && !isAdmin && current.setBy !== by) throw notOwner(name)
+    for (const server of users) checkValue(registry, server, { [name]: value })
+    const approvals = approvalsFor(ports, { name, users, servers, owner: by, approver })
+    const result = await state.propose('set', { name, sealed, by, isAdmin, approvals }, { timeoutMs })
+    if (result === 'not-owner') throw notOwner(name)
+    if (result === 'full')
+      throw new OperatingError('conflict', `the cluster is limited to ${namedCredentialsMax} credentials; delete some`)
+    return { ...viewOf(name, users), changed: result !== 'unchanged' }
+  })
+
+  operations.register(credentialDelete, async ({ name }, { request, timeoutMs }) => {
+    const write = { name, by: request.principal?.id ?? null, isAdmin: named.approverOf(request) === null }
+    const result = await state.propose('delete', write, { timeoutMs })
+    if (result === 'not-owner') throw notOwner(name)
+    if (result === 'not-found')
+      throw new OperatingError('not-found', `credential "${name}" is not set; see "quorate credential list"`)
+    return { name, deleted: true as const, servers: usersByCredential(registry, 'credential').get(name) ?? [] }
+  })
+
+  operations.register(credentialList, async (page) => {
+    await ignoreRefusal(state.barrier(catchUpMs))
+    const users = usersByCredential(registry, 'credential')
+    const names = new Set([...state.tables.credentials.keys(), ...users.keys()])
+    const { items, next } = pageOf(names, page, { key: (name) => name })
+    return { credentials: items.map((name) => viewOf(name, users.get(name))), next }
+  })
+}
+
+const catchUpMs = 2000
+
+/** Refuses a value that would stop a running server, such as several lines for a header. */
+function checkValue(registry: Registry, name: string, secrets: Readonly<Record<string, string>>): void {
+  const resolved = registry.entries.get(name)?.resolve()
+  if (resolved !== undefined && 'server' in resolved) withCredentialValues({ ...resolved.server, secrets })
+}
+
+type Change = {
+  readonly name: string
+  readonly users: readonly string[]
+  /** The servers that the caller has named. */
+  readonly servers: readonly string[]
+  readonly owner: string | null
+  readonly approver: string | null
+}
+
+/** A new owner must name the servers that only the previous owner has approved. */
+function approvalsFor({ named, registry }: Ports, { name, users, servers, owner, approver }: Change): NewApproval[] {
+  const needed = users.flatMap((server) => {
+    const [key, recipient] = [approvalKey(server, 'credential', name), presentRecipient(registry, named, server)]
+    return recipient === null || named.isApproved(key, recipient, owner) ? [] : [{ server, key, recipient }]
+  })
+  const unnamed = needed.map(({ server }) => server).filter((server) => !servers.includes(server))
+  if (unnamed.length === 0) return needed.map(({ key, recipient }) => ({ key, recipient, by: approver }))
+  throw new OperatingError(
+    'conflict',
+    `another principal gave credential "${name}" to ${unnamed.join(', ')}; check each definition, then name it with --server to send it the new value, or remove it`,
+    { details: { servers: unnamed } },
+  )
+}

@@ -1,0 +1,127 @@
+import type { ConfiguredServer } from '../../../../model/configured-server.ts'
+import { setCommand, withCredentialValues } from '../../../../model/credential-references.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import type { RequestContext } from '../../../../model/principal.ts'
+import type { ModuleHandle } from '../../../../state/module-handle.ts'
+import { firstBatch } from '../../../../state/reconcile-loop.ts'
+import type { Sealer } from '../../../../state/sealer.ts'
+import { jsonIdentity } from '../../../../std/json-identity.ts'
+import type { CredentialChange, RegistryCredentials } from '../../../servers/registry/credentials-port.ts'
+import { approvalKey, type namedCredentialsState, type NewApproval } from './state.ts'
+
+/**
+ * Decides which definitions receive a named credential. A definition in a node's file always does, because its author can
+ * read the cluster secret. A registered one needs the approval of an admin or of the credential's owner, which covers only
+ * that command, environment, URL and headers.
+ */
+export class NamedCredentials implements RegistryCredentials {
+  readonly state: ModuleHandle<typeof namedCredentialsState>
+  readonly #ports: NamedCredentialPorts
+
+  constructor(ports: NamedCredentialPorts) {
+    this.#ports = ports
+    this.state = ports.state
+  }
+
+  resolve(server: ConfiguredServer, written?: Entry): ConfiguredServer {
+    const recipient = written && this.recipientOf(server.name, written)
+    const secrets = (server.credentials?.credential ?? []).map((name) => {
+      const { sealed, setBy } = this.state.tables.credentials.get(name) ?? missing(name)
+      if (recipient !== undefined && !this.isApproved(approvalKey(server.name, 'credential', name), recipient, setBy)) {
+        const command = setCommand('credential', name, server.name)
+        throw new OperatingError('denied', `credential "${name}" was not set for this server; run "${command}"`)
+      }
+      return [name, this.#open(name, sealed)] as const
+    })
+    const resolved = { ...server, secrets: Object.fromEntries(secrets) }
+    // Throws now what would otherwise fail the start.
+    withCredentialValues(resolved)
+    return resolved
+  }
+
+  async authorize({ server, written }: CredentialChange, request: RequestContext): Promise<() => Promise<void>> {
+    await this.#ports.sealer.prepare()
+    await this.state.barrier()
+    const recipient = this.recipientOf(server.name, written)
+    const by = this.approverOf(request)
+    const approvals = (server.credentials?.credential ?? []).flatMap((name): NewApproval[] => {
+      const key = approvalKey(server.name, 'credential', name)
+      const { setBy } = this.state.tables.credentials.get(name) ?? missing(name)
+      if (this.isApproved(key, recipient, setBy)) return []
+      if (by === null || by === setBy) return [{ key, recipient, by }]
+      throw new OperatingError(
+        'denied',
+        `server "${server.name}" would receive credential "${name}" under a new command, environment, URL or headers; only an admin or the principal that set the credential can make this change`,
+      )
+    })
+    this.resolve(server)
+    return async () => void (approvals.length > 0 && (await this.state.propose('approve', approvals)))
+  }
+
+  onChanged(listener: (names: ReadonlySet<string>) => void): void {
+    this.state.watch(({ keys }) => {
+      const approved = [...keys.approvals].map((key) => key.slice(key.lastIndexOf('/') + 1))
+      listener(new Set([...keys.credentials, ...approved]))
+    })
+  }
+
+  /** An admin's approval holds whoever owns the credential. Any other lapses when another principal sets it. */
+  isApproved(key: string, recipient: string, owner: string | null): boolean {
+    const approvals = this.state.tables.approvals.get(key) ?? []
+    return approvals.some((each) => each.recipient === recipient && (each.by === null || each.by === owner))
+  }
+
+  /** Null for an admin. */
+  approverOf(request: RequestContext): string | null {
+    return this.#ports.isAdmin(request) ? null : (request.principal?.id ?? '')
+  }
+
+  /** The digest is keyed, because the entry may hold secrets. */
+  recipientOf(server: string, written: Entry): string {
+    const parts = recipientKeys.map((key) => written[key] ?? null)
+    const identity = jsonIdentity(parts, () => undefined)
+    return this.#ports.sealer.sign(identity, `recipient/${server}`)
+  }
+
+  seal(name: string, value: string): Promise<string> {
+    return this.#ports.sealer.seal(value, `credential/${name}`)
+  }
+
+  /** Deletes the approvals of servers that are no longer registered. */
+  async forgetRemoved(isRegistered: (server: string) => boolean): Promise<void> {
+    const { state } = this
+    const before = state.logTime - registrationGraceMs
+    const isOrphan = (key: string): boolean =>
+      !isRegistered(key.slice(0, key.indexOf('/'))) && (state.tables.approvals.get(key)?.at(-1)?.at ?? 0) < before
+    const keys = firstBatch(state.tables.approvals.keys().filter(isOrphan))
+    if (keys.length > 0) await state.propose('forgetApprovals', { keys, before })
+  }
+
+  #open(name: string, sealed: string): string {
+    try {
+      return this.#ports.sealer.open(sealed, `credential/${name}`)
+    } catch (cause) {
+      if (!(cause instanceof OperatingError)) throw cause
+      const message = `cannot decrypt credential "${name}"; use the original cluster secret, or run "${setCommand('credential', name)}"`
+      throw new OperatingError(cause.code, message)
+    }
+  }
+}
+
+export type NamedCredentialPorts = {
+  readonly state: ModuleHandle<typeof namedCredentialsState>
+  readonly sealer: Pick<Sealer, 'seal' | 'open' | 'sign' | 'prepare'>
+  readonly isAdmin: (request: RequestContext) => boolean
+}
+
+type Entry = Readonly<Record<string, unknown>>
+
+/** The keys of an entry that decide which program or address receives a value, and where that can pass it on. */
+const recipientKeys = ['command', 'args', 'env', 'cwd', 'sandbox', 'volume', 'url', 'endpoints', 'headers', 'oauth']
+
+const registrationGraceMs = 60_000
+
+function missing(name: string): never {
+  const message = `credential "${name}" is not set; run "${setCommand('credential', name)}"`
+  throw new OperatingError('bad-request', message, { details: { credential: name } })
+}
