@@ -61,6 +61,7 @@ export async function signIn(page: Page, key: string) {
 export const button = (scope: Page | Locator, name: string) => scope.getByRole('button', { name, exact: true })
 export const link = (scope: Page | Locator, name: string) => scope.getByRole('link', { name, exact: true })
 export const card = (page: Page, name: string) => page.getByRole('region', { name, exact: true })
+export const row = (page: Page, text: string | RegExp) => page.getByRole('row').filter({ hasText: text })
 export const stat = (page: Page, name: string) => page.getByRole('group', { name, exact: true })
 
 export async function expectText(locator: Locator, text: string | RegExp) {
@@ -68,14 +69,14 @@ export async function expectText(locator: Locator, text: string | RegExp) {
 }
 
 /** Presses an action's button, fills its dialog by label and confirms. */
-export async function act(page: Page, name: string, fields: Record<string, string> = {}) {
-  await button(page, name).click()
-  const dialog = page.getByRole('dialog')
+export async function act(scope: Page | Locator, name: string, fields: Record<string, string> = {}) {
+  await button(scope, name).click()
+  const dialog = scope.getByRole('dialog')
   for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value)
   await button(dialog, name).click()
 }
 
-/** Runs axe in both themes. With SCREENSHOT_DIR set, also saves a picture of each. */
+/** Runs axe in both themes, and checks that the page fits a phone. With SCREENSHOT_DIR set, also saves a picture of each. */
 export async function expectAccessible(page: Page, name: string) {
   await expect.poll(() => page.locator('.loading').count()).toBe(0)
   if (!(await page.evaluate('"axe" in window'))) await page.evaluate(axe.source)
@@ -89,9 +90,7 @@ export async function expectAccessible(page: Page, name: string) {
     const violations = await page.evaluate<axe.Result[]>(
       `axe.run(${JSON.stringify(options)}).then((result) => result.violations)`,
     )
-    const folder = process.env.SCREENSHOT_DIR
-    if (folder)
-      await page.screenshot({ path: path.join(folder, `${name}-${colorScheme}.png`), fullPage: true, caret: 'initial' })
+    await screenshot(page, `${name}-${colorScheme}`)
     expect
       .soft(
         violations.map(({ id, nodes: [first] }) => `${id}: ${first.html} ${first.failureSummary}`),
@@ -99,4 +98,14 @@ export async function expectAccessible(page: Page, name: string) {
       )
       .toEqual([])
   }
+  const desktop = page.viewportSize()
+  await page.setViewportSize({ width: 390, height: 800 })
+  await expect.poll(() => page.evaluate('document.documentElement.scrollWidth'), { message: name }).toBe(390)
+  await screenshot(page, `${name}-phone`)
+  await page.setViewportSize(desktop)
+}
+
+async function screenshot(page: Page, name: string) {
+  const folder = process.env.SCREENSHOT_DIR
+  if (folder) await page.screenshot({ path: path.join(folder, `${name}.png`), fullPage: true, caret: 'initial' })
 }

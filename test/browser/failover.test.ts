@@ -35,9 +35,9 @@ it('follows a failover, a lost quorum, a lost connection and the recovery withou
   await expectText(page.getByRole('alert'), /No quorum.*1 of 3 voters/)
   await expectText(card(page, 'Firing alerts'), 'no_quorum')
   await expectAccessible(page, 'no-quorum')
-  await link(page, 'runs').click()
+  await link(page, 'Runs').click()
   await expectText(page.locator('main'), 'No runs yet')
-  await link(page, 'overview').click()
+  await link(page, 'Overview').click()
   await expectText(stat(page, 'Servers up'), '/ 1')
 
   await serving.kill('SIGKILL')

@@ -1,6 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request as forward } from 'node:http'
 import path from 'node:path'
+import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../scripts/lib/local-cluster.ts'
 import { operations } from '../../src/dashboard/client/operations.ts'
@@ -73,7 +74,8 @@ describe('access', () => {
     await expectText(viewer.locator('main'), 'Not permitted')
     const client = await visit('', 'client')
     await expectText(client.locator('main'), 'sql__query')
-    expect(await client.locator('nav a').allTextContents()).toEqual(['tools'])
+    expect(await client.locator('nav a').allTextContents()).toEqual(expect.arrayContaining(['Tools', 'Resources']))
+    expect(await client.locator('nav').textContent()).not.toMatch(/Overview|Nodes|Servers|Runs|Sessions|keys|tokens/)
   })
 
   it('tells a rate limit from a lost connection', async () => {
@@ -254,8 +256,22 @@ describe('every page', () => {
     await expectText(page.locator('main'), text)
     await expectAccessible(page, route.replaceAll(/\W/g, '_'))
     expect(await page.getByRole('alert').allInnerTexts()).toEqual([])
+  })
+
+  it('folds the navigation into a menu on a phone', async () => {
+    const page = await visit('overview')
     await page.setViewportSize({ width: 390, height: 800 })
-    await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(390)
+    await button(page, 'Menu').waitFor()
+    expect((await page.locator('main').boundingBox()).y).toBeLessThan(60)
+    await button(page, 'Menu').click()
+    await page.locator('nav').getByText('Access').click()
+    await link(page, 'API keys').click()
+    await expectText(page.locator('h1'), 'API keys')
+    expect(await page.locator('nav').isVisible()).toBe(false)
+  })
+
+  it('is at most 120 kB gzipped', async () => {
+    expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(120_000)
   })
 
   it('filters, opens and verifies audit records', async () => {

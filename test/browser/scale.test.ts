@@ -56,7 +56,7 @@ it('pages and searches 150 servers and 7,500 tools', async () => {
   await expectText(page.locator('footer'), '51–100 of 150')
   await page.getByRole('searchbox').fill('adder149')
   await expectText(page.locator('tbody'), /^adder149/)
-  await link(page, 'tools').click()
+  await link(page, 'Tools').click()
   await expectText(page.locator('footer'), '1–50 of 7,500')
   expect(await page.locator('tbody tr').count()).toBe(50)
   await page.getByRole('searchbox').fill('adder149__add_49')

@@ -2,10 +2,12 @@ import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { boxSize, layOut, stagesOf } from '../../src/dashboard/core/graph-layout.ts'
 import { quorumOf, serverState } from '../../src/dashboard/core/health.ts'
-import { fieldsOf, valueOf } from '../../src/dashboard/core/schema-fields.ts'
+import { patchOf } from '../../src/dashboard/core/merge-patch.ts'
+import { fieldsOf, startingEntries, valueOf } from '../../src/dashboard/core/schema-fields.ts'
 import { trendOf, weightedMean } from '../../src/dashboard/core/series.ts'
 import { serverEntryOf } from '../../src/dashboard/core/server-entry.ts'
 import { decisionOf, tasksOf } from '../../src/dashboard/core/tasks.ts'
+import { nameIn, stepIn } from '../../src/dashboard/core/workflow-text.ts'
 
 describe('forms', () => {
   const fields = fieldsOf({
@@ -125,5 +127,45 @@ describe('summaries', () => {
     expect(trendOf(rising, 1000, 1000)).toEqual({ direction: 'steady' })
     expect(trendOf(rising.toReversed(), 1000, 20)).toEqual({ direction: 'falling' })
     expect(trendOf([1, 2, 3], 1000, 4)).toBeNull()
+  })
+})
+
+describe('editing', () => {
+  const before = { command: 'a', args: ['--key', '[redacted]'], env: { A: '[redacted]', B: '[redacted]' }, cwd: '/' }
+
+  it('sends only what was changed, and removals as null', () => {
+    const after = { command: 'b', args: before.args, env: { A: '[redacted]', C: '1' }, sandbox: {} }
+    expect(patchOf(before, after)).toEqual({ command: 'b', env: { B: null, C: '1' }, cwd: null, sandbox: {} })
+    expect(patchOf(before, structuredClone(before))).toEqual({})
+  })
+
+  it.each([
+    [{ args: [...before.args, '-v'] }, 'args'],
+    [{ env: { RENAMED: '[redacted]' } }, 'env.RENAMED'],
+    [{ env: { A: 'Bearer [redacted]' } }, 'env.A'],
+  ])('never sends a mask: %j', (change, key) => {
+    expect(() => patchOf(before, { ...before, ...change })).toThrow(`${key} was changed but still contains`)
+  })
+
+  it('starts a required array with a skeleton, also for a recursive schema, and leaves an optional one out', () => {
+    const list = { type: 'array', items: { $ref: '#/$defs/Item' } }
+    const Item = {
+      properties: { name: { type: 'string' }, size: { type: 'integer' }, parts: list },
+      required: ['name', 'parts'],
+    }
+    const fields = fieldsOf({ $defs: { Item }, properties: { items: list, more: list }, required: ['items'] })
+    expect(valueOf(fields, startingEntries(fields))).toEqual({ items: [{ name: '', parts: [{}] }] })
+  })
+
+  it.each([
+    'steps:\n  a:\n    name: inner\nname: report # weekly',
+    "# about\nname: 'report'\r\nsteps: {}",
+    '{\n  "steps": { "a": { "name": "inner" } },\n  "name": "report"\n}',
+    '{ name: report, steps: {} }',
+  ])('finds the name in %j', (text) => expect(nameIn(text)).toBe('report'))
+
+  it('cuts one step out of a definition', () => {
+    const yaml = 'outputs:\n  a: 0\nsteps:\n  ab:\n    value: 1\n  a:\n    value: 2\nfinally:\n  z:\n    value: 3\n'
+    expect([stepIn(yaml, 'a'), stepIn(yaml, 'z')]).toEqual(['a:\n  value: 2\n', 'z:\n  value: 3\n'])
   })
 })

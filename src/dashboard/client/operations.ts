@@ -119,6 +119,7 @@ export type Output<Name extends OperationName> = Result<Declared<Name>['output']
 export type Status = Output<'cluster.status'>
 export type Member = Status['members'][number]
 export type Server = Output<'server.list'>['servers'][number]
+export type ServerDetail = Output<'server.show'>
 export type Run = Output<'run.show'>
 export type Step = Run['steps'][string]
 export type Task = NonNullable<Step['items']>[number]

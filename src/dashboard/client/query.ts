@@ -74,7 +74,7 @@ export function useQuery<Name extends OperationName>(
       clearTimeout(timer)
       unsubscribe()
     }
-  }, [key, isActive, everyMs])
+  }, [key, isActive, everyMs, keepIfMissing])
 
   if (!isAllowed) return { error: new ApiError({ code: 'forbidden', message: `Your role does not allow ${name}.` }) }
   return state.key === key ? state : {}
@@ -102,10 +102,10 @@ export function useAction({ refresh = true } = {}): Action {
   return { ...state, run: (work) => void (state.isBusy || perform(work)) }
 }
 
-export function useDebounced(value: string): string {
+export function useDebounced(value: string, delayMs = 200): string {
   const [settled, setSettled] = useState(value)
   useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), 200)
+    const timer = setTimeout(() => setSettled(value), delayMs)
     return () => clearTimeout(timer)
   }, [value])
   return settled

@@ -1,5 +1,5 @@
 /** A line chart, with a text summary and a table for those who cannot see or point at a canvas. */
-import type { VNode } from 'preact'
+import type { ComponentChildren, VNode } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 import { formatBytes, formatPercent, formatTime, optional, type Format } from '../core/format.ts'
@@ -19,9 +19,18 @@ type PlotProps = { times: readonly number[]; lines: readonly Line[]; format: For
 
 export const lineColors = ['#7470f2', '#14a79a', '#dd8a0b', '#e0569b', '#3b94e8', '#7fa523', '#b465dd', '#e5604d']
 const height = 170
+/** Close enough together that a narrow chart still has several labels. */
+const timeSteps = [
+  1, 2, 3, 5, 10, 15, 20, 30, 60, 120, 180, 240, 360, 480, 720, 1440, 2880, 4320, 7200, 10_080, 14_400,
+].map((minutes) => minutes * 60_000)
 const binarySteps = Array.from({ length: 50 }, (_, power) => 2 ** power)
 
-export function Chart({ title, note, ...plot }: PlotProps & { title: string; note?: string }): VNode {
+export function Chart({
+  title,
+  note,
+  actions,
+  ...plot
+}: PlotProps & { title: string; note?: string; actions?: ComponentChildren }): VNode {
   const [isTable, setTable] = useState(false)
   const { times, lines, format } = plot
   const steps = [...times.keys()].filter((step) => lines.some(({ values }) => values[step] !== null))
@@ -32,9 +41,12 @@ export function Chart({ title, note, ...plot }: PlotProps & { title: string; not
     <Card
       title={title}
       actions={
-        <button type="button" class="link" onClick={() => setTable(!isTable)}>
-          <small>{isTable ? 'Chart' : 'Table'}</small>
-        </button>
+        <>
+          {actions}
+          <button type="button" class="link" onClick={() => setTable(!isTable)}>
+            <small>{isTable ? 'Chart' : 'Table'}</small>
+          </button>
+        </>
       }
     >
       <div class="chart">
@@ -111,7 +123,8 @@ function optionsOf(lines: readonly Line[], format: Format, width: number): uPlot
       {
         ...axis,
         size: 24,
-        space: 75,
+        space: 50,
+        incrs: timeSteps,
         grid: { show: false },
         values: (_, ticks, __, ___, stepMs) => ticks.map((time) => tickLabel(time, stepMs)),
       },
@@ -134,7 +147,7 @@ function isolatedPoints(plot: uPlot, line: number): number[] {
 
 function tickLabel(time: number, stepMs: number): string {
   const date = new Date(time)
-  const clock = date.toTimeString().slice(0, stepMs < 60_000 ? 8 : 5)
+  const clock = date.toTimeString().slice(0, 5)
   return stepMs >= 86_400_000 || clock === '00:00'
     ? date.toLocaleDateString('en', { month: 'short', day: 'numeric' })
     : clock

@@ -1,7 +1,7 @@
 /** Labelled controls, and the dialog that confirms a change. */
 import { signal } from '@preact/signals'
-import { cloneElement, type ComponentChildren, type VNode } from 'preact'
-import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { cloneElement, createContext, type ComponentChildren, type VNode } from 'preact'
+import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { call } from '../client/api.ts'
 import type { Input, OperationName, Output } from '../client/operations.ts'
 import { useAction } from '../client/query.ts'
@@ -54,11 +54,13 @@ export function Field({
   label,
   note,
   hint,
+  action,
   children,
 }: {
   label: string
   note?: string
   hint?: string
+  action?: ComponentChildren
   children: VNode
 }): VNode {
   const id = useId()
@@ -66,7 +68,8 @@ export function Field({
     <div class="field">
       <div class="row">
         <label for={id}>{label}</label>
-        <small>{note}</small>
+        <small class="grow">{note}</small>
+        {action}
       </div>
       {cloneElement(children, { id, 'aria-describedby': hint ? `${id}-hint` : undefined })}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
@@ -108,10 +111,10 @@ type ActionProps<Name extends OperationName> = {
   /** What the action applies to; follows the label in the dialog's title. */
   subject?: string
   /** Shown after a success. */
-  done: string
+  done: string | ((output: Output<Name>) => string)
   /** Not called if the user has left the page. */
   onDone?: (output: Output<Name>) => void
-  variant?: 'primary' | 'danger'
+  variant?: Variant
   /** The consequences of the action, and any fields that it needs. */
   children: ComponentChildren
 }
@@ -119,45 +122,91 @@ type ActionProps<Name extends OperationName> = {
 export const toast = signal('')
 
 /** A button that asks for confirmation and calls an operation. It is absent if the user's role lacks the operation. */
-export function ActionButton<Name extends OperationName>(props: ActionProps<Name>): VNode | null {
+export function ActionButton<Name extends OperationName>(props: ActionProps<Name>): VNode {
+  const { operation, input, label, subject = '', variant, done } = props
+  const submit = async (values: FormValues): Promise<void> => {
+    const isOnPage = rememberPage()
+    const output = await call(operation, input(values))
+    toast.value = typeof done === 'string' ? done : done(output)
+    if (isOnPage()) props.onDone?.(output)
+  }
+  return (
+    <DialogButton needs={operation} label={label} variant={variant}>
+      <Dialog title={`${label} ${subject}`} label={label} variant={variant} onSubmit={submit}>
+        {props.children}
+      </Dialog>
+    </DialogButton>
+  )
+}
+
+type Variant = 'primary' | 'danger'
+
+const CloseContext = createContext<(() => void) | undefined>(undefined)
+
+/** Mounts its children, which render a `Dialog`, on a click. It is absent if the user's role lacks the operation. */
+export function DialogButton(props: {
+  needs: OperationName
+  label: string
+  variant?: Variant
+  children: ComponentChildren
+}): VNode | null {
   const [isOpen, setOpen] = useState(false)
-  if (!may(props.operation)) return null
+  if (!may(props.needs)) return null
   return (
     <>
       <button type="button" class={props.variant} onClick={() => setOpen(true)}>
         {props.label}
       </button>
-      {isOpen && <ActionDialog {...props} onClose={() => setOpen(false)} />}
+      {isOpen && <CloseContext.Provider value={() => setOpen(false)}>{props.children}</CloseContext.Provider>}
     </>
   )
 }
 
-function ActionDialog<Name extends OperationName>(props: ActionProps<Name> & { onClose: () => void }): VNode {
-  const { operation, input, label, subject = '', variant = 'primary' } = props
+type DialogProps = {
+  title: string
+  /** The text of the submit button. */
+  label: string
+  variant?: Variant
+  isWide?: boolean
+  /** Closing would lose the user's work, so it asks first. */
+  isEdited?: boolean
+  /** The dialog closes after a success, unless the result is `stay`. */
+  onSubmit: (values: FormValues) => Promise<'stay' | void>
+  /** Submits once as soon as the dialog opens, for a first step that changes nothing. */
+  submitsOnOpen?: boolean
+  children: ComponentChildren
+}
+
+export function Dialog({ title, label, variant = 'primary', ...props }: DialogProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null)
   const action = useAction()
-  useLayoutEffect(() => dialog.current?.showModal(), [])
   const submit = async (values: FormValues): Promise<void> => {
-    const isOnPage = rememberPage()
-    const output = await call(operation, input(values)).catch((error: Error) => {
+    const result = await props.onSubmit(values).catch((error: Error) => {
       // The dialog may be gone by now, and a failure must still be seen.
       if (dialog.current?.open !== true) toast.value = `${label}: ${error.message}`
       throw error
     })
-    dialog.current?.close()
-    toast.value = props.done
-    if (isOnPage()) props.onDone?.(output)
+    if (result !== 'stay') dialog.current?.close()
   }
+  const mayClose = (): boolean => !props.isEdited || confirm('Discard your changes?')
+  useLayoutEffect(() => {
+    dialog.current?.showModal()
+    if (props.submitsOnOpen) action.run(() => submit({}))
+  }, [])
   return (
-    <dialog ref={dialog} aria-label={`${label} ${subject}`} onClose={props.onClose}>
+    <dialog
+      ref={dialog}
+      class={props.isWide ? 'wide' : undefined}
+      aria-label={title}
+      onClose={useContext(CloseContext)}
+      onCancel={(event) => mayClose() || event.preventDefault()}
+    >
       <Form onSubmit={(values) => action.run(() => submit(values))}>
-        <h2>
-          {label} {subject}
-        </h2>
+        <h2>{title}</h2>
         {props.children}
         <ErrorNotice error={action.error} />
         <div class="row end">
-          <button type="button" onClick={() => dialog.current?.close()}>
+          <button type="button" onClick={() => mayClose() && dialog.current?.close()}>
             Close
           </button>
           <button class={variant} aria-disabled={action.isBusy}>

@@ -41,7 +41,7 @@ export function Navigation({ groups, current }: { groups: readonly SectionGroup[
           {sections.map((section) => (
             <a key={section.path} href={link(section.path)} aria-current={section === current ? 'page' : undefined}>
               <Icon name={section.icon} />
-              {section.title ?? section.path}
+              {section.title ?? section.path.replace(/^./, (first) => first.toUpperCase())}
               {section.path === 'alerts' && firing > 0 && <span class="badge bad">{firing}</span>}
             </a>
           ))}

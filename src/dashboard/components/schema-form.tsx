@@ -1,8 +1,8 @@
 /** A form generated from a JSON Schema, with a JSON editor for what a form cannot express. */
 import type { ComponentChildren, VNode } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import { parseField, stringOf } from '../core/json.ts'
-import { fieldsOf, isFilled, valueOf, type Entries, type SchemaField } from '../core/schema-fields.ts'
+import { parseField, printJson, stringOf } from '../core/json.ts'
+import { fieldsOf, isFilled, startingEntries, valueOf, type Entries, type SchemaField } from '../core/schema-fields.ts'
 import { useAction } from '../client/query.ts'
 import { rememberPage } from '../client/router.ts'
 import { Field, Form, Segments, toast } from './forms.tsx'
@@ -10,22 +10,24 @@ import { ErrorNotice } from './status.tsx'
 
 type SchemaFormProps = {
   schema: unknown
+  /** Opens the JSON editor with this text. */
+  initialJson?: string
   submitLabel: string
   onSubmit: (value: unknown) => Promise<void>
   /** Shown beside the submit button while the request is in flight. */
   whileBusy?: ComponentChildren
 }
 
-export function SchemaForm({ schema, submitLabel, onSubmit, whileBusy }: SchemaFormProps): VNode {
+export function SchemaForm({ schema, initialJson, submitLabel, onSubmit, whileBusy }: SchemaFormProps): VNode {
   const fields = useMemo(() => fieldsOf(schema), [schema])
-  const [entries, setEntries] = useState<Entries>({})
-  const [editor, setEditor] = useState('Form')
+  const [entries, setEntries] = useState(() => startingEntries(fields))
+  const [editor, setEditor] = useState(initialJson === undefined ? 'Form' : 'JSON')
   // A JSON draft survives a look at the form, until the form is edited.
-  const [json, setJson] = useState<string | null>(null)
+  const [json, setJson] = useState(initialJson ?? null)
   const action = useAction({ refresh: false })
   const value = (): unknown => (editor === 'Form' ? valueOf(fields, entries) : parseField('The input', json ?? ''))
   const switchEditor = async (next: string): Promise<void> => {
-    setJson(json ?? JSON.stringify(value(), null, 2))
+    setJson(json ?? printJson(value()))
     setEditor(next)
   }
   const enter = (id: string, text: string): void => {
@@ -92,8 +94,13 @@ function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
       )
     const note = [type, kind === 'json' && 'JSON', required && 'required'].filter(Boolean).join(' · ')
     const onInput = (event: Event): void => onEnter(id, (event.target as HTMLInputElement).value)
+    const insert = field.skeleton !== '' && !entries[id] && (
+      <button type="button" class="link" onClick={() => onEnter(id, field.skeleton)}>
+        <small>Insert skeleton</small>
+      </button>
+    )
     return (
-      <Field key={id} label={name} note={note} hint={stringOf(schema.description)}>
+      <Field key={id} label={name} note={note} hint={stringOf(schema.description)} action={insert}>
         {controlOf(field, { required, value: entries[id] ?? '', onInput })}
       </Field>
     )
@@ -102,7 +109,7 @@ function Fields({ fields, entries, isNeeded, onEnter }: FieldsProps): VNode {
 }
 
 function controlOf(
-  { kind, type, schema, choices }: SchemaField,
+  { kind, type, schema, choices, skeleton }: SchemaField,
   common: { required: boolean; value: string; onInput: (event: Event) => void },
 ): VNode {
   const show = (value: unknown): string => stringOf(value) || JSON.stringify(value)
@@ -118,7 +125,8 @@ function controlOf(
         ))}
       </select>
     )
-  if (kind !== 'number') return <textarea {...common} rows={2} placeholder={placeholder} />
+  if (kind !== 'number')
+    return <textarea {...common} rows={2} placeholder={placeholder || skeleton.replaceAll(/\s+/g, ' ')} />
   const [min, max] = [schema.minimum, schema.maximum].map((bound) => (typeof bound === 'number' ? bound : undefined))
   return (
     <input

@@ -9,7 +9,10 @@ import { formatNumber, formatTime } from '../core/format.ts'
 export type Tone = 'good' | 'warn' | 'bad' | 'busy' | 'idle'
 
 const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
-  ['good', ['alive', 'ready', 'healthy', 'closed', 'succeeded', 'ok', 'resolved', 'complete']],
+  [
+    'good',
+    ['alive', 'ready', 'healthy', 'closed', 'succeeded', 'ok', 'resolved', 'complete', 'active', 'usable', 'valid'],
+  ],
   [
     'warn',
     [
@@ -38,6 +41,7 @@ const statesByTone: readonly (readonly [Tone, readonly string[]])[] = [
       'error',
       'denied',
       'firing',
+      'invalid',
       'altered',
       'missing',
     ],
@@ -57,6 +61,7 @@ const specialIcons: Readonly<Record<string, IconName>> = {
   skipped: 'dash',
   cancelled: 'dash',
   disabled: 'dash',
+  revoked: 'dash',
 }
 
 export function iconOf(state: string, tone = toneOf(state)): IconName {

@@ -1,7 +1,9 @@
 /** Tables, with filters and paging that are kept in the URL. */
 import type { ComponentChildren, VNode } from 'preact'
 import { formatNumber } from '../core/format.ts'
+import type { OperationName } from '../client/operations.ts'
 import { linkWith, route, setFilter } from '../client/router.ts'
+import { may } from '../client/session.ts'
 
 type TableProps<Row> = {
   rows: readonly Row[]
@@ -16,9 +18,26 @@ type TableProps<Row> = {
 
 export const pageSize = 50
 
+const actionsHeading = 'Actions'
+
+/** The last column of a table, or none if the user's role has none of the operations. */
+export function actionsColumn<Row>(
+  needs: readonly OperationName[],
+  cell: (row: Row) => ComponentChildren,
+): TableProps<Row>['columns'] {
+  return needs.some(may) ? { [actionsHeading]: (row) => <div class="row end">{cell(row)}</div> } : {}
+}
+
+/** Whether one of the texts contains what the user typed into the `SearchFilter`. */
+export function matchesSearch(...texts: string[]): boolean {
+  const wanted = (route.value.parameters.q ?? '').trim().toLowerCase()
+  return texts.some((text) => text.toLowerCase().includes(wanted))
+}
+
 export function Table<Row>({ rows, keyOf, columns, numeric = [], empty }: TableProps<Row>): VNode {
   if (rows.length === 0 && empty) return empty
-  const classOf = (heading: string): string | undefined => (numeric.includes(heading) ? 'numeric' : undefined)
+  const classOf = (heading: string): string | undefined =>
+    [...numeric, actionsHeading].includes(heading) ? 'numeric' : undefined
   const cells = Object.entries(columns)
   return (
     <div class="scroll" tabIndex={0}>

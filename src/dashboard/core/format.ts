@@ -18,6 +18,8 @@ export const formatPercent: Format = (ratio) => `${formatNumber(ratio * 100)}%`
 export const formatRate: Format = (value) => `${formatNumber(value)}/s`
 export const formatTime: Format = (time) => dateTime.format(time)
 
+export const formatDate: Format = (time) => new Date(time).toLocaleDateString('en', { dateStyle: 'medium' })
+
 export const formatBytes: Format = (bytes) => {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10))
   return `${formatNumber(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`

@@ -1,23 +1,27 @@
 /** JSON helpers for values that users and servers supply. */
 export type JsonObject = Readonly<Record<string, unknown>>
 
+const exactJson = JSON as { rawJSON?: (text: string) => unknown; isRawJSON?: (value: unknown) => boolean }
+
 export function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
+  return typeof value === 'object' && value !== null && !Array.isArray(value) && exactJson.isRawJSON?.(value) !== true
 }
 
 export const objectOf = (value: unknown): JsonObject => (isObject(value) ? value : {})
 export const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : [])
 export const stringOf = (value: unknown): string => (typeof value === 'string' ? value : '')
 
-/** Where the browser has `JSON.rawJSON`, integers beyond 2^53 keep their digits when stringified again. */
+/** Where the browser has `JSON.rawJSON`, numbers keep their spelling when stringified again. */
 export function parseJson(text: string): unknown {
-  const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown }
+  const { rawJSON } = exactJson
   return JSON.parse(text, (_, value: unknown, context?: { source: string }) =>
-    typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER && rawJSON && context
+    typeof value === 'number' && rawJSON && context && context.source !== String(value)
       ? rawJSON(context.source)
       : value,
   )
 }
+
+export const printJson = (value: unknown): string => JSON.stringify(value, null, 2)
 
 export function parseField(label: string, text: string): unknown {
   try {

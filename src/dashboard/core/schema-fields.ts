@@ -1,5 +1,5 @@
 /** Turns a JSON Schema into form fields, and the entered text back into a value. The schema may be malformed. */
-import { listOf, objectOf, parseField, stringOf, type JsonObject } from './json.ts'
+import { listOf, objectOf, parseField, printJson, stringOf, type JsonObject } from './json.ts'
 
 export type SchemaField = {
   readonly name: string
@@ -11,6 +11,8 @@ export type SchemaField = {
   readonly schema: JsonObject
   readonly choices: readonly unknown[]
   readonly fields: readonly SchemaField[]
+  /** For a field that is entered as JSON: a value of the right shape, or empty if the schema gives none. */
+  readonly skeleton: string
 }
 
 /** The text of each control by field id. A choice holds its value as JSON. */
@@ -19,20 +21,21 @@ export type Entries = Readonly<Record<string, string>>
 /** Deeper objects, and so recursive schemas, are entered as JSON. */
 const groupDepthMax = 2
 const referencesMax = 8
+/** The members shown halve with each level, which bounds the skeleton of a recursive schema. */
+const skeletonMembersMax = 32
+const skeletonDepthMax = 3
 
 export function fieldsOf(root: unknown, schema = resolve(root, root), path: readonly string[] = []): SchemaField[] {
   return Object.entries(objectOf(schema.properties)).map(([name, declared]) => {
     const own = resolve(root, declared)
-    const type = [own.type]
-      .flat()
-      .map(stringOf)
-      .filter((each) => each !== 'null')
-      .join(' | ')
+    const type = typesOf(own).join(' | ')
     const choices = 'const' in own ? [own.const] : listOf(own.enum ?? (type === 'boolean' && [true, false]))
     const fields = path.length < groupDepthMax ? fieldsOf(root, own, [...path, name]) : []
     const kind = choices.length > 0 ? 'choice' : fields.length > 0 ? 'group' : kindOf(type)
     const isRequired = listOf(schema.required).includes(name)
-    return { name, id: JSON.stringify([...path, name]), kind, type, isRequired, schema: own, choices, fields }
+    const shape = kind === 'json' ? skeletonOf(root, own) : null
+    const skeleton = shape === null ? '' : printJson(shape)
+    return { name, id: JSON.stringify([...path, name]), kind, type, isRequired, schema: own, choices, fields, skeleton }
   })
 }
 
@@ -53,6 +56,41 @@ export function valueOf(fields: readonly SchemaField[], entries: Entries): JsonO
 
 export function isFilled({ id, fields }: SchemaField, entries: Entries): boolean {
   return Boolean(entries[id]) || fields.some((field) => isFilled(field, entries))
+}
+
+/** The entries of a new form: each required JSON field starts with its skeleton. */
+export function startingEntries(fields: readonly SchemaField[]): Entries {
+  const entries = fields.flatMap((field): [string, string][] =>
+    field.isRequired ? [[field.id, field.skeleton], ...Object.entries(startingEntries(field.fields))] : [],
+  )
+  return Object.fromEntries(entries)
+}
+
+function skeletonOf(root: unknown, declared: unknown, depth = 0): unknown {
+  const schema = resolve(root, declared)
+  const given = schema.default ?? schema.const ?? listOf(schema.enum)[0]
+  if (given !== undefined) return given
+  const [type = schema.properties ? 'object' : ''] = typesOf(schema)
+  const isLast = depth === skeletonDepthMax
+  if (type === 'array') {
+    const item = isLast ? null : skeletonOf(root, schema.items, depth + 1)
+    return item === null ? [] : [item]
+  }
+  if (type !== 'object')
+    return type === 'string' ? '' : type === 'boolean' ? false : kindOf(type) === 'number' ? 0 : null
+  // An optional member that is left as it is would override the server's default.
+  const required = listOf(schema.required)
+  const members = Object.entries(isLast ? {} : objectOf(schema.properties))
+    .filter(([name]) => required.length === 0 || required.includes(name))
+    .slice(0, skeletonMembersMax >> depth)
+  return Object.fromEntries(members.map(([name, member]) => [name, skeletonOf(root, member, depth + 1)]))
+}
+
+function typesOf({ type }: JsonObject): string[] {
+  return [type]
+    .flat()
+    .map(stringOf)
+    .filter((each) => each !== '' && each !== 'null')
 }
 
 function kindOf(type: string): SchemaField['kind'] {

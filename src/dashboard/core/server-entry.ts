@@ -23,7 +23,7 @@ export function serverEntryOf({
   return { command: command?.trim(), args: linesOf(args), env: pairsOf('Environment', '=', env), placement }
 }
 
-function placementOf(replicas: string): JsonObject | undefined {
+export function placementOf(replicas: string): JsonObject | undefined {
   if (replicas.toLowerCase() === 'all') return undefined
   if (!/^[1-9]\d*$/.test(replicas)) throw new Error('Replicas: expected a whole number from 1, or "all".')
   return { replicas: Number(replicas) }

@@ -1,6 +1,5 @@
 /** The list of nodes, and the page of one node. */
 import type { VNode } from 'preact'
-import { ActionButton } from '../components/forms.tsx'
 import { Card, Facts, Page, Tags } from '../components/layout.tsx'
 import { MetricCharts } from '../components/metric-charts.tsx'
 import { Badge, Empty, Loaded, Notice } from '../components/status.tsx'
@@ -11,14 +10,26 @@ import { onClusterEvents, useCluster } from '../client/cluster.ts'
 import type { Member } from '../client/operations.ts'
 import { useQuery } from '../client/query.ts'
 import { link } from '../client/router.ts'
+import { may } from '../client/session.ts'
+import { DownloadBackup, NodeActions } from './node-actions.tsx'
 import { ServerTable } from './servers/list.tsx'
 
 const labelsOf = ({ labels }: Member): string[] => Object.entries(labels).map((label) => label.join('='))
 const gaugesOf = ({ status, metrics }: Member): Member['metrics'] => (status === 'alive' ? metrics : {})
 
 export function NodesPage(): VNode {
+  const actions = (
+    <>
+      <DownloadBackup />
+      {may('token.create') && (
+        <a class="button" href={link('tokens')}>
+          Add a node
+        </a>
+      )}
+    </>
+  )
   return (
-    <Page title="Nodes" summary="Every node serves clients. Voters elect the leader.">
+    <Page title="Nodes" summary="Every node serves clients. Voters elect the leader." actions={actions}>
       <Loaded query={useCluster().status}>
         {({ members }) => (
           <Card title={plural(members.length, 'node')}>
@@ -59,24 +70,6 @@ export function NodePage({ id }: { id: string }): VNode {
       </Page>
     )
   const gauges = gaugesOf(member)
-  const target = { subject: id, input: () => ({ id }) }
-  const action =
-    member.draining === 'no' ? (
-      <ActionButton
-        {...target}
-        key="drain"
-        operation="node.drain"
-        label="Drain"
-        variant="danger"
-        done="Drain requested"
-      >
-        The node refuses new work and finishes the work in flight. Placed replicas move to other nodes.
-      </ActionButton>
-    ) : (
-      <ActionButton {...target} key="undrain" operation="node.undrain" label="Undrain" done="Drain cancelled">
-        The node accepts work again.
-      </ActionButton>
-    )
   return (
     <Page
       title={id}
@@ -86,7 +79,7 @@ export function NodePage({ id }: { id: string }): VNode {
           <Tags tags={labelsOf(member)} />
         </>
       }
-      actions={action}
+      actions={status.data && <NodeActions member={member} status={status.data} />}
     >
       {member.disagrees && <Notice tone="warn">{member.disagrees}</Notice>}
       <div class="card padded">

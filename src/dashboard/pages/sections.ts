@@ -1,8 +1,14 @@
 /** The sections of the dashboard, in the order of the navigation. */
 import type { SectionGroup } from '../components/navigation.tsx'
+import { KeysPage } from './access/keys.tsx'
+import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
 import { AuditPage } from './audit.tsx'
 import { CapacityPage } from './capacity.tsx'
+import { KvPage } from './clients/kv.tsx'
+import { PromptPage, PromptsPage } from './clients/prompts.tsx'
+import { ResourcePage, ResourcesPage } from './clients/resources.tsx'
+import { SessionsPage } from './clients/sessions.tsx'
 import { HistoryPage } from './history.tsx'
 import { NodePage, NodesPage } from './nodes.tsx'
 import { OverviewPage } from './overview/overview.tsx'
@@ -40,6 +46,22 @@ export const sectionGroups: readonly SectionGroup[] = [
       { path: 'audit', icon: 'audit', needs: 'audit.list', Index: AuditPage },
     ],
   },
-  { title: 'Clients', isFolded: true, sections: [] },
-  { title: 'Access', isFolded: true, sections: [] },
+  {
+    title: 'Clients',
+    isFolded: true,
+    sections: [
+      { path: 'resources', icon: 'resources', needs: 'resource.list', Index: ResourcesPage, Detail: ResourcePage },
+      { path: 'prompts', icon: 'prompts', needs: 'prompt.list', Index: PromptsPage, Detail: PromptPage },
+      { path: 'sessions', icon: 'sessions', needs: 'session.list', Index: SessionsPage },
+      { path: 'kv', title: 'Key-value data', icon: 'data', needs: 'kv.list', Index: KvPage },
+    ],
+  },
+  {
+    title: 'Access',
+    isFolded: true,
+    sections: [
+      { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
+      { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },
+    ],
+  },
 ]

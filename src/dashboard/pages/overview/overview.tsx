@@ -12,6 +12,7 @@ import type { History, Series, Server, Status } from '../../client/operations.ts
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { AlertTable } from '../alerts.tsx'
+import { Attention } from './attention.tsx'
 import { Topology } from './topology.tsx'
 
 const charts = ['throughput', 'latency', 'errors'] as const
@@ -40,6 +41,7 @@ export function OverviewPage(): VNode {
               <ClusterStats status={status} servers={servers} />
               <TrafficStats history={history.data} />
             </div>
+            <Attention servers={servers} />
             {firing.length > 0 && (
               <Card title="Firing alerts" actions={<a href={link('alerts')}>View all ({firing.length})</a>}>
                 <AlertTable alerts={firing.slice(0, alertsShown)} />

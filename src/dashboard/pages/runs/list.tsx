@@ -5,7 +5,7 @@ import { Badge, Empty, Loaded } from '../../components/status.tsx'
 import { CursorPager, pageSize, SelectFilter, Table } from '../../components/table.tsx'
 import { formatDuration, formatTime, missing } from '../../core/format.ts'
 import { onRunEvents } from '../../client/cluster.ts'
-import type { Run } from '../../client/operations.ts'
+import type { Input, Run } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, route } from '../../client/router.ts'
 
@@ -36,25 +36,34 @@ export function RunsPage(): VNode {
 }
 
 export function RunList({ workflow, filters }: { workflow?: string; filters?: VNode }): VNode {
-  const { status, after } = route.value.parameters
+  const { status, attention, after } = route.value.parameters
   const query = useQuery(
     'run.list',
-    { workflow, status: status as Run['status'], after, limit: pageSize, consistency: 'stale' },
+    {
+      workflow,
+      status: status as Run['status'],
+      attention: attention as Input<'run.list'>['attention'],
+      after,
+      limit: pageSize,
+      consistency: 'stale',
+    },
     onRunEvents,
   )
-  const empty = status ? (
-    <Empty title="No run matches the filters" />
-  ) : (
-    <Empty title="No runs yet">
-      Start one from its workflow, or with <code>quorate workflow run</code>.
-    </Empty>
-  )
+  const empty =
+    status || attention ? (
+      <Empty title="No run matches the filters" />
+    ) : (
+      <Empty title="No runs yet">
+        Start one from its workflow, or with <code>quorate workflow run</code>.
+      </Empty>
+    )
   return (
     <Card
       title="Recent runs"
       actions={
         <>
           {filters}
+          {attention && <SelectFilter name="attention" options={['approval', 'failure']} />}
           <SelectFilter name="status" options={statuses} />
         </>
       }

@@ -1,20 +1,26 @@
 /** The list of workflows, and the page that shows and starts one. */
 import type { VNode } from 'preact'
-import { toast } from '../../components/forms.tsx'
+import { ActionButton, toast } from '../../components/forms.tsx'
 import { Card, Code, Page, Tags } from '../../components/layout.tsx'
 import { SchemaForm } from '../../components/schema-form.tsx'
-import { Empty, Loaded } from '../../components/status.tsx'
+import { Badge, Empty, Loaded, Notice } from '../../components/status.tsx'
 import { CursorPager, pageSize, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
-import { objectOf } from '../../core/json.ts'
+import { stepIn } from '../../core/workflow-text.ts'
 import { call } from '../../client/api.ts'
+import type { Output } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link, rememberPage, route } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
+import { WorkflowEditor } from './editor.tsx'
 import { StepGraph } from './graph.tsx'
 import { RunList } from './list.tsx'
 
 const onWorkflowEvents = { events: /^workflow-/, everyMs: 15_000 }
+
+const warningsShown = 5
+
+const isEditing = (): boolean => route.value.parameters.edit !== undefined && may('workflow.apply')
 
 export function WorkflowsPage(): VNode {
   const query = useQuery(
@@ -24,11 +30,26 @@ export function WorkflowsPage(): VNode {
   )
   const empty = (
     <Empty title="No workflows yet">
-      Create one with <code>quorate workflow apply FILE</code>.
+      Write one here, or apply a file with <code>quorate workflow apply FILE</code>.
     </Empty>
   )
+  if (isEditing())
+    return (
+      <Page title="New workflow">
+        <WorkflowEditor />
+      </Page>
+    )
+  const create = may('workflow.apply') && (
+    <a class="button primary" href={link('workflows', '', { edit: 'new' })}>
+      New workflow
+    </a>
+  )
   return (
-    <Page title="Workflows" summary="Chains of tool calls that the cluster runs to the end or rolls back.">
+    <Page
+      title="Workflows"
+      summary="Chains of tool calls that the cluster runs to the end or rolls back."
+      actions={create}
+    >
       <Card title="Definitions">
         <Loaded query={query}>
           {({ workflows }) => (
@@ -59,8 +80,35 @@ export function WorkflowsPage(): VNode {
   )
 }
 
+type Workflow = Output<'workflow.show'>
+
 export function WorkflowPage({ id: name }: { id: string }): VNode {
-  const query = useQuery('workflow.show', { name, consistency: 'stale' }, onWorkflowEvents)
+  // An editor keeps its text if the workflow is deleted meanwhile.
+  const options = { ...onWorkflowEvents, keepIfMissing: isEditing() }
+  const query = useQuery('workflow.show', { name, yaml: true, consistency: 'stale' }, options)
+  const { data } = query
+  const badges = data && (
+    <>
+      <Tags tags={[`version ${data.version}`]} />
+      {data.schedule?.paused && <Badge state="schedule paused" tone="warn" />}
+      {data.schedule?.paused === false && <Tags tags={[`next run ${optional(data.schedule.nextAt, formatTime)}`]} />}
+    </>
+  )
+  return (
+    <Page
+      title={name}
+      summary={data?.description}
+      badge={badges}
+      actions={data && !isEditing() && <WorkflowActions workflow={data} />}
+    >
+      <Loaded query={query}>
+        {(workflow) => (isEditing() ? <WorkflowEditor stored={workflow} /> : <WorkflowDetail workflow={workflow} />)}
+      </Loaded>
+    </Page>
+  )
+}
+
+function WorkflowDetail({ workflow: { name, definition, yaml = '' } }: { workflow: Workflow }): VNode {
   const plan = useQuery('workflow.plan', { name, consistency: 'stale' }, onWorkflowEvents)
   const { step = '' } = route.value.parameters
   const start = async (inputs: unknown): Promise<void> => {
@@ -69,37 +117,78 @@ export function WorkflowPage({ id: name }: { id: string }): VNode {
     if (isOnPage()) location.assign(link('runs', id))
     else toast.value = `Run started: ${name}`
   }
+  const warnings = plan.data?.warnings ?? []
   return (
-    <Page
-      title={name}
-      summary={query.data?.description}
-      badge={query.data && <Tags tags={[`version ${query.data.version}`]} />}
-    >
-      <Loaded query={query}>
-        {({ definition }) => (
-          <>
-            <Loaded query={plan}>{({ steps }) => <StepGraph steps={steps} selected={step} />}</Loaded>
-            <div class="halves">
-              {may('workflow.run') && (
-                <Card title="Inputs">
-                  <SchemaForm schema={definition.inputs} submitLabel="Start run" onSubmit={start} />
-                </Card>
-              )}
-              <Card
-                title={step ? `Step ${step}` : 'Definition'}
-                actions={step && <a href={link('workflows', name)}>Whole definition</a>}
-              >
-                <div class="padded">
-                  <Code
-                    value={step ? { ...objectOf(definition.steps), ...objectOf(definition.finally) }[step] : definition}
-                  />
-                </div>
-              </Card>
-            </div>
-            <RunList workflow={name} />
-          </>
+    <>
+      {warnings.length > 0 && (
+        <Notice tone="warn">
+          {warnings.slice(0, warningsShown).join('\n')}
+          {warnings.length > warningsShown && `\nand ${warnings.length - warningsShown} more`}
+        </Notice>
+      )}
+      <Loaded query={plan}>{({ steps }) => <StepGraph steps={steps} selected={step} />}</Loaded>
+      <div class="halves">
+        {may('workflow.run') && (
+          <Card title="Inputs">
+            <SchemaForm schema={definition.inputs} submitLabel="Start run" onSubmit={start} />
+          </Card>
         )}
-      </Loaded>
-    </Page>
+        <Card
+          title={step ? `Step ${step}` : 'Definition'}
+          actions={step && <a href={link('workflows', name)}>Whole definition</a>}
+        >
+          <div class="padded">
+            <Code value={step ? stepIn(yaml, step) : yaml} />
+          </div>
+        </Card>
+      </div>
+      <RunList workflow={name} />
+    </>
+  )
+}
+
+function WorkflowActions({ workflow: { name, schedule } }: { workflow: Workflow }): VNode {
+  const input = (): { name: string } => ({ name })
+  return (
+    <>
+      {may('workflow.apply') && (
+        <a class="button" href={link('workflows', name, { edit: 'yes' })}>
+          Edit
+        </a>
+      )}
+      {schedule?.paused === false && (
+        <ActionButton
+          operation="workflow.pause"
+          input={input}
+          label="Pause schedule"
+          subject={`of ${name}`}
+          done="Schedule paused"
+        >
+          No run starts by itself until you resume the schedule. Runs that have started continue.
+        </ActionButton>
+      )}
+      {schedule?.paused && (
+        <ActionButton
+          operation="workflow.resume"
+          input={input}
+          label="Resume schedule"
+          subject={`of ${name}`}
+          done="Schedule resumed"
+        >
+          The next run starts at its usual time. Runs that were skipped are not made up.
+        </ActionButton>
+      )}
+      <ActionButton
+        operation="workflow.delete"
+        input={input}
+        label="Delete"
+        subject={name}
+        variant="danger"
+        done="Workflow deleted"
+        onDone={() => location.assign(link('workflows'))}
+      >
+        The definition and its schedule are deleted. Runs that have started continue. This cannot be undone.
+      </ActionButton>
+    </>
   )
 }

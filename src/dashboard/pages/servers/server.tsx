@@ -8,9 +8,10 @@ import { Table } from '../../components/table.tsx'
 import { formatDuration, optional, plural } from '../../core/format.ts'
 import { isServing, replicaState, serverState, wantedReplicas } from '../../core/health.ts'
 import { onClusterEvents } from '../../client/cluster.ts'
-import type { Server } from '../../client/operations.ts'
+import type { Server, ServerDetail } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
+import { EditServer, ScaleServer } from './edit.tsx'
 import { ServerLogs } from './logs.tsx'
 import { VolumeCard } from './volume.tsx'
 import { RolloutNotice, Versions } from './versions.tsx'
@@ -43,7 +44,7 @@ export function ServerPage({ id: name }: { id: string }): VNode {
               <Notice tone="warn">Hidden by name collisions: {server.hidden.map(({ own }) => own).join(', ')}</Notice>
             )}
             <Replicas server={server} />
-            {server.source === 'api' && <Versions name={name} />}
+            {server.source === 'api' && <Versions server={server} />}
             {server.volume && <VolumeCard volume={server.volume} />}
             <MetricCharts charts={['throughput', 'latency', 'errors']} scope={{ server: name }} />
             <div class="split">
@@ -55,6 +56,13 @@ export function ServerPage({ id: name }: { id: string }): VNode {
                   </div>
                 ) : (
                   <Empty title="No definition is available" />
+                )}
+                {server.source === 'file' && (
+                  <footer>
+                    <small>
+                      To change it, edit the nodes' configuration files and run <code>quorate config reload</code>.
+                    </small>
+                  </footer>
                 )}
               </Card>
             </div>
@@ -69,6 +77,8 @@ function Replicas({ server }: { server: Server }): VNode {
   const { name, replicas } = server
   const query = useQuery('routing.show', replicas.length > 0 ? { name } : null, onClusterEvents)
   const routing = query.data
+  const count = (section: string, total: number): VNode | number =>
+    total > 0 ? <a href={link(section, '', { server: name })}>{total}</a> : 0
   const observed = new Map(routing?.replicas.map((replica) => [replica.node, replica]))
   const endpoints = [...observed.values()].flatMap(({ node, endpoints }) =>
     endpoints.map((endpoint) => ({ ...endpoint, node })),
@@ -81,8 +91,8 @@ function Replicas({ server }: { server: Server }): VNode {
           facts={{
             Serving: `${replicas.filter(isServing).length} / ${wantedReplicas(server)}`,
             Tools: <a href={link('tools', '', { server: name })}>{plural(server.tools, 'tool')}</a>,
-            Resources: server.resources + server.resourceTemplates,
-            Prompts: server.prompts,
+            Resources: count('resources', server.resources + server.resourceTemplates),
+            Prompts: count('prompts', server.prompts),
             Balancing: routing?.strategy,
             Source: server.source,
             Version: server.version ?? undefined,
@@ -142,9 +152,13 @@ function Replicas({ server }: { server: Server }): VNode {
   )
 }
 
-function ServerActions({ server: { name, disabled, source } }: { server: Server }): VNode {
+function ServerActions({ server }: { server: ServerDetail }): VNode {
+  const { name, disabled, source, definition, volume } = server
+  const isEditable = source === 'api' && definition !== null
   return (
     <>
+      {isEditable && <EditServer server={server} />}
+      {isEditable && volume === null && <ScaleServer server={server} />}
       {disabled && (
         <ActionButton
           operation="server.update"

@@ -1,13 +1,13 @@
 /** A server's rollout and its history. */
 import type { VNode } from 'preact'
 import { onClusterEvents } from '../../client/cluster.ts'
-import type { Server } from '../../client/operations.ts'
+import type { Output, Server, ServerDetail } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
-import { ActionButton } from '../../components/forms.tsx'
 import { Card } from '../../components/layout.tsx'
 import { Badge, Notice, RefreshFailure } from '../../components/status.tsx'
-import { Table } from '../../components/table.tsx'
+import { actionsColumn, Table } from '../../components/table.tsx'
 import { formatTime, optional } from '../../core/format.ts'
+import { RollBack } from './edit.tsx'
 
 export function RolloutNotice({ server: { rollout } }: { server: Server }): VNode | null {
   const { status, version, updated, total, reason, stderr = [] } = rollout
@@ -31,7 +31,8 @@ export function RolloutNotice({ server: { rollout } }: { server: Server }): VNod
   )
 }
 
-export function Versions({ name }: { name: string }): VNode {
+export function Versions({ server }: { server: ServerDetail }): VNode {
+  const { name } = server
   const query = useQuery('server.history', { name }, onClusterEvents)
   return (
     <Card title="Versions">
@@ -50,19 +51,12 @@ export function Versions({ name }: { name: string }): VNode {
           Changed: ({ changed }) => changed.join(', '),
           By: ({ by }) => by ?? optional(null),
           At: ({ at }) => optional(at, formatTime),
-          Actions: ({ version, current, status }) =>
-            !current &&
-            status === 'healthy' && (
-              <ActionButton
-                operation="server.rollback"
-                input={() => ({ name, version })}
-                label="Roll back"
-                subject={`${name} to version ${version}`}
-                done="Rollback started"
-              >
-                The replicas return to this definition. The server's data is not restored.
-              </ActionButton>
-            ),
+          ...actionsColumn<Output<'server.history'>['versions'][number]>(
+            ['server.rollback'],
+            ({ version, current, status }) =>
+              !current &&
+              (status === 'healthy' || status === 'unverified') && <RollBack server={server} version={version} />,
+          ),
         }}
       />
     </Card>

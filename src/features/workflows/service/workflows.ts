@@ -29,6 +29,8 @@ type Shown = WorkflowView & { readonly definition: Record<string, unknown>; read
 export class WorkflowService {
   readonly #runtime: WorkflowRuntime
   readonly #inspector: Inspector
+  /** The dashboard polls one definition, and a large one is slow to print. */
+  #printed: { readonly digest: string; readonly yaml: string } | undefined
 
   constructor(runtime: WorkflowRuntime, inspector: Inspector) {
     this.#inspector = inspector
@@ -111,7 +113,10 @@ export class WorkflowService {
     const { definitions, tables } = this.#runtime
     const workflow = definitions.find(name)
     const definition = JSON.parse(tables.definitions.get(workflow.digest) ?? '{}') as Shown['definition']
-    return { ...this.view(workflow), definition, ...(yaml === true && { yaml: printDefinition(definition) }) }
+    if (yaml !== true) return { ...this.view(workflow), definition }
+    const { digest } = workflow
+    if (this.#printed?.digest !== digest) this.#printed = { digest, yaml: printDefinition(definition) }
+    return { ...this.view(workflow), definition, yaml: this.#printed.yaml }
   }
 
   async plan(name: string, caller: RequestContext): Promise<PlanView> {

@@ -1,0 +1,41 @@
+/** Shows a secret that the node returns only once. It lives in the page's memory until it is dismissed. */
+import type { ComponentChildren, VNode } from 'preact'
+import { useEffect, useRef } from 'preact/hooks'
+import { Field, toast } from './forms.tsx'
+import { Card } from './layout.tsx'
+
+type SecretProps = { title: string; secret: string; onDismiss: () => void; children?: ComponentChildren }
+
+export function NewSecret({ title, secret, onDismiss, children }: SecretProps): VNode {
+  const host = useRef<HTMLDivElement>(null)
+  const select = (): void => host.current?.querySelector('input')?.select()
+  useEffect(select, [secret])
+  const copy = async (): Promise<void> => {
+    select()
+    try {
+      await navigator.clipboard.writeText(secret)
+      toast.value = 'Copied'
+    } catch {
+      // Browsers offer the clipboard only over HTTPS and on loopback.
+      toast.value = 'The browser refused the clipboard. The secret is selected; copy it with the keyboard.'
+    }
+  }
+  return (
+    <Card title={title}>
+      <div class="stack padded" ref={host}>
+        <Field label="Secret" hint="Copy it now. It cannot be shown again.">
+          <input readOnly value={secret} />
+        </Field>
+        {children}
+        <div class="row">
+          <button type="button" class="primary" onClick={() => void copy()}>
+            Copy
+          </button>
+          <button type="button" onClick={onDismiss}>
+            Done
+          </button>
+        </div>
+      </div>
+    </Card>
+  )
+}

@@ -1,0 +1,59 @@
+/** The sessions of MCP clients. */
+import type { VNode } from 'preact'
+import { useQuery } from '../../client/query.ts'
+import { ActionButton } from '../../components/forms.tsx'
+import { Card, Page } from '../../components/layout.tsx'
+import { Empty, Loaded } from '../../components/status.tsx'
+import { actionsColumn, matchesSearch, PagedTable, SearchFilter } from '../../components/table.tsx'
+import { formatTime, plural } from '../../core/format.ts'
+
+export function SessionsPage(): VNode {
+  const query = useQuery('session.list', {})
+  const all = query.data?.sessions ?? []
+  const sessions = all.filter(({ id, client, path }) => matchesSearch(id, client, path)).toReversed()
+  const empty =
+    all.length > 0 ? (
+      <Empty title="No session matches" />
+    ) : (
+      <Empty title="No sessions">Clients that connect without a session are not listed.</Empty>
+    )
+  return (
+    <Page title="Sessions" summary="The MCP clients that are connected, newest first.">
+      <Loaded query={query}>
+        {() => (
+          <Card title={plural(sessions.length, 'session')} actions={<SearchFilter label="Search sessions" />}>
+            <PagedTable
+              rows={sessions}
+              keyOf={({ id }) => id}
+              empty={empty}
+              columns={{
+                Client: ({ client, id }) => (
+                  <>
+                    <strong class="clamp">{client}</strong>
+                    <code class="muted">{id}</code>
+                  </>
+                ),
+                Path: ({ path }) => <code>{path}</code>,
+                Protocol: ({ protocolVersion }) => protocolVersion,
+                Started: ({ startedAt }) => formatTime(startedAt),
+                'Last used': ({ lastUsedAt }) => formatTime(lastUsedAt),
+                ...actionsColumn<(typeof all)[number]>(['session.close'], ({ id, client }) => (
+                  <ActionButton
+                    operation="session.close"
+                    input={() => ({ id })}
+                    label="End session"
+                    subject={`of ${client}`}
+                    variant="danger"
+                    done="Session ended"
+                  >
+                    The client loses its subscriptions and any state that belongs to the session. It may open a new one.
+                  </ActionButton>
+                )),
+              }}
+            />
+          </Card>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
