@@ -29,7 +29,7 @@ export function redactText(text: string): string {
   return text
     .replaceAll(/\b(Bearer|Basic)\s+[\w.~+/=-]+/gi, `$1 ${redacted}`)
     .replaceAll(/q[jk]\d{1,4}\.[\w-]{8,}(?:\.[\w-]*)*/g, redacted)
-    .replaceAll(/:\/\/[^/?#\s@"']+@/g, `://${redacted}@`)
+    .replaceAll(/:\/\/[^/?#\s"':]*(?::[^/?#\s"]*)?@/g, `://${redacted}@`)
     .replaceAll(/"([\w.-]{1,64})"\s*:\s*"(?:[^"\\]|\\.)*"/g, (whole, name: string) =>
       isSecretName(name) ? `"${name}":"${redacted}"` : whole,
     )

@@ -51,11 +51,43 @@ export function headerParamsOf(tool: JsonText): readonly HeaderParam[] {
 }
 
 const depthMax = 32
+const headerToken = /^[\w!#$%&'*+.^`|~-]+$/
+
+/** Why a client must ignore the tool; null if its `x-mcp-header` annotations are valid. */
+export function headerParamProblem(tool: JsonText): string | null {
+  if (!tool.includes('x-mcp-header')) return null
+  const seen = new Set<string>()
+  for (const { schema, isArgument } of annotated(parseObject(tool)?.['inputSchema'], true, 0)) {
+    const { 'x-mcp-header': name, type } = schema
+    if (typeof name !== 'string' || !headerToken.test(name)) return 'is not a valid header name'
+    if (!isArgument) return 'is not on a property that only "properties" lead to'
+    if (type !== 'string' && type !== 'integer' && type !== 'boolean') return 'is not on a string, integer or boolean'
+    if (seen.has(name.toLowerCase())) return 'is used twice'
+    seen.add(name.toLowerCase())
+  }
+  return null
+}
+
+type Annotated = { readonly schema: Readonly<Record<string, unknown>>; readonly isArgument: boolean }
+
+function* annotated(schema: unknown, isDirect: boolean, depth: number): Generator<Annotated> {
+  if (!isObject(schema) || depth > depthMax) return
+  if ('x-mcp-header' in schema) yield { schema, isArgument: isDirect && depth > 0 }
+  for (const [keyword, value] of Object.entries(schema)) {
+    const isMap = isObject(value) && schemaMaps.test(keyword)
+    const children = isMap ? Object.values(value) : subschemas.test(keyword) ? [value].flat() : []
+    for (const child of children) yield* annotated(child, isDirect && keyword === 'properties', depth + 1)
+  }
+}
+
+const schemaMaps = /^(?:properties|patternProperties|dependentSchemas|\$defs|definitions)$/
+const subschemas =
+  /^(?:(?:all|any|one)Of|not|if|then|else|items|contains|propertyNames)$|^(?:prefix|additional|unevaluated)/
 
 function collect(schema: unknown, path: readonly string[]): HeaderParam[] {
   if (!isObject(schema) || path.length > depthMax) return []
   const { 'x-mcp-header': name, properties } = schema
-  if (path.length > 0 && typeof name === 'string' && /^[\w!#$%&'*+.^`|~-]+$/.test(name))
+  if (path.length > 0 && typeof name === 'string' && headerToken.test(name))
     return [{ header: paramHeaderPrefix + name.toLowerCase(), path }]
   return isObject(properties) ? Object.entries(properties).flatMap(([key, each]) => collect(each, [...path, key])) : []
 }

@@ -1,6 +1,7 @@
 import { unescape } from 'node:querystring'
 import { inputPrefix, isSecretName, redactText } from '../../model/secrets.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
+import { basicAuthorization } from '../../model/url-credentials.ts'
 import { KnownSecrets } from '../../std/log/known-secrets.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 
@@ -65,7 +66,13 @@ function withParts(value: string): string[] {
 function urlSecrets(url: string): string[] {
   const [, password = ''] = /:\/\/[^:/@\s]*:([^/\s]+)@/.exec(url) ?? []
   const inPath = generatedTokens(url.replace(/^.*?:\/\/[^/?]*/, ''))
-  return [password, ...assignedSecrets(url), ...inPath].flatMap((value) => [value, unescape(value)])
+  // Without a password, the user is a token.
+  const [, token = ''] = /:\/\/([^:/@\s]+):?@/.exec(url) ?? []
+  const encoded = basicAuthorization(url)?.slice('Basic '.length) ?? ''
+  return [password, ...generatedTokens(token), encoded, ...assignedSecrets(url), ...inPath].flatMap((value) => [
+    value,
+    unescape(value),
+  ])
 }
 
 /** The secrets inside a query, a connection string or a JSON document. */

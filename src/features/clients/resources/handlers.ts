@@ -1,6 +1,7 @@
 import type { Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { rpcCodes } from '../../../mcp/protocol/json-rpc.ts'
 import { findResource, serversWithResources, type Catalog } from '../../../mcp/routing/catalog.ts'
+import { splitQualifiedUri } from '../../../mcp/routing/links.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
@@ -39,8 +40,10 @@ export function handleResources(operations: OperationRegistry, ports: ResourcePo
       return { ...resolution, failures }
     }),
   )
-  operations.register(resourceRead, async ({ uri, server: only }, context) => {
+  operations.register(resourceRead, async (input, context) => {
     const { request } = context
+    const link = input.server === undefined ? splitQualifiedUri(input.uri) : undefined
+    const { uri, server: only } = link === undefined ? input : { uri: link.own, server: link.server }
     if (findResource(ports.catalog(request).all, uri) === undefined) await ports.catchUp()
     let failure: OperatingError | undefined
     let reason = ''

@@ -1,6 +1,7 @@
 import { asJsonText, jsonScalarAt } from '../../../std/json-text.ts'
 import type { JsonText } from '../../../std/json-text.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { withLinks } from '../../../mcp/gateway/shared/result-links.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { Listing } from '../../../mcp/routing/listing.ts'
 import { RawJson } from '../../../operations/raw-json.ts'
@@ -10,7 +11,7 @@ import { promptList, resourceList, toolCall, toolList } from './operations.ts'
 import type { ToolCalls } from './tool-calls.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 
-/** Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte. */
+/** Handles the catalog lists and tool calls. Definitions, arguments and results pass through byte for byte, except ambiguous links. */
 export function handleTools(operations: OperationRegistry, { catalog, toolCalls }: ToolParts): void {
   operations.register(toolList, (_, { request }) => ({ tools: entriesOf(catalog(request).all.tools) }))
   operations.register(promptList, (_, { request }) => ({ prompts: entriesOf(catalog(request).all.prompts) }))
@@ -34,7 +35,12 @@ export function handleTools(operations: OperationRegistry, { catalog, toolCalls 
       mcp,
     })
     if (answer.kind === 'error') throw serverError(answer.error)
-    return { result: new RawJson(answer.result) }
+    const seen = catalog(request)
+    const server = seen.all.tools.find(input.name)?.server
+    const endpoint = { catalog: seen, lists: seen.all }
+    return {
+      result: new RawJson(server === undefined ? answer.result : withLinks(server, answer.result, () => endpoint)),
+    }
   })
 }
 

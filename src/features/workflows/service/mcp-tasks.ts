@@ -95,10 +95,20 @@ export class McpTasks {
       statusMessage: `run ${id} has the status ${status}`,
       createdAt: new Date(createdAt).toISOString(),
       lastUpdatedAt: new Date(updatedAt).toISOString(),
-      ttlMs: null,
+      ttlMs: this.#ttlMs(id),
       pollIntervalMs,
       _meta: { 'quorate/runId': id },
     }
+  }
+
+  /** A task's time to live counts from its creation, and a run's retention from its end. It grows in steps meanwhile. */
+  #ttlMs(id: string): number {
+    const { runs, runtime } = this.#services
+    const { retention, clock } = runtime.options
+    const { createdAt, updatedAt } = runs.summary(id)
+    const ranMs = Math.max(0, (runtime.tables.unfinished.has(id) ? clock.now() : updatedAt) - createdAt)
+    const stepMs = Math.min(60_000, Math.ceil(retention.retentionMs / 2))
+    return retention.retentionMs + ranMs - (ranMs % stepMs)
   }
 
   /** Includes those of child runs. A retried approval gets a new key, so an old response cannot decide it. */

@@ -2,12 +2,14 @@ import type { SessionId } from '../../../model/ids.ts'
 import type { Isolation } from '../../../model/isolation.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { sameValue } from '../../../std/same-value.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Call, CallListener, Outcome, Upstreams } from '../../calls/call.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { headerParamsOf, paramHeaders, standardHeaders, type HeaderParam } from '../../protocol/modern-headers.ts'
 import {
   emptyObject,
+  modernCodes,
   objectAt,
   patched,
   taskMethods,
@@ -24,6 +26,8 @@ import type { ClientSession } from '../server/upstream.ts'
 import type { EraLinks } from './era-links.ts'
 import { runInputRounds, undeliveredInput } from './input-rounds.ts'
 import { PooledCalls } from './pooled-calls.ts'
+import { asksForTask, requiresTask, runAsTask } from './required-tasks.ts'
+import { errorCodeOf } from '../../protocol/server-messages.ts'
 import { emulatedMethods } from './session-emulator.ts'
 import { sendWithRoots } from './node-roots.ts'
 import { hasWrappedSchema, withWrappedOutput } from '../../protocol/structured-output.ts'
@@ -35,18 +39,24 @@ export class EraBridge implements Upstreams {
   readonly #options: BridgeOptions
   #headerParams = new Map<unknown, readonly HeaderParam[]>()
   #wrappedTools = new Set<unknown>()
+  #taskTools = new Set<unknown>()
 
   constructor(options: BridgeOptions) {
     this.#options = options
-    this.pooled = new PooledCalls(options)
+    this.pooled = new PooledCalls({
+      ...options,
+      perform: (call, listener, cancelled) => this.#sendLegacy(call, listener, cancelled),
+      outlivesRequest: (call) => this.#needsTask(call),
+    })
   }
 
-  /** `tools` is the server's tool list, whose schemas say which arguments are mirrored in headers and which results are wrapped. */
+  /** `tools` is the server's tool list, which says what is mirrored in headers, wrapped in results or run as a task. */
   setTools(tools: JsonText): void {
-    const texts = /x-mcp-header|"outputSchema"/.test(tools)
+    const texts = /x-mcp-header|"outputSchema"|"taskSupport"/.test(tools)
       ? jsonElements(tools).map((range) => sliceJson(tools, range))
       : []
     this.#headerParams = new Map(texts.map((tool) => [jsonScalarAt(tool, 'name'), headerParamsOf(tool)]))
+    this.#taskTools = new Set(texts.filter((tool) => requiresTask(tool)).map((tool) => jsonScalarAt(tool, 'name')))
     this.#wrappedTools = new Set(
       texts.filter((tool) => hasWrappedSchema(tool)).map((tool) => jsonScalarAt(tool, 'name')),
     )
@@ -57,7 +67,10 @@ export class EraBridge implements Upstreams {
     const { client, method } = call
     if (client === undefined) {
       const isBridged = links.era === 'modern' && !emulatedMethods.has(method) && method !== refreshListMethod
-      return isBridged ? this.#legacyToModern(call, listener, cancelled) : perform(call, listener, cancelled)
+      if (isBridged) return this.#legacyToModern(call, listener, cancelled)
+      return this.#needsTask(call) && !this.#couldAskForTask(call)
+        ? runAsTask(perform, call, listener, cancelled)
+        : perform(call, listener, cancelled)
     }
     links.refresh(clock.monotonic())
     if (links.probing !== null) return links.probing.then(() => this.call(call, listener, cancelled))
@@ -82,6 +95,21 @@ export class EraBridge implements Upstreams {
     return this.pooled.call(legacy, client, listener, cancelled)
   }
 
+  #sendLegacy(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
+    const { perform } = this.#options
+    return this.#needsTask(call) ? runAsTask(perform, call, listener, cancelled) : perform(call, listener, cancelled)
+  }
+
+  #needsTask(call: Call): boolean {
+    if (this.#taskTools.size === 0 || call.modernHeaders !== undefined) return false
+    return this.#taskTools.has(toolNameOf(call)) && !asksForTask(call)
+  }
+
+  /** A session can use tasks itself, except through the `call_tool` of a group. */
+  #couldAskForTask({ origin }: Call): boolean {
+    return origin !== null && this.#options.clients.find(origin.session)?.path.startsWith('/mcp/group/') !== true
+  }
+
   async #legacyToModern(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome> {
     const { clients, seek, perform, serverRequests, clock, server, version } = this.#options
     if (call.method.startsWith('tasks/')) return noTasks
@@ -103,12 +131,27 @@ export class EraBridge implements Upstreams {
   async #sendModern(call: Call, client: ClientEnvelope, send: (modern: Call) => Promise<Outcome>): Promise<Outcome> {
     const { roots, log } = this.#options
     const envelope = roots ? { ...client, capabilities: patched(client.capabilities, { roots: emptyObject }) } : client
-    const sendRound = (round: Call): Promise<Outcome> => send(this.#toModern(round, envelope))
+    const sendRound = (round: Call): Promise<Outcome> => this.#sendMirrored(round, envelope, send)
     const outcome = await (roots ? sendWithRoots(call, { roots, log }, sendRound) : sendRound(call))
     const isWrapped = this.#wrappedTools.size > 0 && this.#wrappedTools.has(toolNameOf(call))
     return isWrapped && outcome.kind === 'result'
       ? { kind: 'result', result: withWrappedOutput(outcome.result) }
       : outcome
+  }
+
+  /** A server that finds the headers wrong has done nothing, and may have changed the tool's schema. */
+  async #sendMirrored(
+    call: Call,
+    envelope: ClientEnvelope,
+    send: (modern: Call) => Promise<Outcome>,
+  ): Promise<Outcome> {
+    const first = this.#toModern(call, envelope)
+    const outcome = await send(first)
+    const isMismatch = outcome.kind === 'error' && errorCodeOf(outcome.error) === modernCodes.headerMismatch
+    if (!isMismatch || call.method !== 'tools/call') return outcome
+    await this.#options.relistTools()
+    const second = this.#toModern(call, envelope)
+    return sameValue(second.modernHeaders, first.modernHeaders) ? outcome : send(second)
   }
 
   #toModern(call: Call, envelope: ClientEnvelope): Call {
@@ -131,6 +174,8 @@ export type BridgeOptions = Pick<
   readonly isolation: () => Isolation
   /** Sends the call on the connection of its session. */
   readonly perform: Upstreams['call']
+  /** Resolves when `setTools` has been given the server's current list, or that has failed. */
+  readonly relistTools: () => Promise<void>
   readonly seek: (session: SessionId) => Promise<ClientSession | OperatingError>
   readonly sessionsEnded: (ended: ReadonlySet<SessionId>) => void
 }

@@ -1,5 +1,6 @@
 import type { Clock } from '../../../std/clock.ts'
 import { jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { notificationText, requestText } from '../../protocol/json-rpc.ts'
 import { standardHeaders } from '../../protocol/modern-headers.ts'
 import { emptyObject, metaKeys, objectAt, withEnvelope, withMeta } from '../../protocol/modern.ts'
@@ -21,7 +22,7 @@ export class InternalRequests {
 
   /** Sends a request in Quorate's name. The response is left to the owner of the id. */
   send(id: number, method: string, params: JsonText): void {
-    const enveloped = withEnvelope(params, { capabilities: emptyObject, clientInfo: this.#clientInfo })
+    const enveloped = withEnvelope(params, { capabilities: appsClientCapabilities, clientInfo: this.#clientInfo })
     this.#transport.request(id, requestText(id, method, enveloped), { modernHeaders: standardHeaders(method, params) })
   }
 

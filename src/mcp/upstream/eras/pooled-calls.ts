@@ -19,13 +19,13 @@ import { StreamSubscriptions } from './stream-subscriptions.ts'
 
 /** Runs stateless clients' calls in legacy sessions that exist only on this node, pooled by principal and envelope. */
 export class PooledCalls {
-  readonly #options: BridgeOptions
+  readonly #options: PoolOptions
   readonly #profiles = new Map<string, Profile>()
   readonly #sessions = new Map<SessionId, { session: PooledSession; subscriptions: StreamSubscriptions }>()
   #sweeper: Timer | null = null
   #isStopped = false
 
-  constructor(options: BridgeOptions) {
+  constructor(options: PoolOptions) {
     this.#options = options
   }
 
@@ -78,7 +78,8 @@ export class PooledCalls {
     profile.calls += 1
     try {
       if (call.stream !== undefined) return await this.#subscribe(profile, call, call.stream)
-      if ((asks || client.logLevel !== undefined) && isIsolated(isolation(), { asks })) {
+      const getsSessionMessages = asks || client.logLevel !== undefined || this.#options.outlivesRequest(call)
+      if (getsSessionMessages && isIsolated(isolation(), { asks })) {
         leased = await pool.lease(listener, timeOf(call, server), cancelled)
         if (cancelled.aborted) return { kind: 'cancelled' }
         if (leased === null)
@@ -193,6 +194,11 @@ export class PooledCalls {
       clients.pooled.delete(id)
     }
   }
+}
+
+type PoolOptions = BridgeOptions & {
+  /** Whether the call's progress goes to the session, because the server answers before the work ends. */
+  readonly outlivesRequest: (call: Call) => boolean
 }
 
 /** The clients that have one principal and one envelope. */

@@ -2,6 +2,7 @@ import type { LookupFunction } from 'node:net'
 import type { Dispatcher } from 'undici'
 import { parseChallenge } from '../../../model/bearer-challenge.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import { basicAuthorization } from '../../../model/url-credentials.ts'
 import type { Clock } from '../../../std/clock.ts'
 import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
@@ -63,8 +64,10 @@ export class HttpServer {
     this.url = new URL(options.link.url)
     this.#path = `${this.url.pathname}${this.url.search}`
     this.#origin = this.url.origin
+    const authorization = basicAuthorization(options.link.url)
+    const implied = { 'user-agent': `quorate/${options.version}`, ...(authorization && { authorization }) }
     this.#headers = Object.fromEntries(
-      [['user-agent', `quorate/${options.version}`] as const, ...Object.entries(options.link.headers)]
+      [...Object.entries(implied), ...Object.entries(options.link.headers)]
         .map(([name, value]): [string, string] => [name.toLowerCase(), value])
         .filter(([name]) => !reservedHeaders.has(name)),
     )
@@ -145,6 +148,8 @@ export class HttpServer {
 
   #advice(status: number, lacksScope: boolean): string {
     const { server, link, tokens } = this.#options
+    const isBasic = status === 401 && this.#headers['authorization'] === (basicAuthorization(link.url) ?? null)
+    if (isBasic) return '; check the user and password in its URL'
     if (tokens === undefined || 'authorization' in this.#headers) return ''
     if (link.oauth?.grant === 'client_credentials') return lacksScope ? '; add them to oauth.scopes' : ''
     const login = `run "quorate server login ${server.name}"`

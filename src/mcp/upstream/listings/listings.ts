@@ -14,6 +14,7 @@ import {
 } from '../../../std/json-text.ts'
 import { exceededLimit, jsonBudget, measureJson, type JsonLimitError } from '../../../std/json-budget.ts'
 import { sha256Hex } from '../../../std/hash.ts'
+import { headerParamProblem } from '../../protocol/modern-headers.ts'
 import type { UpstreamLimits } from '../limits.ts'
 
 /** Fetches a server's lists, keeping each entry's text. Whatever is usable is kept, and whatever is omitted is reported. */
@@ -89,6 +90,7 @@ export type FetchedList = {
 
 /** Entries examined in one list, including those that the filter removes. */
 const examinedMax = 200_000
+const namedProblemsMax = 10
 
 export async function fetchList(source: ListSource, kind: ListKind): Promise<FetchedList> {
   const { method, naming } = lists[kind]
@@ -112,6 +114,12 @@ export async function fetchList(source: ListSource, kind: ListKind): Promise<Fet
         if (typeof name !== 'string') report('server-failed', `has entries without a ${naming}, which are omitted`)
         if (typeof name !== 'string' || !source.isListed(kind, name)) continue
         const entry = sliceJson(page, range)
+        const problem = kind === 'tools' ? headerParamProblem(entry) : null
+        if (problem !== null) {
+          const tool = problems.size < namedProblemsMax ? `the tool ${JSON.stringify(name.slice(0, 100))}` : 'a tool'
+          report('server-failed', `has ${tool} with an x-mcp-header that ${problem}, so it is omitted`)
+          continue
+        }
         const size = Buffer.byteLength(entry)
         if (entries.size < limits.offerItemsMax && bytes + size <= limits.offerBytesMax) {
           entries.add(detachJson(entry))

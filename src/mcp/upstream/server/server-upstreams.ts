@@ -66,6 +66,10 @@ export class ServerUpstreams {
       ...options,
       isolation: () => this.#shared.isolation,
       perform: (call, listener, cancelled) => this.#perform(call, listener, cancelled),
+      relistTools: () => {
+        this.#shared.markStale(['tools'])
+        return this.#shared.settled()
+      },
       seek: (session) => this.#seek(session),
       sessionsEnded: (ended) => this.sessionsEnded(ended),
     })
