@@ -6,6 +6,7 @@ import type { Emitter } from '../emitter.ts'
 import type { Definition } from '../server/definition.ts'
 import type { Host } from '../server/sdk-server.ts'
 import { pingInterval, type ServerEvents } from '../session.ts'
+import { callerFilter } from './filter.ts'
 import { localBackend, type LocalNode } from './local-backend.ts'
 import { Mounts } from './mounts.ts'
 import { NodeSessions } from './node-sessions.ts'
@@ -17,6 +18,7 @@ import { anonymousContext } from '../../model/principal.ts'
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
   const { access, operations, clock, log } = parts
+  access.filter = options.filter && callerFilter(options.filter, log)
   const sessions = new NodeSessions(parts, {
     emit(name, event) {
       // A server hears of its own errors only.

@@ -106,6 +106,7 @@ export async function startEmbeddedNode(options: CreateNodeOptions): Promise<Quo
 const optionNames = Object.keys({
   config: 0,
   authenticate: 0,
+  filter: 0,
   env: 0,
   roots: 0,
   clientRoots: 0,
@@ -126,6 +127,8 @@ function checkOptions(options: CreateNodeOptions): void {
     )
   if (options.authenticate !== undefined && typeof options.authenticate !== 'function')
     throw new TypeError('createNode: authenticate must be a function')
+  if (options.filter !== undefined && typeof options.filter !== 'function')
+    throw new TypeError('createNode: filter must be a function')
   if (options.model !== undefined && typeof options.model !== 'function')
     throw new TypeError('createNode: model must be a function; name an endpoint in config.llm')
   checkRoots(options.roots)

@@ -1,12 +1,14 @@
 import { pathToFileURL } from 'node:url'
 import type { RootsSource } from '../../mcp/upstream/connection/roots.ts'
 import type { Root } from '../content.ts'
+import { callerOf } from './filter.ts'
 import type { Roots } from './types.ts'
 
 /** Turns the program's list or callback into the roots of one server. `listeners` are called when roots change. */
 export function rootsSource(roots: Roots, server: string, listeners: Set<() => void>): RootsSource {
   return {
-    list: async () => (typeof roots === 'function' ? await roots(server) : roots).map(toRoot),
+    list: async (principal) =>
+      (typeof roots === 'function' ? await roots(server, callerOf(principal)) : roots).map(toRoot),
     onChange(listener) {
       listeners.add(listener)
       return () => void listeners.delete(listener)

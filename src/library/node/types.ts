@@ -13,10 +13,12 @@ export type CreateNodeOptions<Data = JsonObject> = {
   readonly config?: NodeConfig | string
   /** Turns authentication on. The result must be JSON; its `id` names the user, and `roles` defaults to `client`. */
   readonly authenticate?: Authenticate<Data>
+  /** Decides on each request what a caller can list and call, in addition to its roles. */
+  readonly filter?: Filter<Data>
   /** Supplies `${NAME}` references and `QUORATE_*` overrides. Default: `process.env`. */
   readonly env?: Readonly<Record<string, string | undefined>>
   /** The roots of every server that this node runs, in place of the clients' roots. */
-  readonly roots?: Roots
+  readonly roots?: Roots<Data>
   /** Whether to ask clients for their roots. Default: true. */
   readonly clientRoots?: boolean
   /** Answers this node's queries in place of the `llm` endpoint. */
@@ -28,7 +30,19 @@ export type CreateNodeOptions<Data = JsonObject> = {
   readonly signal?: AbortSignal
 }
 
-export type Roots = RootList | ((server: string) => Awaitable<RootList>)
+/** Both members are undefined without authentication. */
+export type Caller<Data = JsonObject> = {
+  /** What `authenticate` returned. Undefined for a caller with an API key or a token. */
+  readonly session: Data | undefined
+  readonly principal: { readonly id: string; readonly roles: readonly string[] } | undefined
+}
+
+/** Called for each tool, by the server's own name for it, and without `tool` for the server's prompts and resources. */
+export type Filter<Data = JsonObject> = (
+  request: Caller<Data> & { readonly server: string; readonly tool: string | undefined },
+) => boolean
+
+export type Roots<Data = JsonObject> = RootList | ((server: string, caller: Caller<Data>) => Awaitable<RootList>)
 /** A string is a URI or a file path. */
 type RootList = readonly (Root | string)[]
 
@@ -46,11 +60,11 @@ export type QuorateNode<Data = JsonObject> = Cluster &
     /** The sessions that were opened through this node. */
     readonly sessions: readonly Session<Data>[]
     /** Serves a server under `name` and follows its changes. Resolves when it can take calls. */
-    mount(name: string, server: Mountable, options?: MountOptions): Promise<void>
+    mount(name: string, server: Mountable, options?: MountOptions<Data>): Promise<void>
     /** Mounts each server of the block under its own name, or none of them if one fails. */
     mount(block: ServerBlock): Promise<void>
     /** Like `mount`, but serves only what the server offers now. */
-    import(name: string, server: Mountable, options?: MountOptions): Promise<void>
+    import(name: string, server: Mountable, options?: MountOptions<Data>): Promise<void>
     /** Removes this node's replica once its calls have finished. */
     unmount(name: string): Promise<void>
     /** Tells the servers to ask for their roots again. */
@@ -78,4 +92,4 @@ export type ServerBlock = { readonly mcpServers: Readonly<Record<string, ServerE
 export type SdkServer = { connect(transport: never): Promise<unknown> }
 
 /** Keys of an `mcpServers` entry, such as `priority` or `timeoutMs`, and the server's roots. */
-export type MountOptions = ServerEntry & { readonly roots?: Roots }
+export type MountOptions<Data = JsonObject> = ServerEntry & { readonly roots?: Roots<Data> }

@@ -4,12 +4,13 @@ import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
-import type { SessionId } from '../../../model/ids.ts'
+import type { ServerName, SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { boundTo, isSessionOf } from '../../../model/session-owner.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
+import { filteredCatalog, passesFilter, type Allows, type CallerFilter } from './core/caller-filter.ts'
 import { CatalogView } from './core/catalog-view.ts'
 import { allGrants, type Grants } from './core/grants.ts'
 import { authWhoami } from './operations.ts'
@@ -20,6 +21,8 @@ import { matchesWildcard } from '../../../std/wildcard.ts'
 /** Decides what a caller may see and do. With authentication off everything is allowed. */
 export class Authorizer implements GatewayAccess {
   readonly policies: PolicyStore
+  /** Set by a program that embeds the node. */
+  filter: CallerFilter | undefined
   readonly #catalog: () => Catalog
   readonly #operations: Pick<OperationRegistry, 'list'>
   readonly #views = new WeakMap<Grants, CatalogView>()
@@ -53,7 +56,13 @@ export class Authorizer implements GatewayAccess {
     return grants === allGrants || this.#view(grants).allowsCall(call)
   }
 
+  isFilteredOut(call: Call): boolean {
+    const allows = this.#filterFor(call.context)
+    return allows !== undefined && !passesFilter(call, allows)
+  }
+
   mayReceive(context: RequestContext, { server, message }: QueuedNotification): boolean {
+    if (this.#filterFor(context)?.(server) === false && !this.catalog(context).servers.has(server)) return false
     const grants = this.grantsOf(context)
     if (grants.isUnrestricted) return true
     const method = jsonScalarAt(message, 'method')
@@ -77,7 +86,9 @@ export class Authorizer implements GatewayAccess {
   /** What the caller may use. It is the same object until the catalog or the policy changes. */
   catalog(context: RequestContext): Catalog {
     const grants = this.grantsOf(context)
-    return grants === allGrants ? this.#catalog() : this.#view(grants).visible
+    const permitted = grants === allGrants ? this.#catalog() : this.#view(grants).visible
+    const allows = this.#filterFor(context)
+    return allows === undefined ? permitted : filteredCatalog(permitted, allows)
   }
 
   /** What the HTTP API lists: the `read` permission inspects the whole cluster, including tools that it may not call. */
@@ -86,6 +97,8 @@ export class Authorizer implements GatewayAccess {
   }
 
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean {
+    const allows = this.#filterFor(context)
+    if (allows !== undefined && (list === 'tools' || !allows(server as ServerName))) return false
     const grants = this.grantsOf(context)
     return grants === allGrants || (server !== builtinServerName && grants.allowsWholeList(server, list))
   }
@@ -119,6 +132,10 @@ export class Authorizer implements GatewayAccess {
 
   #report(...denial: Parameters<DenialListener>): void {
     if (this.isEnabled) for (const listener of this.#listeners) listener(...denial)
+  }
+
+  #filterFor(context: RequestContext | undefined): Allows | undefined {
+    return this.filter?.(context?.principal ?? null)
   }
 
   #view(grants: Grants): CatalogView {

@@ -67,6 +67,8 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
 export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: PolicyLookup): CallGuard {
   return (call) => {
     const { server, method, params, context } = call
+    if (access.isFilteredOut(call))
+      return new OperatingError('denied', `${describeRequest(method, params)} is not available to this caller`)
     if (call.isMediated && method === 'resources/list' && access.grantsOf(context).role.resources.length > 0)
       return null
     if (!access.mayCall(call)) {

@@ -299,7 +299,7 @@ export class McpConnection {
     const { roots, audience, log } = this.#options
     if (request.method === 'ping') return this.#link.answer(resultText(request.id, asJsonText('{}')))
     if (request.method !== 'roots/list' || roots === undefined) return audience.asked(this, request, on)
-    void rootsResponse(request.id, roots, log).then((response) => {
+    void rootsResponse(request.id, roots, on?.principal, log).then((response) => {
       if (this.#end === null) this.#link.answer(response)
     })
   }

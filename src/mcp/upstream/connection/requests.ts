@@ -12,6 +12,7 @@ import { describeRequest, withProgressToken } from './call-params.ts'
 import { edited, ownId, paramOf, paramRange, type ServerNotification } from '../../protocol/server-messages.ts'
 import type { Link, LinkEnd, LinkFailure } from './link.ts'
 import { LogAttribution } from './log-attribution.ts'
+import type { Principal } from '../../../model/principal.ts'
 import { notSent, unknownOutcome } from './unanswered.ts'
 
 /**
@@ -48,6 +49,7 @@ export type InFlightCall = {
   /** The upstream request id. */
   readonly id: number
   readonly party: Party
+  readonly principal: Principal | null | undefined
   readonly isOver: boolean
   /** Delivers a message to the caller. */
   onEvent(message: JsonText): void
@@ -255,6 +257,7 @@ class Pending implements Flow {
   /** Whether the request asks for a task. If so, its result may carry a task id. */
   readonly wantsTask: boolean
   readonly party: Party | null
+  readonly principal: Principal | null | undefined
   readonly #time: CallTime
   readonly #cancelled: Signal | null
   readonly #options: PendingOptions
@@ -266,7 +269,7 @@ class Pending implements Flow {
   #isExtended = false
   #isOver = false
 
-  constructor({ method, params, time, party, cancelled }: Request, options: PendingOptions) {
+  constructor({ method, params, time, party, cancelled, call }: Request, options: PendingOptions) {
     const { id, clock } = options
     const prepared = withProgressToken(params, id)
     this.id = id
@@ -275,6 +278,7 @@ class Pending implements Flow {
     this.token = prepared.token
     this.wantsTask = prepared.wantsTask
     this.party = party
+    this.principal = call?.context?.principal
     this.#time = time
     this.#cancelled = cancelled
     this.#options = options

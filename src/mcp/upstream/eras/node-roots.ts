@@ -19,7 +19,7 @@ export async function sendWithRoots(
   for (let round = 0; round < roundsMax; round += 1) {
     const responses = membersOf(objectAt(params, 'inputResponses') ?? emptyObject)
     if (responses.some(([, response]) => listsRoots(response))) {
-      const own = textAt(await rootsResponse(toJsonText(0), roots, log), 'result')
+      const own = textAt(await rootsResponse(toJsonText(0), roots, call.context?.principal, log), 'result')
       if (own === undefined) break
       params = patched(params, {
         inputResponses: objectText(responses.map(([key, response]) => [key, listsRoots(response) ? own : response])),

@@ -1,3 +1,5 @@
+import type { Principal } from '../../../model/principal.ts'
+import { notificationText } from '../../protocol/json-rpc.ts'
 import { describeError, OperatingError } from '../../../model/operating-error.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Timer } from '../../../std/clock.ts'
@@ -41,6 +43,7 @@ export class SessionUpstream implements Audience {
   #isLeaving = false
   #isGone = false
   #isBroken = false
+  #principal: Principal | null | undefined
 
   constructor(
     { session, client, isContinued }: SessionUser,
@@ -54,7 +57,10 @@ export class SessionUpstream implements Audience {
     this.connection = new McpConnection({
       server: server.name,
       identity: client,
-      roots: options.roots,
+      roots: options.roots && {
+        ...options.roots,
+        list: async () => (await options.roots?.list(this.#principal)) ?? [],
+      },
       log: log.child({ session: session.slice(0, sessionShown) }),
       clock,
       random,
@@ -81,6 +87,13 @@ export class SessionUpstream implements Audience {
   /** The server's result for this client's `initialize`. Null until the connection accepts calls. */
   get initialize(): JsonText | null {
     return this.#initialize
+  }
+
+  /** Names the session's principal, whose roots the server gets. A connection that a subscription opened has none yet. */
+  actFor(principal: Principal | null | undefined): void {
+    const mustAskAgain = this.isOpen && !this.#principal && principal && this.#options.roots !== undefined
+    this.#principal = principal ?? this.#principal
+    if (mustAskAgain) this.connection.notify(notificationText('notifications/roots/list_changed'))
   }
 
   /** Registers a call. Pair with `finish`. */

@@ -118,6 +118,7 @@ export class SessionUpstreams {
         upstream.mustReportLoss = false
         return lostState(server.name)
       }
+      upstream.actFor(call.context?.principal)
       upstream.begin()
       const outcome = await this.#callOn(upstream, call, { deadline, party, cancelled })
       upstream.finish()

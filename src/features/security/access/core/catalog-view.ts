@@ -107,7 +107,7 @@ const listMethods = new Map<string, readonly ListKind[]>([
 ])
 
 /** These act only on what the caller has already started. */
-const sessionMethods = new Set([
+export const sessionMethods: ReadonlySet<string> = new Set([
   'ping',
   'logging/setLevel',
   'resources/unsubscribe',
