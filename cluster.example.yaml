@@ -138,6 +138,14 @@ workflows:
   # Above this number of step records in all runs, the oldest finished runs are deleted.
   retainedStepsMax: 100000 # default: 100000; unit: steps
 
+# The record of recent calls, in each node's memory. See docs/calls.md.
+calls:
+  enabled: true # default: true
+  # Also keep arguments and results, masked and truncated. Their caller and operators can read them.
+  payloads: false # default: false
+  # How many successful, failed and refused calls to keep of each.
+  recentMax: 1000 # default: 1000; unit: calls
+
 # Built-in alerts. Give every node the same values. See docs/alerts.md.
 alerts:
   enabled: true # default: true

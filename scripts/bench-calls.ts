@@ -8,6 +8,7 @@
  * path makes the same calls with MCP 2026-07-28, and has a ratio to sessions.
  *
  * - `--released` also runs each path through the last release (lib/released-build.ts) and reports the ratio.
+ * - `--recording` also runs each path through nodes with `calls.enabled: false`. The ratio is the cost of recording calls.
  * - `--idle` measures what idle sessions and open streams cost in memory and in the speed of other calls.
  * - `--million` measures the memory that many calls through two nodes leave behind.
  * - `--dropped` measures what abandoned sessions with per-session processes leave behind.
@@ -36,6 +37,7 @@ const { values } = parseArgs({
     bytes: { type: 'string', default: '100' },
     nodes: { type: 'string', default: '3' },
     released: { type: 'boolean', default: false },
+    recording: { type: 'boolean', default: false },
     idle: { type: 'boolean', default: false },
     'idle-sessions': { type: 'string', default: '10000' },
     'idle-streams': { type: 'string', default: '1000' },
@@ -69,21 +71,22 @@ async function main(): Promise<void> {
   }
   if (values.million) return measureLeak({ ...load, calls: atLeastOne('calls', values.calls) })
   const bed = await startBed({ nodes })
-  let released: CallsBed | undefined
+  const baselines = new Map<string, CallsBed>()
   try {
     const wanted = values.paths === '' ? bed.paths : values.paths.split(',').map((name) => pathNamed(bed, name.trim()))
-    if (values.released) released = await startBed({ nodes, cli: (await releasedBuild()).cli })
-    await measureAll(wanted.flatMap((path) => withReleased(path, released)))
+    if (values.released) baselines.set('released', await startBed({ nodes, cli: (await releasedBuild()).cli }))
+    if (values.recording) baselines.set('unrecorded', await startBed({ nodes, config: { calls: { enabled: false } } }))
+    await measureAll(wanted.flatMap((path) => withBaselines(path, baselines)))
   } finally {
-    await Promise.all([bed.stop(), released?.stop()])
+    await Promise.all([bed, ...baselines.values()].map((each) => each.stop()))
   }
 }
 
-/** Pairs a path through nodes with the same path through the released build, which has no stateless calls. */
-function withReleased(path: CallPath, released: CallsBed | undefined): CallPath[] {
-  const usesNodes = path.between.some(({ name }) => name === 'n1')
-  if (released === undefined || !usesNodes || path.withSessions !== undefined) return [path]
-  return [path, { ...pathNamed(released, path.name), name: `${path.name} (released)` }]
+/** Pairs a path through nodes with the same path through each other cluster. The released build has no stateless calls. */
+function withBaselines(path: CallPath, baselines: ReadonlyMap<string, CallsBed>): CallPath[] {
+  if (!path.between.some(({ name }) => name === 'n1')) return [path]
+  const able = [...baselines].filter(([name]) => name !== 'released' || path.withSessions === undefined)
+  return [path, ...able.map(([name, bed]) => ({ ...pathNamed(bed, path.name), name: `${path.name} (${name})` }))]
 }
 
 async function measureAll(paths: readonly CallPath[]): Promise<void> {
@@ -114,6 +117,7 @@ function print(paths: readonly CallPath[], summaries: readonly PathSummary[]): v
     'x relay',
     'x session',
     'x released',
+    'x unrecorded',
     'p50 ms',
     'p99 ms',
     'CPU us/call',
@@ -134,6 +138,7 @@ function print(paths: readonly CallPath[], summaries: readonly PathSummary[]): v
       times(path?.relay),
       times(path?.withSessions),
       times(`${path?.withSessions ?? summary.path} (released)`),
+      times(`${summary.path} (unrecorded)`),
       summary.p50Ms.toFixed(2),
       summary.p99Ms.toFixed(2),
       cpu.length === 0 ? '-' : cpu.reduce((sum, [, us]) => sum + us, 0).toFixed(0),

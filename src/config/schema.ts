@@ -7,6 +7,7 @@ import { noteOf, type KeyNote } from './keys.ts'
 import { auditSection } from './sections/audit.ts'
 import { authSection } from './sections/auth.ts'
 import { autopilotSection } from './sections/autopilot.ts'
+import { callsSection } from './sections/calls.ts'
 import { clusterSection } from './sections/cluster.ts'
 import { consensusSection } from './sections/consensus.ts'
 import { gossipSection } from './sections/gossip.ts'
@@ -43,6 +44,7 @@ export const configSchema = z.strictObject({
   gather: gatherSection.prefault({}),
   llm: llmSection.prefault({}),
   query: querySection.prefault({}),
+  calls: callsSection.prefault({}),
   alerts: alertsSection.prefault({}),
   tracing: tracingSection.prefault({}),
   mcpServers: z.record(z.string(), serverSchema).default({}),

@@ -19,6 +19,7 @@ import { guarding, observing, type CallEnd, type Execute, type Receive } from '.
 import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
+import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 
 /** The objects that exist only to provide stages. */
@@ -33,11 +34,16 @@ type StageProviders = {
 type PipelineParts = Parts<
   | 'access'
   | 'calls'
+  | 'catalog'
   | 'catchUp'
+  | 'cluster'
+  | 'consensus'
   | 'draining'
   | 'history'
   | 'metrics'
   | 'operations'
+  | 'peers'
+  | 'reloader'
   | 'servers'
   | 'sessionSettings'
   | 'tracer'
@@ -51,15 +57,17 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     parts
   const { audit, limiter, keyed, serveBuiltinTools, storeVolumeChanges } = providers
   const countCall = addCallMetrics(metrics)
+  const recentCalls = startRecentCalls(parts)
   const recordMetrics = (end: CallEnd): void => {
     countCall(end)
     parts.history.recorder.callEnded(end)
+    recentCalls.callEnded(end)
   }
 
   const receiving: Stage<Receive>[] = [
     // First, so that every later record has the trace id.
     traceCalls(parts),
-    // Metrics and audit precede every refusal, so that they see it.
+    // Metrics, recent calls and audit precede every refusal, so that they see it.
     observing(recordMetrics, parts),
     observing((end) => audit.callEnded(end), parts),
     // If so configured, no call runs while the audit log cannot be written.

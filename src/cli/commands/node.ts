@@ -11,6 +11,7 @@ import type { ExitCode } from '../exit-codes.ts'
 import { addNodeLifecycle } from './node-lifecycle.ts'
 import { printJson, printPairs, printRows, timeText, type Column } from '../printers/printers.ts'
 import { oneLine, type Terminal } from '../printers/terminal.ts'
+import { addNodeLogs } from './node-logs.ts'
 import { addNodeMetrics } from './node-metrics.ts'
 
 type Row = Readonly<Record<string, unknown>>
@@ -25,6 +26,7 @@ export function addNode(program: Command, context: CommandContext): void {
     (id: string, options: NodeOptions) => context.run(() => show(context, id, options)),
   )
   addNodeMetrics(node, context)
+  addNodeLogs(node, context)
   addNodeLifecycle(node, context)
 }
 

@@ -1,3 +1,4 @@
+/** Keeps a log's latest lines in memory for `node logs`. */
 import { Ring } from '../ring.ts'
 
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const

@@ -5,11 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { z } from 'zod'
 import { masked } from '../../../../src/config/secret-keys.ts'
 import { alertsSection } from '../../../../src/config/sections/alerts.ts'
-import {
-  notificationOf,
-  repeatMsOf,
-  testNotifications,
-} from '../../../../src/features/observability/alerts/core/formats.ts'
+import { notificationOf, repeatMsOf, testNotifications } from '../../../../src/features/observability/alerts/formats.ts'
 import { postWebhook } from '../../../../src/features/observability/alerts/webhook.ts'
 
 const routingKey = 'a1'.repeat(16)

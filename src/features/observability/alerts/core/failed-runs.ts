@@ -1,3 +1,4 @@
+/** The `run_failed` alert rule. */
 import type { AlertRules } from '../../../../config/sections/alerts.ts'
 import type { Run, WorkflowTables } from '../../../workflows/state/records.ts'
 import { retentionClasses } from '../../../workflows/state/runs.ts'
@@ -6,7 +7,7 @@ import type { Condition } from './tracker.ts'
 type Rule = Pick<AlertRules['run_failed'], 'enabled' | 'windowMs' | 'failuresMin'>
 type Streak = { readonly id: string; readonly run: Run; failures: number }
 
-/** The `run_failed` rule: one condition for each workflow whose latest runs failed. A cancelled run does not count either way. */
+/** One condition for each workflow whose latest runs failed. A cancelled run does not count either way. */
 export class FailedRuns {
   readonly #tables: WorkflowTables
   #last = { at: 0, pauseMs: 0, conditions: [] as Condition[] }

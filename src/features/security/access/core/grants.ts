@@ -27,8 +27,11 @@ const builtinRoles: Readonly<Record<string, Role>> = {
   },
 }
 
-/** The HTTP counterparts of MCP requests. Every custom role has them, limited by its other patterns. */
+/** The HTTP counterparts of MCP requests, and the record of its own calls. Every custom role has them, limited by its other patterns. */
 const catalogOperations = [
+  'call.list',
+  'call.show',
+  'call.watch',
   'tool.list',
   'tool.search',
   'tool.show',

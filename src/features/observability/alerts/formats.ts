@@ -1,6 +1,6 @@
 /** The request bodies of each `alerts.webhook.format`. */
-import type { AlertsConfig } from '../../../../config/sections/alerts.ts'
-import type { Alert } from '../operations.ts'
+import type { AlertsConfig } from '../../../config/sections/alerts.ts'
+import type { Alert } from './operations.ts'
 
 export type Sender = { readonly cluster: string; readonly node: string }
 type Webhook = Pick<AlertsConfig['webhook'], 'format' | 'routingKey' | 'repeatIntervalMs'>

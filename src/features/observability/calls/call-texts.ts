@@ -1,0 +1,110 @@
+/** Masks and shortens what is kept of a call. The results share no memory with the call, which may be large. */
+import type { Outcome } from '../../../mcp/calls/call.ts'
+import { isSecretName, redactText } from '../../../model/secrets.ts'
+import { isObject } from '../../../std/is-object.ts'
+import {
+  jsonAt,
+  jsonElements,
+  jsonKind,
+  jsonScalar,
+  jsonScalarAt,
+  sliceJson,
+  type JsonText,
+} from '../../../std/json-text.ts'
+import { KnownSecrets } from '../../../std/log/known-secrets.ts'
+import { redact } from '../../../std/log/redactor.ts'
+import type { Payload } from './operations.ts'
+
+export const errorLengthMax = 2000
+export const nameLengthMax = 256
+const payloadLengthMax = 4096
+/** Secrets can be located only in JSON that is parsed whole. Of longer JSON, only the size is kept. */
+export const parsedLengthMax = 32_768
+const blocksMax = 8
+const secretsMax = 32
+
+export function shortened(text: string, lengthMax: number): string {
+  return Buffer.from(text.length > lengthMax ? `${text.slice(0, lengthMax - 3)}...` : text).toString()
+}
+
+/** Masks before it cuts, because a credential that is cut would no longer be recognized. */
+export function maskedText(text: string, lengthMax: number, secrets?: KnownSecrets): string {
+  const start = text.slice(0, 4 * lengthMax)
+  return shortened(redactText(secrets?.mask(start) ?? start), lengthMax)
+}
+
+export function codeOf(outcome: Outcome): string | null {
+  if (outcome.kind === 'result') return 'tool-error'
+  if (outcome.kind !== 'error') return 'error' in outcome ? outcome.error.code : null
+  const code = jsonScalarAt(outcome.error, 'code')
+  return typeof code === 'number' ? String(code) : 'server-error'
+}
+
+/** What the caller of a failed call was told. The connection to the server has already masked the server's secrets. */
+export function errorTextOf(outcome: Outcome): string | null {
+  if (outcome.kind === 'cancelled') return null
+  if (outcome.kind === 'left') return 'the client disconnected; the call continued without it'
+  if (outcome.kind === 'result') return toolErrorText(outcome.result)
+  if (outcome.kind === 'error') return rpcErrorText(outcome.error)
+  const { message, said } = outcome.error
+  return said === undefined ? message : `${message}: ${rpcErrorText(said)}`
+}
+
+function rpcErrorText(error: JsonText): string {
+  const message = jsonScalarAt(error, 'message')
+  return typeof message === 'string' ? message : 'the server returned an error without a message'
+}
+
+function toolErrorText(result: JsonText): string {
+  const content = jsonAt(result, ['content'])
+  const blocks =
+    content && jsonKind(result, content.start) === 'array' ? jsonElements(result, content.start, blocksMax) : []
+  const texts = blocks.map((block) => jsonScalar(result, jsonAt(result, ['text'], block)))
+  const text = texts.filter((each) => typeof each === 'string').join('\n')
+  if (text !== '') return text
+  const structured = jsonAt(result, ['structuredContent'])
+  return structured ? payloadOf(sliceJson(result, structured)).text : 'the tool failed without a message'
+}
+
+export function argumentsOf(params: JsonText): JsonText | undefined {
+  const range = jsonAt(params, ['arguments'])
+  return range && sliceJson(params, range)
+}
+
+/** The values of arguments with secret names, which a server may quote in its answer. */
+export function argumentSecrets(params: JsonText): KnownSecrets | undefined {
+  if (params.length > parsedLengthMax) return undefined
+  const found: string[] = []
+  const pending: unknown[] = [JSON.parse(argumentsOf(params) ?? 'null')]
+  while (pending.length > 0 && found.length < secretsMax) {
+    const value = pending.pop()
+    if (!isObject(value) && !Array.isArray(value)) continue
+    for (const [name, member] of Object.entries(value)) {
+      if (typeof member !== 'string') pending.push(member)
+      else if (isSecretName(name)) found.push(member)
+    }
+  }
+  return found.length === 0 ? undefined : new KnownSecrets(found.slice(0, secretsMax))
+}
+
+export const withheld = (reason: string): Payload => ({ text: `[withheld: ${reason}]`, isExact: false })
+
+/** `json` is `original` with the known secrets masked. */
+export function payloadOf(original: JsonText, json: string = original): Payload {
+  if (original.length > parsedLengthMax) return withheld(`${original.length} characters`)
+  const value: unknown = JSON.parse(json)
+  const copy = JSON.stringify(redact(value))
+  // The original text keeps the digits of large numbers.
+  const isUnchanged = isSameJson(copy, value) && redactText(json) === json
+  const text = isUnchanged ? json : copy
+  return { text: shortened(text, payloadLengthMax), isExact: text === original && text.length <= payloadLengthMax }
+}
+
+function isSameJson(text: string, value: unknown): boolean {
+  try {
+    return text === JSON.stringify(value)
+  } catch {
+    // Nested too deeply to print.
+    return false
+  }
+}

@@ -1,0 +1,117 @@
+/** The operations that read the recent calls of all nodes. */
+import { z } from 'zod'
+import { nodeId, timestamp } from '../../../operations/fields.ts'
+import { defineOperation, type View } from '../../../operations/operation.ts'
+import { pageInput, pageOutput } from '../../../operations/paging.ts'
+import { eventStream } from '../../../operations/streams.ts'
+
+const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown'])
+const code = z.string().nullable().describe('An error code, `tool-error`, or the JSON-RPC code of the server.')
+const error = z.string().nullable().describe('Masked. Null without an error, or if `isRestricted`.')
+
+const attempt = z.object({ replica: z.string(), outcome, code, error })
+export type AttemptView = View<typeof attempt>
+
+const callSchema = z.object({
+  id: z.string(),
+  time: timestamp.describe('When the call ended.'),
+  node: z.string().describe('The node that received the call.'),
+  principal: z.string().nullable(),
+  server: z.string(),
+  method: z.string(),
+  tool: z.string().nullable().describe("The server's own name of the tool; null for other methods."),
+  target: z.string().nullable().describe('The tool or prompt as SERVER__NAME, or the URI of the resource.'),
+  replica: z.string().nullable().describe('The node of the last attempt; null if there was none.'),
+  outcome,
+  code,
+  error,
+  durationMs: z.number(),
+  traceId: z.string().describe('The id of the call, if it was not traced.'),
+  run: z.string().nullable(),
+  step: z.string().nullable(),
+  attempts: z.array(attempt),
+  isRestricted: z.boolean().describe("Another principal's call, whose error text, URI and payloads need `operate`."),
+})
+export type CallView = View<typeof callSchema>
+
+const payload = z.object({
+  text: z.string().describe('JSON, unless it is truncated or withheld.'),
+  isExact: z.boolean().describe('Nothing was masked or left out.'),
+})
+export type Payload = View<typeof payload>
+
+const callDetail = callSchema.extend({
+  arguments: payload.nullable().describe('Needs `calls.payloads`.'),
+  result: payload.nullable().describe('The result or the JSON-RPC error. Needs `calls.payloads`.'),
+})
+export type CallDetail = View<typeof callDetail>
+
+const pattern = z.string().max(512).optional()
+export const callFilter = z.strictObject({
+  server: pattern,
+  tool: pattern.describe('With or without the prefix SERVER__.'),
+  outcome: z
+    .enum([...outcome.options, 'failed'])
+    .optional()
+    .describe('`failed` is every outcome except `ok` and `cancelled`.'),
+  principal: pattern,
+  node: nodeId.optional().describe('The node that received the call.'),
+  run: z.string().max(512).optional(),
+  traceId: z.string().max(512).optional(),
+})
+export type CallFilter = View<typeof callFilter>
+
+const rights = 'Callers see their own calls. Those of others need `read`, and their error text and payloads `operate`.'
+const time = z.union([z.number(), z.string().max(64)]).optional()
+
+export const callList = defineOperation({
+  name: 'call.list',
+  summary: 'List the recent calls of all nodes, newest first',
+  description: `${rights} The filters \`server\`, \`tool\` and \`principal\` accept \`*\`. Works without a quorum.`,
+  method: 'GET',
+  path: '/v1/calls',
+  input: callFilter.extend({
+    from: time.describe('An age such as 15m, an ISO 8601 time or a Unix time.'),
+    to: time,
+    ...pageInput,
+  }),
+  output: z.object({
+    calls: z.array(callSchema),
+    unreachable: z.array(z.string()).describe('Nodes that did not answer, or run an older release.'),
+    disabled: z.array(z.string()).describe('Nodes with `calls.enabled: false`.'),
+    ...pageOutput,
+  }),
+  permission: 'discover',
+  mutates: false,
+})
+
+export const callWatch = defineOperation({
+  name: 'call.watch',
+  summary: 'Stream the calls of all nodes as they end',
+  description:
+    'Sends `open`, then a `call` event for each call. A `gap` event names a node whose calls are incomplete.',
+  method: 'GET',
+  path: '/v1/calls',
+  selectedBy: 'follow',
+  input: callFilter.extend({ follow: z.boolean().refine((follow) => follow, 'must be true or left out') }),
+  output: eventStream,
+  permission: 'discover',
+  mutates: false,
+})
+
+export const callShow = defineOperation({
+  name: 'call.show',
+  summary: 'Show a recent call with its error, attempts and payloads',
+  description: rights,
+  method: 'GET',
+  path: '/v1/calls/{id}',
+  input: z.strictObject({
+    id: z
+      .string()
+      .max(512)
+      .describe('A call id, or a trace id for the latest failed or else the latest call of that trace.'),
+  }),
+  output: callDetail,
+  permission: 'discover',
+  mutates: false,
+})

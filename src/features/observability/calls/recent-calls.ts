@@ -1,0 +1,162 @@
+import type { CallsConfig } from '../../../config/sections/calls.ts'
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
+import { outcomeNameOf, type OutcomeName } from '../../../mcp/calls/outcome-name.ts'
+import type { CallEnd } from '../../../mcp/calls/stages.ts'
+import { isWork } from '../../../mcp/routing/demand.ts'
+import { traceIdOf } from '../../../model/trace.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
+import { Ring } from '../../../std/ring.ts'
+import {
+  argumentSecrets,
+  codeOf,
+  errorLengthMax,
+  errorTextOf,
+  maskedText,
+  nameLengthMax,
+  shortened,
+} from './call-texts.ts'
+import type { AttemptView, CallDetail, CallView } from './operations.ts'
+
+export type Payloads = Pick<CallDetail, 'arguments' | 'result'>
+
+export type CallRecord = Omit<CallView, 'node' | 'tool' | 'target' | 'attempts' | 'isRestricted'> & {
+  /** Increases with each call that this process records. */
+  readonly seq: number
+  /** The server's own name of the tool or prompt, or the resource's URI. */
+  readonly name: string | null
+  /** Null: at most one attempt, which ended as the call did. */
+  readonly attempts: readonly AttemptView[] | null
+  payloads: Payloads | null
+}
+
+export type RecentCallsOptions = {
+  /** Whether the call may carry the secret inputs of a run, which only the run can mask. */
+  readonly hasRunSecrets: (call: Call) => boolean
+  /** Passes the masked payloads to `keep`, possibly later. */
+  readonly capture: (end: CallEnd, keep: (payloads: Payloads) => void) => void
+  readonly clock: Pick<Clock, 'now'>
+}
+
+type Group = 'succeeded' | 'failed' | 'refused'
+
+/** Each group has its own ring, so that neither successes nor a client over its rate limit can push out failures. */
+const groupOf: Readonly<Record<OutcomeName, Group>> = {
+  ok: 'succeeded',
+  error: 'failed',
+  unknown: 'failed',
+  denied: 'refused',
+  'rate-limited': 'refused',
+  cancelled: 'refused',
+}
+
+const attemptsMax = 10
+const attemptErrorLengthMax = 300
+const runSecretsText = '[withheld: the run may have secret inputs; see "quorate run show"]'
+
+/** The latest tool calls, resource reads and prompt requests that this node received. */
+export class RecentCalls {
+  readonly #options: RecentCallsOptions
+  #config: CallsConfig
+  #rings: Readonly<Record<Group, Ring<CallRecord>>>
+  #seq = 0
+
+  constructor(config: CallsConfig, options: RecentCallsOptions) {
+    this.#config = config
+    this.#options = options
+    this.#rings = makeRings(config)
+  }
+
+  get isEnabled(): boolean {
+    return this.#config.enabled
+  }
+
+  get lastSeq(): number {
+    return this.#seq
+  }
+
+  /** Discards what the new settings would not have kept. */
+  configure(config: CallsConfig): void {
+    this.#config = config
+    if (!config.enabled) this.#rings = makeRings(config)
+    for (const ring of Object.values(this.#rings)) {
+      ring.resize(config.recentMax)
+      if (!config.payloads) for (const record of ring.toArray()) record.payloads = null
+    }
+  }
+
+  /** Runs for every call. A success costs one object, and its result is not parsed. */
+  callEnded(end: CallEnd): void {
+    const { call, tool, node, attempts } = end
+    if (!this.#config.enabled || !isWork(call.method)) return
+    const { id, context } = call
+    const outcome = outcomeNameOf(end.outcome)
+    const isPlain = attempts.length === 0 || (attempts.length === 1 && attempts[0]?.outcome === end.outcome)
+    const record: CallRecord = {
+      seq: (this.#seq += 1),
+      id,
+      time: this.#options.clock.now(),
+      principal: context?.principal?.id ?? null,
+      server: call.server,
+      method: call.method,
+      name: tool !== null && tool.length <= nameLengthMax ? tool : nameOf(call),
+      replica: node,
+      outcome,
+      code: outcome === 'ok' ? null : codeOf(end.outcome),
+      error: outcome === 'ok' ? null : this.#errorOf(call, end.outcome, errorLengthMax),
+      durationMs: end.durationMs,
+      traceId: traceIdOf(context) ?? id,
+      run: context?.workflow?.run ?? null,
+      step: context?.workflow?.step ?? null,
+      attempts: isPlain ? null : this.#attemptsOf(end),
+      payloads: null,
+    }
+    this.#rings[groupOf[outcome]].push(record)
+    if (this.#config.payloads) this.#capture(end, record)
+  }
+
+  /** The records that may have one of the outcomes, and the highest `seq` that is no longer among them. */
+  read(outcomes: readonly OutcomeName[]): { records: CallRecord[]; evictedSeq: number } {
+    const rings = [...new Set(outcomes.map((outcome) => this.#rings[groupOf[outcome]]))]
+    return {
+      records: rings.flatMap((ring) => ring.toArray()),
+      evictedSeq: Math.max(0, ...rings.map(({ evicted }) => evicted?.seq ?? 0)),
+    }
+  }
+
+  #capture(end: CallEnd, record: CallRecord): void {
+    this.#options.capture(end, (payloads) => {
+      if (this.#config.payloads) record.payloads = payloads
+    })
+  }
+
+  #attemptsOf({ call, attempts }: CallEnd): AttemptView[] {
+    return attempts.slice(-attemptsMax).map((attempt) => {
+      const outcome = outcomeNameOf(attempt.outcome)
+      const code = outcome === 'ok' ? null : codeOf(attempt.outcome)
+      // A later stage may have withheld the server's answer from the caller, so only the node's own errors are quoted.
+      const isOwnError = attempt.outcome.kind !== 'result' && attempt.outcome.kind !== 'error'
+      const error = isOwnError ? this.#errorOf(call, attempt.outcome, attemptErrorLengthMax) : null
+      return { replica: attempt.node, outcome, code, error }
+    })
+  }
+
+  #errorOf(call: Call, outcome: Outcome, lengthMax: number): string | null {
+    const isFromServer =
+      outcome.kind === 'result' || outcome.kind === 'error' || ('error' in outcome && outcome.error.said !== undefined)
+    if (isFromServer && this.#options.hasRunSecrets(call)) return runSecretsText
+    const text = errorTextOf(outcome)
+    return text === null ? null : maskedText(text, lengthMax, isFromServer ? argumentSecrets(call.params) : undefined)
+  }
+}
+
+function makeRings({ recentMax }: CallsConfig): Record<Group, Ring<CallRecord>> {
+  return { succeeded: new Ring(recentMax), failed: new Ring(recentMax), refused: new Ring(recentMax) }
+}
+
+function nameOf({ method, params }: Call): string | null {
+  const isResource = method === 'resources/read'
+  const name = jsonScalarAt(params, isResource ? 'uri' : 'name')
+  if (typeof name !== 'string') return null
+  return isResource ? maskedText(name, nameLengthMax) : shortened(name, nameLengthMax)
+}
