@@ -25,7 +25,7 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
   const notOwner = (name: string): OperatingError =>
     new OperatingError('denied', `another principal set credential "${name}"; only it or an admin can change that`)
 
-  operations.register(credentialSet, async ({ name, value, servers = [] }, { request, timeoutMs }) => {
+  operations.register(credentialSet, async ({ name, value, servers = [], ifSetAt }, { request, timeoutMs }) => {
     await state.requireLevel(3, 'credential set', timeoutMs)
     await state.barrier(timeoutMs)
     const users = usersByCredential(registry, 'credential').get(name) ?? []
@@ -37,7 +37,14 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     if (current !== undefined && !isAdmin && current.setBy !== by) throw notOwner(name)
     for (const server of users) checkValue(registry, server, { [name]: value })
     const approvals = approvalsFor(ports, { name, users, servers, owner: by, approver })
-    const result = await state.propose('set', { name, sealed, by, isAdmin, approvals }, { timeoutMs })
+    const result = await state.propose('set', { name, sealed, by, isAdmin, approvals, ifSetAt }, { timeoutMs })
+    if (result === 'stale') {
+      const cause = ifSetAt === 0 ? 'is already set' : 'was changed after it was read'
+      throw new OperatingError(
+        'revision-mismatch',
+        `credential "${name}" ${cause}; check who set it before you replace it`,
+      )
+    }
     if (result === 'not-owner') throw notOwner(name)
     if (result === 'full')
       throw new OperatingError('conflict', `the cluster is limited to ${namedCredentialsMax} credentials; delete some`)

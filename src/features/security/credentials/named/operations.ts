@@ -31,6 +31,11 @@ export const credentialSet = defineOperation({
         (text) => text !== '' && text.length <= credentialLengthMax && !/[\0\p{Cs}]/u.test(text),
         `expected text of 1 to ${credentialLengthMax} characters, without NUL`,
       ),
+    ifSetAt: z
+      .int()
+      .min(0)
+      .optional()
+      .describe('Apply only if it still has this `setAt`; 0 means that it must not be set.'),
     servers: z
       .array(z.string().max(48))
       .max(100)

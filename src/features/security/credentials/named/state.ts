@@ -29,6 +29,13 @@ export function approvalKey(server: string, kind: CredentialKind, name: string):
 /** `isAdmin`: the caller may replace what another principal has set. */
 type Write = { readonly name: string; readonly by: string | null; readonly isAdmin: boolean }
 
+/** `ifSetAt`: apply only if the stored value has this `setAt`; 0 means that there must be none. */
+type NewValue = Write & {
+  readonly sealed: string
+  readonly approvals: readonly NewApproval[]
+  readonly ifSetAt?: number | undefined
+}
+
 export const namedCredentialsState = defineModule({
   name: 'named-credentials',
   level: 3,
@@ -38,10 +45,11 @@ export const namedCredentialsState = defineModule({
     approvals: table<readonly Approval[]>(),
   },
   commands: {
-    set({ tables, time }, input: Write & { readonly sealed: string; readonly approvals: readonly NewApproval[] }) {
+    set({ tables, time }, input: NewValue) {
       const { name, sealed, by, isAdmin } = input
       const current = tables.credentials.get(name)
       if (current !== undefined && !isAdmin && current.setBy !== by) return 'not-owner'
+      if (input.ifSetAt !== undefined && input.ifSetAt !== (current?.setAt ?? 0)) return 'stale'
       if (current === undefined && tables.credentials.size >= namedCredentialsMax) return 'full'
       tables.credentials.set(name, { sealed, setBy: by, setAt: time })
       approve(tables.approvals, input.approvals, time)
