@@ -5,8 +5,8 @@ import { committedHoldMs, heldEntriesMax } from './limits.ts'
 
 /**
  * Batches committed entries for the main thread. An entry that this node proposed flushes the batch at once, because a
- * caller is waiting for it. Other entries are held briefly, so that a follower does not wake for every write in the
- * cluster. Call `flush` before posting any other message that depends on the log.
+ * caller is waiting for it. So does the first entry after a quiet spell. Others are held briefly, so that a follower does not
+ * wake for every write in a busy cluster. Call `flush` before posting any other message that depends on the log.
  */
 export class CommitOutbox {
   readonly #options: CommitOutboxOptions
@@ -14,6 +14,7 @@ export class CommitOutbox {
   #ownPrefix = ''
   #held: Entry[] = []
   #timer: Timer | undefined
+  #postedAtMs = -Infinity
 
   constructor(options: CommitOutboxOptions) {
     this.#options = options
@@ -26,8 +27,10 @@ export class CommitOutbox {
   add(entries: readonly Entry[]): void {
     for (const entry of entries) this.#held.push(entry)
     const isWaitedFor = entries.some(({ id }) => id.startsWith(this.#ownPrefix))
-    if (isWaitedFor || this.#held.length >= heldEntriesMax) this.flush()
-    else this.#timer ??= this.#options.clock.after(committedHoldMs, () => this.flush())
+    const { clock } = this.#options
+    const holdMs = this.#postedAtMs + committedHoldMs - clock.monotonic()
+    if (isWaitedFor || holdMs <= 0 || this.#held.length >= heldEntriesMax) this.flush()
+    else this.#timer ??= clock.after(holdMs, () => this.flush())
   }
 
   flush(): void {
@@ -36,6 +39,7 @@ export class CommitOutbox {
     if (this.#held.length === 0) return
     const entries = this.#held
     this.#held = []
+    this.#postedAtMs = this.#options.clock.monotonic()
     this.#options.post(entries)
   }
 

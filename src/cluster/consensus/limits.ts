@@ -79,8 +79,10 @@ export const appliedLagMs = 100
 /** The thread acknowledges proposals along with committed entries, or separately after this many proposals or bytes. */
 export const takenProposalsMax = 1024
 export const takenBytesMax = 4 * MiB
-/** Committed entries that no local caller awaits are posted after this time or count. */
-export const committedHoldMs = 25
+/** How long a leader waits for an append to carry a new commit index before it sends the index alone. */
+export const commitAnnounceMs = 2
+/** Committed entries that this node did not propose are posted at most once in this time, or at this count. */
+export const committedHoldMs = 10
 export const heldEntriesMax = 1024
 /** Maximum unanswered read requests to the thread. */
 export const portReadsMax = 8192

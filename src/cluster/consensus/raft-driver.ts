@@ -1,10 +1,12 @@
 import type { Persist, RaftEvent, RaftStatus } from '../raft/effects.ts'
-import { entryBytes } from '../raft/entry.ts'
+import { entryBytes, type Index } from '../raft/entry.ts'
 import type { Message } from '../raft/messages.ts'
 import { Raft } from '../raft/raft.ts'
 import type { NodeId } from '../../model/ids.ts'
+import type { Timer } from '../../std/clock.ts'
 import type { ConsensusEvents, ConsensusOptions } from './consensus.ts'
 import type { DiskSpace } from './disk-space.ts'
+import { commitAnnounceMs } from './limits.ts'
 import type { LogWriter } from './log-writer.ts'
 import type { PeerLinks } from './peer-links.ts'
 import type { ConsensusPorts } from './ports.ts'
@@ -29,6 +31,9 @@ export class RaftDriver {
   readonly #scrub: Scrub
   readonly #runTurn: () => void
   #turnIsDue = false
+  #isLeader = false
+  #appliedIndex = 0
+  #announcement: Timer | undefined
 
   constructor(options: RaftDriverOptions) {
     const { id, settings, recovered, ports, links, writer, counters, disk, events, guard, isEnding, failed } = options
@@ -114,6 +119,7 @@ export class RaftDriver {
 
   /** Resolves when all I/O has finished, except for the log writer's. */
   async end(): Promise<void> {
+    this.#announcement?.cancel()
     await Promise.all([this.snapshots.end(), this.#scrub.end()])
   }
 
@@ -143,8 +149,22 @@ export class RaftDriver {
     for (const id of readsRefused) events.readRefused(id)
     for (const { id, why } of refused) events.refused(id, why)
     counters.refusals += refused.length
-    if (status !== null) changed(status)
+    if (status !== null) {
+      this.#isLeader = status.role === 'leader'
+      changed(status)
+    }
+    if (this.#isLeader && newest !== null) this.#announceSoon(newest.index)
     if (persist !== null || apply.length > 0) advanced()
+  }
+
+  /** In a busy cluster, the next append carries the commit index before the timer fires, and nothing more is sent. */
+  #announceSoon(index: Index): void {
+    this.#appliedIndex = index
+    this.#announcement ??= this.#options.ports.clock.after(commitAnnounceMs, () => {
+      this.#announcement = undefined
+      this.step({ kind: 'announce-commit', index })
+      if (this.#appliedIndex > index) this.#announceSoon(this.#appliedIndex)
+    })
   }
 
   #write(persist: Persist): void {

@@ -28,7 +28,7 @@ export type Progress = {
   sentAtTick: number
   /** The highest commit index sent. Heartbeats repeat it in case of loss. */
   sentCommit: Index
-  /** A caller on the member awaits the commit of this index. Other commits can ride on the next message. */
+  /** The member is told of this index's commit without delay. Later commits can ride on the next message. */
   awaitedCommit: Index
   /** The newest read context that it has acknowledged. */
   ackedRead: number

@@ -12,7 +12,7 @@ import { beginReads, failForwarded, read, refuseForwarded, tickReads } from './r
 import { receive } from './receive.ts'
 import { onRolledBack } from './recovery.ts'
 import { countsTowardQuorum } from './progress.ts'
-import { advanceCommit, memberProgress, onSnapshotFailed, onUnreachable } from './replication.ts'
+import { advanceCommit, announceCommit, memberProgress, onSnapshotFailed, onUnreachable } from './replication.ts'
 import { compactLog, onSnapshotReceived, onSnapshotted, snapshotMeta } from './snapshots.ts'
 import { onTargetUnreachable, startTransfer } from './transfer.ts'
 
@@ -90,6 +90,9 @@ export class Raft {
         return
       case 'propose':
         propose(core, event)
+        return
+      case 'announce-commit':
+        announceCommit(core, event.index)
         return
       case 'read':
         read(core, event.id)

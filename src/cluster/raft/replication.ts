@@ -92,6 +92,12 @@ function isCommitAwaited({ commitIndex }: Core, { awaitedCommit, sentCommit: tol
   return awaitedCommit > toldCommit && Math.min(match, commitIndex) > toldCommit
 }
 
+/** Only a leader has progress to update. */
+export function announceCommit(core: Core, index: Index): void {
+  for (const progress of core.progress.values())
+    progress.awaitedCommit = Math.max(progress.awaitedCommit, Math.min(index, core.commitIndex))
+}
+
 /** Sends entries from `next` on: one when probing, otherwise a full batch. */
 function sendAppend(core: Core, member: NodeId, progress: Progress): void {
   const isProbe = progress.state === 'probe'

@@ -18,6 +18,16 @@ describe('CommitOutbox', () => {
     posted = []
     outbox = new CommitOutbox({ clock, post: (entries) => posted.push(entries.map(({ index }) => index)) })
     outbox.start('n1' as NodeId)
+    // The cluster is busy: an entry has just been posted.
+    outbox.add([entryOf(0, 'n1.1.0')])
+    posted.length = 0
+  })
+
+  it('posts the first entry after a quiet spell immediately', () => {
+    clock.advance(10)
+    outbox.add([entryOf(1, 'n2.1.1')])
+    outbox.add([entryOf(2, 'n2.1.2')])
+    expect(posted).toEqual([[1]])
   })
 
   it('flushes a local proposal immediately, with all earlier entries', () => {
@@ -29,9 +39,9 @@ describe('CommitOutbox', () => {
     expect(clock.timers).toBe(0)
   })
 
-  it('holds other entries for at most 25 ms or 1,024 entries', () => {
+  it('holds other entries for at most 10 ms or 1,024 entries', () => {
     outbox.add([entryOf(1, 'n2.1.1')])
-    clock.advance(24)
+    clock.advance(9)
     outbox.add([entryOf(2, 'n2.1.2')])
     expect(posted).toEqual([])
     clock.advance(1)

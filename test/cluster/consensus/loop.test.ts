@@ -28,6 +28,17 @@ function configurationsOf(node: LoopNode): unknown {
 }
 
 describe('three nodes', () => {
+  it('tell every follower of a commit without waiting for a heartbeat', async () => {
+    let isTicking = true
+    const timing = { heartbeatMs: 120_000, electionTimeoutMs: 120_000_000 }
+    const nodes = await new LoopCluster(timing, { hurry: (ms) => isTicking && ms > 50_000 }).startAll([n1, n2, n3])
+    const leader = await leaderOf(nodes)
+    await write(leader, 'a', nodes)
+    isTicking = false
+    for (const text of ['b', 'c', 'd']) await write(leader, text, nodes)
+    for (const { recorder } of nodes) expect(recorder.commands()).toEqual(['a', 'b', 'c', 'd'])
+  })
+
   it('bootstrap, elect a leader and apply all writes in the same order', async () => {
     const cluster = new LoopCluster()
     const nodes = await cluster.startAll([n1, n2, n3])
