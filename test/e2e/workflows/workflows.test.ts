@@ -45,9 +45,9 @@ const cli = (...args) =>
     ),
   )
 
-async function start(name, definition, query = '') {
+async function start(name, definition, query = '', through = n3) {
   await api(n1, `PUT /v1/workflows/${name}`, definition)
-  return api(n3, `POST /v1/workflows/${name}/runs${query}`)
+  return api(through, `POST /v1/workflows/${name}/runs${query}`)
 }
 
 describe('editing a workflow', { timeout: 120_000 }, () => {
@@ -195,7 +195,7 @@ outputs: { n: '\${{ steps.use.output.n }}' }`,
     const [survivor, tool] = victim === n1 ? [n2, 'b__act'] : [n1, 'a__act']
     const steps = chain([{ tool }, { tool, arguments: { gate: role } }, { sleepMs: 50 }, { tool }])
     const { id } = await waitFor('a run on the victim', () =>
-      start(role, { steps }).then((run) => run.owner === victim.id && run),
+      start(role, { steps }, '', victim).then((run) => run.owner === victim.id && run),
     )
     await called(id, 's1')
     await victim.kill('SIGKILL')

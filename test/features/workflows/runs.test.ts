@@ -31,7 +31,7 @@ describe('steps', () => {
 
   it('spends one commit per step, whose size does not grow with the run', async () => {
     await cluster.run({ steps: chain(Object.fromEntries(Array.from({ length: 200 }, (_, at) => [`s${at}`, call()]))) })
-    const updates = cluster.log.filter(({ command }) => command === 'update')
+    const updates = cluster.log.filter(({ command }) => command === 'update' || command === 'startWithTurn')
     expect(updates).toHaveLength(201)
     expect(Math.max(...updates.map(({ bytes }) => bytes))).toBeLessThan(800)
   })
@@ -228,7 +228,7 @@ describe('control', () => {
       steps: chain({ ok: { approval: { message: 'Go?' } }, a: call({ ms: 5000 }) }),
     })
     const runs = []
-    for (let count = 0; count < 3; count++) runs.push(await cluster.call('workflow.run', { name: 'w', wait: true }))
+    for (const node of cluster.nodes) runs.push(await cluster.call('workflow.run', { name: 'w', wait: true }, { node }))
     expect(runs.map(({ status, steps }) => `${status} ${steps.ok.message}`)).toEqual(Array(3).fill('waiting Go?'))
     expect(new Set(runs.map(({ owner }) => owner)).size).toBe(3)
     expect((await cluster.call('run.approve', { id: runs[0].id })).status).toBe('running')

@@ -40,6 +40,10 @@ export class Attempts {
     this.#liveness = liveness
   }
 
+  get isIdle(): boolean {
+    return this.#unreported.size === 0
+  }
+
   async follow(followed: FollowedAttempt): Promise<void> {
     const { attempt, call } = followed.effect
     const end = call && this.#options.tools.track(attempt.node, call)

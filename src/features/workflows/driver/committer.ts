@@ -24,6 +24,10 @@ export class Committer {
     this.#stopped = stopped
   }
 
+  get isIdle(): boolean {
+    return !this.#isBusy
+  }
+
   /** Resolves once this node has applied the command. False: the update was refused. */
   commit(update: RunUpdate, weight: number): Promise<boolean> {
     return new Promise((settle) => {

@@ -32,11 +32,11 @@ export class Liveness {
     return since === undefined ? 0 : clock.monotonic() - since
   }
 
-  /** Spreads runs over the nodes in turn. Null: no node is eligible now. */
-  nextOwner(): Incarnation | null {
+  /** Spreads runs over the nodes in turn, unless the preferred one is eligible. Null: no node is eligible now. */
+  nextOwner(preferred?: NodeId): Incarnation | null {
     const { members, isReachable, isDraining } = this.#options
     const eligible = members().filter(({ node }) => isReachable(node) && !isDraining(node))
-    const chosen = eligible[this.#turn++ % eligible.length]
+    const chosen = eligible.find(({ node }) => node === preferred) ?? eligible[this.#turn++ % eligible.length]
     return chosen === undefined ? null : { node: chosen.node, generation: chosen.generation }
   }
 }

@@ -19,6 +19,7 @@ import {
   type Run,
   type RunRequest,
   type RunSpec,
+  type RunUpdate,
   type WorkflowTables,
 } from '../state/records.ts'
 import { signalRound } from '../state/signals.ts'
@@ -70,6 +71,8 @@ export class OwnedRun {
   #wake: (() => void) | undefined
   #probationTurns: number
   #wasQuarantined = false
+  #hasReadClock = false
+  #firstTurn: Turn | undefined
 
   constructor(spec: RunSpec, epoch: number, services: RunServices) {
     this.epoch = epoch
@@ -80,9 +83,30 @@ export class OwnedRun {
     this.#values = new RunValues(spec.id, services)
   }
 
+  /**
+   * Takes the first turn before the run is committed, as if it got a slot, so that one commit accepts it and starts its first
+   * attempts. `drive` then continues from that commit. Returns null, after which this object must be dropped, if the turn does
+   * anything else: before the commit, this node's catalog and log time may be out of date.
+   */
+  takeFirstTurn(): RunUpdate | null {
+    const { options, pacer } = this.#services
+    const now = options.clock.now()
+    const progress = { status: 'running', phase: 'steps' } as const
+    const run = { progress, owner: options.self, epoch: 1, sequence: 0, hasSlot: true, controls: [], updatedAt: now }
+    const turn = pacer.measure(() => (this.#engine = this.#load(run)).turn(now, run))
+    const { update } = turn
+    if (update?.progress.status !== 'running' || update.children.length > 0) return null
+    if (this.#hasReadClock || this.#values.hasUnwritten) return null
+    const isPlain = update.tasks.every(([, task]) => task.status === 'succeeded' || task.attempt !== undefined)
+    this.#firstTurn = turn
+    return isPlain ? update : null
+  }
+
   /** No update is in flight once this settles, so another driver may then take over within the same epoch. */
   async drive(): Promise<void> {
     const { options, committer, probation, pacer, masks } = this.#services
+    if (this.#firstTurn !== undefined) this.#afterCommit(this.#firstTurn)
+    this.#firstTurn = undefined
     await this.#values.fetchAll()
     if (this.#spec.isSealed) await options.sealer.prepare()
     const mask = this.#spec.isSealed ? await masks.of(this.#spec) : null
@@ -114,11 +138,17 @@ export class OwnedRun {
       if (update !== null) {
         await this.#values.persist(update)
         if (!(await committer.commit(update, weight))) return
-        this.#clock.entryApplied()
-        options.committed(this.#spec, update)
       }
-      if (!this.#stopped.aborted) for (const effect of effects) this.#perform(effect)
+      this.#afterCommit({ update, effects })
     }
+  }
+
+  #afterCommit({ update, effects }: Pick<Turn, 'update' | 'effects'>): void {
+    if (update !== null) {
+      this.#clock.entryApplied()
+      this.#services.options.committed(this.#spec, update)
+    }
+    if (!this.#stopped.aborted) for (const effect of effects) this.#perform(effect)
   }
 
   /** The committed record has changed. */
@@ -151,7 +181,7 @@ export class OwnedRun {
     const spec = this.#spec
     const affinity = new RunAffinity(spec, tables)
     const ports: EnginePorts = {
-      host: { now: () => this.#turnTime, signalUrl: (step) => this.#signalUrl(step) },
+      host: { now: () => this.#now(), signalUrl: (step) => this.#signalUrl(step) },
       store: (value) => this.#values.store(value),
       read: (payload) => this.#values.read(payload),
       output: (result) => this.#values.output(result),
@@ -169,6 +199,11 @@ export class OwnedRun {
     }
     const tasks = tasksOf(tables, spec.id)
     return new RunEngine({ spec, run, tasks, workflow: definitions.compiled(spec), ports, now: options.clock.now() })
+  }
+
+  #now(): number {
+    this.#hasReadClock = true
+    return this.#turnTime
   }
 
   #signalUrl(step: string): string {

@@ -32,6 +32,10 @@ export class RunValues {
     this.#shared = shared
   }
 
+  get hasUnwritten(): boolean {
+    return this.#unwritten.size > 0
+  }
+
   /** Brings the run's blobs to this node. One that no node has fails the steps that read it. */
   async fetchAll(): Promise<void> {
     const { blobs, tables } = this.#shared

@@ -5,7 +5,8 @@ import { heapShare } from '../../../std/heap-share.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import { RunBlobs } from '../blobs/run-blobs.ts'
-import { isFinished, isSameIncarnation, type RunSpec, type WorkflowTables } from '../state/records.ts'
+import { isFinished, isSameIncarnation, type RunSpec, type RunUpdate, type WorkflowTables } from '../state/records.ts'
+import type { StartResult } from '../state/runs.ts'
 import { Assignments } from './assignments.ts'
 import { Attempts } from './attempts.ts'
 import { Committer } from './committer.ts'
@@ -44,6 +45,9 @@ export class WorkflowRuntime implements RunServices {
   readonly #assignments: Assignments
   readonly #jobs: Record<'tick' | 'assignments' | 'schedules' | 'retention', Job>
   readonly #owned = new ChurningMap<string, OwnedRun>()
+  /** Runs whose first turn is being committed together with their start. */
+  readonly #prepared = new ChurningMap<string, OwnedRun>()
+  #starting = 0
   readonly #stopped = new LightSignal()
   readonly #unwatch: () => void
 
@@ -79,6 +83,34 @@ export class WorkflowRuntime implements RunServices {
     this.leadershipChanged()
   }
 
+  /** A node with nothing else to do owns the run itself, because it learns of its own commits first. */
+  async start(spec: RunSpec, timeoutMs: number | undefined): Promise<StartResult> {
+    const { state, self } = this.options
+    const isIdle = this.#starting === 0 && this.attempts.isIdle && this.committer.isIdle
+    const owner = this.liveness.nextOwner(isIdle ? self.node : undefined)
+    this.#starting += 1
+    try {
+      const update = isSameIncarnation(owner, self) ? await this.pacer.run(() => this.#prepare(spec)) : null
+      if (update === null) return await state.propose('start', { spec, owner }, { timeoutMs })
+      return await state.propose('startWithTurn', { spec, owner, update }, { timeoutMs })
+    } finally {
+      this.#starting -= 1
+      // The watcher may be told after the proposal has resolved.
+      if (this.#prepared.get(spec.id) !== undefined && !this.#stopped.aborted) this.#runChanged(spec.id)
+      this.#prepared.delete(spec.id)
+    }
+  }
+
+  #prepare(spec: RunSpec): RunUpdate | null {
+    const isPlain = typeof spec.inputs === 'string' && !spec.isSealed && spec.concurrency === undefined
+    if (!isPlain || !this.options.state.supports('startWithTurn')) return null
+    const owned = new OwnedRun(spec, 1, this)
+    const update = owned.takeFirstTurn()
+    if (update === null) owned.stop()
+    else this.#prepared.set(spec.id, owned)
+    return update
+  }
+
   leadershipChanged(): void {
     for (const job of Object.values(this.#jobs)) job.runWithin(0)
   }
@@ -111,14 +143,16 @@ export class WorkflowRuntime implements RunServices {
     if (isMine && owned?.epoch === run.epoch) return owned.wake()
     owned?.stop()
     this.#owned.delete(id)
-    if (isMine) void this.#drive(this.tables.specs.get(id) as RunSpec, run.epoch)
+    const prepared = this.#prepared.get(id)
+    if (run !== undefined) this.#prepared.delete(id)
+    if (!isMine) return
+    const isPrepared = prepared !== undefined && run.epoch === 1 && run.sequence === 1
+    void this.#drive(id, isPrepared ? prepared : new OwnedRun(this.tables.specs.get(id) as RunSpec, run.epoch, this))
   }
 
   /** After an error, everything in memory is dropped and the run is loaded again from the replicated state. */
-  async #drive(spec: RunSpec, epoch: number): Promise<void> {
+  async #drive(id: string, owned: OwnedRun): Promise<void> {
     const { log, clock } = this.options
-    const { id } = spec
-    const owned = new OwnedRun(spec, epoch, this)
     this.#owned.set(id, owned)
     try {
       await owned.drive()

@@ -106,12 +106,12 @@ export class RunService {
     idempotency: RunSpec['idempotency'],
     { request, timeoutMs }: OperationContext,
   ): Promise<string> {
-    const { definitions, blobs, liveness, options, pacer } = this.#runtime
+    const { definitions, blobs, pacer } = this.#runtime
     const prepared = await pacer.run(() => definitions.prepareRun(name, given))
     const text = await pacer.run(() => textWithinBudget('inputs', prepared.inputs))
     const inputs = await blobs.put(prepared.spec.id, text, prepared.spec.isSealed)
     const spec = { ...prepared.spec, inputs, context: request, ...(idempotency && { idempotency }) }
-    const result = await options.state.propose('start', { spec, owner: liveness.nextOwner() }, { timeoutMs })
+    const result = await this.#runtime.start(spec, timeoutMs)
     if ('id' in result) return result.id
     if (result.refused === 'key-reused')
       throw new OperatingError('bad-request', 'the idempotency key was already used with different inputs')

@@ -8,7 +8,16 @@ import type { Context, Incarnation, NewRun, RetryPlan, RunUpdate, Workflow } fro
 import { expireRuns } from './expire.ts'
 import { probeRuns } from './probation.ts'
 import { requestRun } from './requests.ts'
-import { admitQueued, countDefinitionUse, deleteRun, retainBlob, saveRun, saveTask, startRun } from './runs.ts'
+import {
+  admitQueued,
+  countDefinitionUse,
+  deleteRun,
+  retainBlob,
+  saveRun,
+  saveTask,
+  startRun,
+  type StartResult,
+} from './runs.ts'
 import { terminateRun } from './terminate.ts'
 import { signalRun } from './signals.ts'
 
@@ -23,6 +32,7 @@ export const workflowState = defineModule({
     pauseSchedule,
     fire,
     start: startRun,
+    startWithTurn,
     request: requestRun,
     update: (context: Context, updates: readonly RunUpdate[]) => updates.map((update) => updateRun(context, update)),
     assign,
@@ -34,7 +44,7 @@ export const workflowState = defineModule({
     signal: signalRun,
     delete: (context: Context, ids: readonly string[]) => ids.filter((id) => deleteRun(context, id)).length,
   },
-  commandLevels: { defineIf: 3, probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
+  commandLevels: { startWithTurn: 3, defineIf: 3, probe: 3, retry: 3, terminate: 3, expire: 3, signal: 3 },
   onRestore: pauseEverything,
 })
 
@@ -120,6 +130,13 @@ function updateRun(context: Context, update: RunUpdate): boolean {
     else requestRun(context, action)
   }
   return true
+}
+
+/** `start`, together with the run's first update. The update is dropped unless the run is new and gets a slot at once. */
+function startWithTurn(context: Context, { update, ...run }: NewRun & { readonly update: RunUpdate }): StartResult {
+  const result = startRun(context, run)
+  if (context.tables.runs.get(run.spec.id)?.hasSlot === true) updateRun(context, update)
+  return result
 }
 
 export type Assignment = { readonly run: string; readonly epoch: number; readonly owner: Incarnation }
