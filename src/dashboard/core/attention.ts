@@ -19,7 +19,7 @@ export function serverConcerns(servers: readonly Server[]): Concern[] {
       { state, subject: name, message, target: ['servers', name] },
     ]
     const failed = replicas.filter((replica) => replica.status === 'failed')
-    if (status === 'failed') return concern('failed', `The server does not run: ${failed[0]?.reason}`)
+    if (status === 'failed') return concern('failed', failed[0]?.reason ?? 'The server does not run')
     if (rollout.status === 'paused') return concern('paused', `An update failed and is paused: ${rollout.reason}`)
     if (pending?.blocked)
       return concern('degraded', `${plural(pending.count, 'replica')} cannot start: ${pending.reason}`)

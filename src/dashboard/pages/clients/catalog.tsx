@@ -46,12 +46,14 @@ export function Catalog({
         keyOf={({ href }) => href}
         empty={empty}
         columns={{
-          Name: ({ name, href }) => (
-            <a class="wrap" href={href}>
-              <strong>{name}</strong>
-            </a>
+          Name: ({ name, href, definition }) => (
+            <>
+              <a class="wrap" href={href}>
+                <strong>{name}</strong>
+              </a>
+              <span class="clamp muted">{descriptionOf(definition)}</span>
+            </>
           ),
-          Description: ({ definition }) => <span class="clamp muted">{descriptionOf(definition)}</span>,
           Server: (item) => <span class="nowrap">{item.server}</span>,
           [tagsHeading]: ({ tags }) => <Tags tags={tags.filter(Boolean)} />,
         }}

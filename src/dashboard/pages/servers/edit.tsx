@@ -169,7 +169,12 @@ function Plan({ plan, warnings }: Planned): VNode | null {
           rows={changes}
           keyOf={({ key }) => key}
           empty={<p class="padded">The definition stays the same.</p>}
-          columns={{ Key: ({ key }) => <code>{key}</code>, From: ({ from }) => cell(from), To: ({ to }) => cell(to) }}
+          columns={{
+            Key: ({ key }) => <code>{key}</code>,
+            From: ({ from }) => cell(from),
+            To: ({ from, to }) =>
+              JSON.stringify(from) === JSON.stringify(to) ? <span class="muted">another masked value</span> : cell(to),
+          }}
         />
         <footer>
           <Facts
