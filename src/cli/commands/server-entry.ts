@@ -1,19 +1,17 @@
 /** Builds an `mcpServers` entry, or a patch of one, from the arguments of `server add` and `server update`. */
-import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
-import { formatOf, parseDocument, type Format } from '../../config/document/parse.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { decodeText } from '../../std/decode-text.ts'
 import { isObject } from '../../std/is-object.ts'
-import { argumentText, wholeNumberOption } from '../command.ts'
+import { wholeNumberOption } from '../command.ts'
 import type { Terminal } from '../printers/terminal.ts'
 import { checkCommand, checkServerName, explainsCommandOptions } from './server-mistakes.ts'
+import { entryFromFile, parse } from './server-file.ts'
 import { sandboxKeysOf, takesSandbox, type SandboxOptions } from './server-sandbox.ts'
 
 export type EntryOptions = Readonly<
   Partial<
-    Record<'url' | 'file' | 'replicas' | 'spread', string> &
-      Record<'env' | 'header' | 'where' | 'domain' | 'set', string[]>
+    Record<'url' | 'file' | 'from' | 'replicas' | 'spread', string> &
+      Record<'env' | 'header' | 'input' | 'where' | 'domain' | 'set', string[]>
   >
 > &
   SandboxOptions & { readonly exclusive?: boolean; readonly volume?: boolean }
@@ -24,7 +22,9 @@ export function takesEntry(command: Command): Command {
   const collect = (value: string, values: string[] = []): string[] => [...values, value]
   return takesSandbox(explainsCommandOptions(command))
     .argument('[target...]', "the server's URL, an entry as JSON, or -- followed by a command and its arguments")
-    .option('-f, --file <file>', 'read the entry from a YAML, JSON or TOML file; - for stdin')
+    .option('-f, --file <file>', "read an entry, a client's file or a server.json; - for stdin")
+    .option('--from <remote|npm|pypi>', 'the part of a server.json to use (default: the first that it has)')
+    .option('--input <name=value>', 'value that a server.json asks for (repeatable)', collect)
     .option('-e, --env <name=value>', 'environment variable of the command (repeatable)', collect)
     .option('-H, --header <name:value>', 'header to send to the URL (repeatable)', collect)
     .option('--replicas <n|all>', 'nodes that run the server (default for add: 1 for a command, all for a URL)')
@@ -43,7 +43,7 @@ export async function entryFrom(
   given: EntryOptions & { target: readonly string[] },
 ): Promise<Entry> {
   checkServerName(name, given.target)
-  const entry = { ...(await fromFile(terminal, name, given.file)), ...fromTarget(given.target) }
+  const entry = { ...(await fromFile(terminal, name, given)), ...fromTarget(given.target) }
   const set = (path: readonly string[], value: unknown): void => {
     if (value !== undefined) Object.assign(entry, withValue(entry, path, value))
   }
@@ -96,25 +96,14 @@ function fromTarget([first, ...args]: readonly string[]): Entry {
   return isUrl ? { url: first } : (parse('the entry', first, 'json') as Entry)
 }
 
-/** The file holds one entry, or a client's `mcpServers` or `servers` map with an entry of that name. */
-async function fromFile(terminal: Terminal, name: string, file: string | undefined): Promise<Entry> {
-  if (file === undefined) return {}
-  const unreadable = (cause: unknown): never => {
-    throw new OperatingError('bad-request', `cannot read ${file}`, { cause })
+async function fromFile(terminal: Terminal, name: string, given: EntryOptions): Promise<Entry> {
+  const { file, from, input, env, header } = given
+  if (file === undefined) {
+    if ((from ?? input) === undefined) return {}
+    throw new OperatingError('bad-request', '--from and --input need --file with a server.json')
   }
-  const text =
-    file === '-' ? await argumentText(terminal, file) : await readFile(file).then(decodeText).catch(unreadable)
-  const document = parse(file, text, formatOf(file))
-  const servers = isObject(document) ? (document['mcpServers'] ?? document['servers'] ?? document['mcp_servers']) : null
-  const entry = isObject(servers) ? servers[name] : document
-  if (!isObject(entry)) throw new OperatingError('bad-request', `${file} has no entry for server "${name}"`)
-  return entry
-}
-
-function parse(origin: string, text: string, format: Format): unknown {
-  const { value, problems } = parseDocument(text, { format })
-  if (problems.length === 0) return value
-  throw new OperatingError('bad-request', problems.map(({ line, text }) => `${origin}:${line}: ${text}`).join('\n'))
+  const provided = [...pairs('--env', env, /=/), ...pairs('--header', header, /[:=]/)].map(([key]) => key)
+  return entryFromFile(terminal, { name, file }, { from, provided, inputs: new Map(pairs('--input', input, /=/)) })
 }
 
 /** The error does not quote the text, which may be a secret. */

@@ -2,12 +2,13 @@
 import { runInNewContext } from 'node:vm'
 import { CfWorkerJsonSchemaValidator } from '@modelcontextprotocol/server/validators/cf-worker'
 import type { Config } from '../../../config/schema.ts'
+import { isAppOnly } from '../../../mcp/protocol/apps.ts'
 import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isObject } from '../../../std/is-object.ts'
-import { jsonAt, jsonScalarAt, sliceJson } from '../../../std/json-text.ts'
+import { jsonScalarAt } from '../../../std/json-text.ts'
 import { truncate } from './core/prompt.ts'
 import type { ModelTool } from './model.ts'
 import { wildcardMatcher } from '../../../std/wildcard.ts'
@@ -40,7 +41,7 @@ export function selectTools(
     policyOf(server)?.tools[own]?.readOnly === true ||
     (trustAnnotations && jsonScalarAt(text, 'annotations', 'readOnlyHint') === true)
   const isEligible = (entry: ListingEntry): boolean => isAllowed(entry.name) || isReadOnly(entry)
-  const candidates = entries.filter((entry) => !isDenied(entry.name) && isForModels(entry))
+  const candidates = entries.filter((entry) => !isDenied(entry.name) && !isAppOnly(entry.text))
   const eligible = candidates.filter(isEligible)
   const tools: OfferedTool[] = []
   let charsLeft = contextCharsMax / 3
@@ -84,13 +85,6 @@ export function argumentProblem({ inputSchema }: Pick<OfferedTool, 'inputSchema'
 
 const validationMs = 500
 const namesShownMax = 10
-
-/** MCP Apps: a tool whose `visibility` lacks `model` serves only an app's page. */
-function isForModels({ text }: ListingEntry): boolean {
-  const range = jsonAt(text, ['_meta', 'ui', 'visibility'])
-  const visibility: unknown = range && JSON.parse(sliceJson(text, range))
-  return !Array.isArray(visibility) || visibility.includes('model')
-}
 
 function matcherOf(patterns: readonly string[]): (name: string) => boolean {
   const matchers = patterns.map(wildcardMatcher)
