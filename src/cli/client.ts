@@ -2,20 +2,41 @@
 import { isObject } from '../std/is-object.ts'
 import { jsonMember, sliceJson } from '../std/json-text.ts'
 import { ApiClient } from '../api/client/client.ts'
+import type { TransportOptions } from '../api/client/transport.ts'
+import { LoginTokens } from './login-tokens.ts'
 import type { Terminal } from './printers/terminal.ts'
 import { readCertificates } from '../config/certificates.ts'
 
 export const defaultUrl = 'http://127.0.0.1:6270'
 
-/** `urls` is a comma-separated list. */
-export function makeClient({ env, interrupted }: Terminal, urls = env['QUORATE_URL'] ?? defaultUrl): ApiClient {
+/** `urls` is a comma-separated list. QUORATE_API_KEY takes precedence over a saved login. */
+export function makeClient(terminal: Terminal, urls?: string): ApiClient {
+  const logins = loginTokens(terminal)
   return new ApiClient({
-    urls: urls.split(',').map((url) => url.trim()),
-    apiKey: env['QUORATE_API_KEY']?.trim(),
-    ca: trustedCa(env),
-    signal: interrupted,
-    connectHint: 'start a node there, or choose another with --url or QUORATE_URL',
+    ...connectionOf(terminal),
+    urls: urlsOf(terminal, urls),
+    apiKey: terminal.env['QUORATE_API_KEY']?.trim(),
+    tokenFor: logins && ((url) => logins.current(url)),
+    signal: terminal.interrupted,
   })
+}
+
+export function anonymousClient(terminal: Terminal, urls: string | readonly string[], signal?: AbortSignal): ApiClient {
+  return new ApiClient({ ...connectionOf(terminal), urls, signal })
+}
+
+/** Undefined if QUORATE_API_KEY is set. */
+export function loginTokens(terminal: Terminal): LoginTokens | undefined {
+  if (terminal.env['QUORATE_API_KEY']?.trim()) return undefined
+  return new LoginTokens(terminal, (url) => anonymousClient(terminal, url))
+}
+
+export function urlsOf({ env }: Terminal, urls = env['QUORATE_URL'] ?? defaultUrl): string[] {
+  return urls.split(',').map((url) => url.trim())
+}
+
+function connectionOf({ env }: Terminal): Pick<TransportOptions, 'ca' | 'env' | 'connectHint'> {
+  return { ca: trustedCa(env), env, connectHint: 'start a node there, or choose another with --url or QUORATE_URL' }
 }
 
 /** The certificates in QUORATE_CA_FILE, if it is set. */

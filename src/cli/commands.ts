@@ -10,6 +10,7 @@ import { addHistory } from './commands/history.ts'
 import { addInit } from './commands/init.ts'
 import { addKey } from './commands/key.ts'
 import { addKv } from './commands/kv.ts'
+import { addLogin } from './commands/login.ts'
 import { addNode } from './commands/node.ts'
 import { addPrompt } from './commands/prompt.ts'
 import { addQuery } from './commands/query.ts'
@@ -41,6 +42,7 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addUpgrade(program, context)
   addSecret(program, context)
   addToken(program, context)
+  addLogin(program, context)
   addKey(program, context)
   addCredential(program, context)
   addAudit(program, context)

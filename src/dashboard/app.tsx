@@ -4,10 +4,17 @@ import { useEffect } from 'preact/hooks'
 import { Loaded } from './components/status.tsx'
 import { useQuery } from './client/query.ts'
 import { identity, signInReason } from './client/session.ts'
+import { isCompletingSignIn } from './client/sign-in.ts'
 import { SignIn } from './pages/sign-in.tsx'
 import { Shell } from './shell.tsx'
 
 export function App(): VNode {
+  if (isCompletingSignIn.value)
+    return (
+      <main class="centered">
+        <h1>Signing in…</h1>
+      </main>
+    )
   return signInReason.value === null ? <Session /> : <SignIn />
 }
 

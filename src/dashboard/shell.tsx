@@ -11,7 +11,8 @@ import { ClusterContext, onClusterEvents } from './client/cluster.ts'
 import { followEvents, isVisible } from './client/live.ts'
 import { useQuery, type Query } from './client/query.ts'
 import { link, route } from './client/router.ts'
-import { apiKey, identity, may, signOut } from './client/session.ts'
+import { apiKey, identity, may } from './client/session.ts'
+import { endSession } from './client/sign-in.ts'
 import { theme, toggleTheme } from './client/theme.ts'
 import { sectionGroups } from './pages/sections.ts'
 
@@ -113,7 +114,7 @@ function Account(): VNode {
         {theme.value === 'dark' ? 'Light' : 'Dark'} theme
       </button>
       {apiKey.value && (
-        <button type="button" onClick={() => signOut()}>
+        <button type="button" onClick={endSession}>
           <Icon name="exit" />
           Sign out
         </button>

@@ -11,17 +11,26 @@ import { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { StalenessGate } from '../features/security/access/staleness-gate.ts'
 import { StartGate } from '../features/security/access/start-gate.ts'
 import { accessState } from '../features/security/access/state.ts'
+import { handleSignIn } from '../features/security/sign-in/handlers.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import type { NodeBase, Parts } from './parts.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 
 export function makeAuthorizer(
-  parts: Pick<NodeBase, 'node' | 'config' | 'cluster' | 'catalog' | 'operations' | 'clock'>,
+  parts: Pick<NodeBase, 'node' | 'config' | 'consensus' | 'cluster' | 'catalog' | 'operations' | 'clock'>,
   hasHook: boolean,
 ): Authorizer {
   const { node, config, cluster, catalog, operations, clock } = parts
-  const policies = new PolicyStore({ node, auth: config.auth, hasHook, state: cluster.module(accessState), clock })
+  const { sealer } = parts.consensus
+  const policies = new PolicyStore({
+    node,
+    auth: config.auth,
+    hasHook,
+    state: cluster.module(accessState),
+    sealer,
+    clock,
+  })
   return new Authorizer(policies, () => catalog.current(), operations)
 }
 
@@ -56,11 +65,15 @@ export function startAccess(
   stops.add('access-staleness', () => staleness.stop())
   const responses = new OpenResponses(policies, staleness, clock)
   stops.add('open-responses', () => responses.stop())
-  const authenticator = new Authenticator({ policies, hook, clock, log })
+  const { publicUrl } = parts.config.http
+  const authenticator = new Authenticator({ policies, publicUrl, hook, clock, log })
+  const { sealer } = parts.consensus
+  handleSignIn(operations, policies, { sealer, clock, verify: (token) => authenticator.verifyToken(token) })
   const authentication: AuthenticationOptions = {
     access,
     tracer: parts.tracer,
     authenticator,
+    publicUrl,
     startGate: { wait: () => startGate.wait()?.then(() => staleness.wait() ?? undefined) ?? staleness.wait() },
     responses,
     gateway,
@@ -95,6 +108,8 @@ function replicateSettings(parts: Parts<'consensus' | 'catchUp' | 'reloader' | '
   }, parts)
   stops.add('access-settings', () => loop.stop())
   consensus.onNews(() => loop.trigger(500))
+  consensus.levels.onRaised(() => loop.trigger())
+  consensus.sealer.onUnlocked(() => loop.trigger())
   policies.onChanged(() => {
     loop.trigger()
     if (access.isEnabled) events.publish('access-changed', {})

@@ -74,7 +74,10 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const traffic = new Traffic(clock)
   const drainingMembers = new DrainingMembers(() => cluster.state.drains())
   const operations = new OperationRegistry()
-  const access = makeAuthorizer({ node, config, cluster, catalog, operations, clock }, authenticate !== undefined)
+  const access = makeAuthorizer(
+    { node, config, consensus, cluster, catalog, operations, clock },
+    authenticate !== undefined,
+  )
   const catchUp = new CatchUp({
     hasLeader: () => (consensus.status().raft?.leader ?? null) !== null,
     // A new cluster reaches its feature level and has this node's access settings before it reports ready.

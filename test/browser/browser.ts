@@ -32,7 +32,7 @@ function findChromium() {
   return found
 }
 
-export async function open(url: string, key?: string) {
+export async function open(url: string, key?: string, otherOrigins: readonly string[] = []) {
   const page = await browser.newPage({ viewport: { width: 1440, height: 800 }, reducedMotion: 'reduce' })
   const problems = []
   page.on('pageerror', (error) => problems.push(error.stack))
@@ -41,7 +41,8 @@ export async function open(url: string, key?: string) {
       problems.push(message.text())
   })
   page.on('request', (request) => {
-    if (new URL(request.url()).origin !== new URL(url).origin) problems.push(`request to ${request.url()}`)
+    if (![new URL(url).origin, ...otherOrigins].includes(new URL(request.url()).origin))
+      problems.push(`request to ${request.url()}`)
   })
   onTestFinished(async ({ task }) => {
     if (task.result?.state === 'fail') console.error(`${page.url()}\n${(await page.innerText('body')).slice(0, 2000)}`)

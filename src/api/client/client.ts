@@ -32,7 +32,12 @@ export class ApiClient {
 
   /** A new client, with the same scheme and credentials, for the cluster member at HOST:PORT. The caller closes it. */
   at(address: string): ApiClient {
-    return new ApiClient({ ...this.#options, urls: `${new URL(this.url).protocol}//${address}` })
+    const [{ tokenFor }, { url }] = [this.#options, this]
+    return new ApiClient({
+      ...this.#options,
+      tokenFor: tokenFor && (() => tokenFor(url)),
+      urls: `${new URL(this.url).protocol}//${address}`,
+    })
   }
 
   async call<Input extends z.ZodType, Output extends z.ZodType>(

@@ -1,9 +1,12 @@
 import { Readable } from 'node:stream'
-import { Agent, buildConnector } from 'undici'
+import type { Dispatcher } from 'undici'
 import { OperatingError } from '../../model/operating-error.ts'
+import { openPool } from '../../net/http-client/http-pool.ts'
+import type { Environment } from '../../net/http-client/proxy-settings.ts'
+import { tlsHint, trusting } from '../../net/http-client/trust.ts'
+import { reportUnsent } from '../../net/http-client/unsent.ts'
 import { parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
-import { tlsHint, trusting } from './trust.ts'
 
 /**
  * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the connection
@@ -13,7 +16,9 @@ import { tlsHint, trusting } from './trust.ts'
  */
 export class Transport {
   readonly #options: TransportOptions
-  readonly #agent: Agent
+  /** By origin. */
+  readonly #pools = new Map<string, Dispatcher>()
+  #isClosed = false
   /** An error code cannot show that a request was never sent: ETIMEDOUT also occurs on an established connection. */
   readonly #connectErrors = new WeakSet<Error>()
   /** The node that answered last comes first. */
@@ -27,17 +32,6 @@ export class Transport {
     if (this.#urls.length === 0) throw new OperatingError('bad-request', 'at least one node URL is required')
     if (!/^[\x20-\x7e]*$/.test(options.apiKey ?? ''))
       throw new OperatingError('bad-request', 'invalid API key: expected printable ASCII characters on one line')
-    const connect = buildConnector({
-      timeout: connectTimeoutMs,
-      ...trusting(options.ca),
-    })
-    this.#agent = new Agent({
-      connect: (target, done) =>
-        connect(target, (...result) => {
-          if (result[0] !== null) this.#connectErrors.add(result[0])
-          done(...result)
-        }),
-    })
   }
 
   get url(): string {
@@ -76,8 +70,21 @@ export class Transport {
     throw refusal ?? failure
   }
 
-  close(): Promise<void> {
-    return this.#agent.destroy()
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all([...this.#pools.values()].map((pool) => pool.destroy()))
+  }
+
+  #pool(origin: string): Dispatcher {
+    const { ca, env = process.env } = this.#options
+    if (this.#isClosed) throw new Error('the client is closed')
+    const pool =
+      this.#pools.get(origin) ??
+      openPool(origin, { connect: { timeout: connectTimeoutMs, ...trusting(ca) } }, env).compose(
+        reportUnsent((error) => this.#connectErrors.add(error)),
+      )
+    this.#pools.set(origin, pool)
+    return pool
   }
 
   /** A final `/mcp` is a reverse proxy's prefix or a node's MCP path. A read decides, so that no write goes astray. */
@@ -91,11 +98,12 @@ export class Transport {
   }
 
   async #exchange(url: string, request: TransportRequest): Promise<{ status: number; body: Body }> {
-    const { apiKey = '', headers, connectHint = 'check that a node is running there' } = this.#options
+    const { headers, tokenFor, connectHint = 'check that a node is running there' } = this.#options
+    const apiKey = this.#options.apiKey || ((await tokenFor?.(url)) ?? '')
     const signals = [this.#options.signal, request.signal].filter((signal) => signal !== undefined)
     const signal = signals.length > 1 ? AbortSignal.any(signals) : signals[0]
     const failure = (cause: unknown): OperatingError => {
-      if (signal?.aborted === true || this.#agent.destroyed) return new OperatingError('cancelled', 'interrupted')
+      if (signal?.aborted === true || this.#isClosed) return new OperatingError('cancelled', 'interrupted')
       if (cause instanceof Error && this.#connectErrors.has(cause))
         return new OperatingError('timeout', `cannot connect to ${url}; ${tlsHint(cause) ?? connectHint}`, { cause })
       return noResponse(url, request, cause)
@@ -104,7 +112,7 @@ export class Transport {
     const { body } = request
     try {
       // The path is passed separately, because a URL would resolve a key named "..".
-      const response = await this.#agent.request({
+      const response = await this.#pool(origin).request({
         origin,
         path: `${url.slice(origin.length)}${request.path}`,
         method: request.method,
@@ -126,6 +134,10 @@ export type TransportOptions = {
   readonly urls: string | readonly string[]
   /** An API key or JWT, sent as a bearer token. */
   readonly apiKey?: string | undefined
+  /** Supplies the bearer token for a node's URL if there is no `apiKey`. */
+  readonly tokenFor?: ((url: string) => string | null | Promise<string | null>) | undefined
+  /** Holds the proxy variables. Default: the environment of the process. */
+  readonly env?: Environment | undefined
   /** PEM certificates to trust instead of the default authorities. */
   readonly ca?: string | undefined
   readonly headers?: Readonly<Record<string, string>> | undefined

@@ -4,6 +4,7 @@ import type { Authenticator, Identity } from '../../features/security/access/aut
 import type { Authorizer } from '../../features/security/access/authorizer.ts'
 import { denial } from '../../features/security/access/enforcement.ts'
 import type { OpenResponses } from '../../features/security/access/open-responses.ts'
+import type { ResourceSettings } from '../../features/security/access/resource-url.ts'
 import type { StartGate } from '../../features/security/access/start-gate.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { anonymousContext, type RequestContext } from '../../model/principal.ts'
@@ -16,7 +17,8 @@ import type { Tracer } from '../../features/observability/tracing/tracer.ts'
 
 /**
  * Authenticates requests before any router or fast path sees them. A path outside MCP, `/v1` and `/metrics` passes without
- * a principal, so it can reach only static files and public operations. So does a signed URL, which its operation verifies.
+ * a principal, so it can reach only static files and public operations. So do sign-in and signed URLs, which their
+ * operations verify.
  */
 export function authenticated(next: RequestListener, options: AuthenticationOptions): RequestListener {
   const { access, authenticator, startGate, responses, gateway } = options
@@ -28,14 +30,24 @@ export function authenticated(next: RequestListener, options: AuthenticationOpti
     responses.track(res, identity)
     next(req, res)
   }
+  // A node that is still starting may not know the issuer yet.
+  const passWhenStarted = async (req: IncomingMessage, res: ServerResponse): Promise<void> => {
+    try {
+      await startGate.wait()
+    } catch (error) {
+      return refuse(res, error, options)
+    }
+    next(req, res)
+  }
   return (req, res) => {
     const path = rawPath(req)
     const isMcp = gateway.serves(path)
     if (!isMcp && !path.startsWith('/v1/') && path !== '/metrics') {
-      const { jwt } = access.policies.current
-      return jwt !== null && `${path}/`.startsWith(`${metadataPath}/`) ? sendMetadata(res, path, jwt) : next(req, res)
+      const settings = `${path}/`.startsWith(`${metadataPath}/`) ? resourceSettingsOf(options) : null
+      return settings === null ? next(req, res) : sendMetadata(res, path, settings)
     }
     if (!isMcp && signedPath.test(path)) return next(req, res)
+    if (!isMcp && signInPath.test(path)) return void passWhenStarted(req, res)
     // Browsers send no credentials with a CORS preflight.
     if (isMcp && req.method === 'OPTIONS') return next(req, res)
     const identity = startGate.wait()?.then(() => authenticator.identify(req)) ?? authenticator.identify(req)
@@ -58,11 +70,18 @@ export type AuthenticationOptions = {
   readonly responses: OpenResponses
   readonly gateway: { serves(path: string): boolean; refuse(res: ServerResponse, refusal: McpRefusal): void }
   readonly onRefused: (context: RequestContext, request: string, code: string, traceId: string) => void
+  readonly publicUrl: string | null
   readonly tracer: Tracer
   readonly log: Log
 }
 
 const signedPath = /^\/v1\/(?:signals|step-files)\//
+const signInPath = /^\/v1\/login(?:\/|$)/
+
+function resourceSettingsOf({ access, publicUrl }: AuthenticationOptions): ResourceSettings | null {
+  const { jwt } = access.policies.current
+  return jwt && { jwt, publicUrl }
+}
 
 type McpRefusal = { readonly status: number; readonly message: string; readonly data: Record<string, unknown> }
 const contextKey = Symbol('request context')
@@ -83,7 +102,8 @@ function makeContext(
   return { traceparent, ...(tracestate !== undefined && { tracestate }), ...context }
 }
 
-function refuse(res: ServerResponse, cause: unknown, { access, gateway, onRefused, log }: AuthenticationOptions): void {
+function refuse(res: ServerResponse, cause: unknown, options: AuthenticationOptions): void {
+  const { gateway, onRefused, log } = options
   const { req } = res
   const path = rawPath(req)
   const isMcp = gateway.serves(path)
@@ -93,15 +113,17 @@ function refuse(res: ServerResponse, cause: unknown, { access, gateway, onRefuse
     randomBytes(8).toString('hex')
   const error = cause instanceof OperatingError ? cause : new OperatingError('internal', 'internal error')
   if (error !== cause) log.error('authentication-failed', { traceId, error: cause })
-  const { status, headers, body } = answerError(error, traceId)
+  const { headers, body, ...answer } = answerError(error, traceId)
   const { code, message, retry } = error
+  // Nothing has been done yet, so an unreachable issuer or hook is a 503.
+  const status = code === 'server-unavailable' ? 503 : answer.status
   const isDenial = status === 401 || status === 403
   if (isDenial)
     onRefused({ ...contextOf(req), address: req.socket.remoteAddress ?? '' }, `${req.method} ${path}`, code, traceId)
   if (res.destroyed) return
   for (const [name, value] of Object.entries(headers)) res.setHeader(name, value)
   if (isDenial)
-    res.setHeader('WWW-Authenticate', challengeOf(req, isMcp ? path : '', status, access.policies.current.jwt))
+    res.setHeader('WWW-Authenticate', challengeOf(req, isMcp ? path : '', status, resourceSettingsOf(options)))
   if (isMcp) gateway.refuse(res, { status, message, data: { code, retry, traceId } })
   else res.writeHead(status, { 'cache-control': 'no-store' }).end(body)
 }

@@ -12,6 +12,7 @@ import type { OriginCheck, OriginOptions } from '../../model/http-origin.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { assert } from '../../std/assert.ts'
 import { HttpsServer, type KeyPair } from './https-server.ts'
+import { makePrefixStripper, publicHosts } from './public-url.ts'
 
 /**
  * The node's HTTP server, with the limits that apply to every request. It is bound first, so that its address is known,
@@ -20,14 +21,16 @@ import { HttpsServer, type KeyPair } from './https-server.ts'
 export class HttpListener {
   readonly #server: Server
   readonly #options: HttpListenerOptions
+  readonly #stripPrefix: (req: IncomingMessage) => void
   #checkOrigin: OriginCheck
   #serve: Serve
 
   constructor(options: HttpListenerOptions) {
-    const { log, limits } = options
+    const { log, limits, publicUrl = null } = options
     const { connectionsMax, unreadTimeout, ...times } = { ...httpLimits, ...limits }
-    this.#options = options
-    this.#checkOrigin = makeOriginCheck(options)
+    this.#options = { ...options, allowedHosts: [...options.allowedHosts, ...publicHosts(publicUrl)] }
+    this.#checkOrigin = makeOriginCheck(this.#options)
+    this.#stripPrefix = makePrefixStripper(publicUrl)
     this.#serve = this.#refusal('this node is starting')
     const listener: Serve = (req, res) => {
       if (res.socket === null) closeWithConnection(req, res)
@@ -52,6 +55,7 @@ export class HttpListener {
 
   /** Also serves requests that an embedding application's server received. */
   handle(req: IncomingMessage, res: ServerResponse): void {
+    this.#stripPrefix(req)
     const forbidden = this.#checkOrigin(req.headers)
     if (forbidden === null || isProbe(req, this.#options.health.path)) this.#serve(req, res)
     else answer(res, forbidden)
@@ -166,6 +170,7 @@ function answer(res: ServerResponse, error: OperatingError): void {
 export type HttpListenerOptions = OriginOptions & {
   readonly health: HealthAnswer
   readonly log: Log
+  readonly publicUrl?: string | null
   readonly certificate?: KeyPair | null
   readonly limits?: Partial<HttpLimits>
 }

@@ -29,7 +29,7 @@ export function addKey(program: Command, context: CommandContext): void {
   talksToNode(key.command('revoke <name>').description('revoke an API key on all nodes')).action(
     (name: string, options: NodeOptions) => context.run(() => revoke(context, name, options)),
   )
-  talksToNode(program.command('whoami').description('show the identity and rights of QUORATE_API_KEY')).action(
+  talksToNode(program.command('whoami').description('show the identity and rights of your key or login')).action(
     (options: NodeOptions) => context.run(() => whoami(context, options)),
   )
 }

@@ -7,7 +7,7 @@ import { Option, type Command } from 'commander'
 import { Random } from '../../std/random.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { LineSplitter } from '../../mcp/upstream/stdio/line-splitter.ts'
-import { trustedCa, defaultUrl } from '../client.ts'
+import { trustedCa, defaultUrl, loginTokens } from '../client.ts'
 import type { CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { StdioBridge } from '../stdio-bridge/stdio-bridge.ts'
@@ -36,9 +36,11 @@ export function addStdio(program: Command, context: CommandContext): void {
 async function bridge({ terminal, version }: CommandContext, options: StdioOptions): Promise<ExitCode> {
   const urls = urlsOf(options, terminal.env['QUORATE_URL'])
   const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
+  const logins = loginTokens(terminal)
   const bridge = new StdioBridge({
     urls,
     headers: { 'user-agent': `quorate/${version}`, ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }) },
+    tokensFor: logins && ((url) => logins.sourceFor(url.href)),
     ca: trustedCa(terminal.env),
     deliveryTimeoutMs,
     silence: silenceDefaults,

@@ -16,7 +16,7 @@ import {
   type OneWayMessage,
   type NodeLine,
 } from './stdio-lines.ts'
-import { BridgedNodes, type NodeExchange, type Silence } from './stdio-nodes.ts'
+import { BridgedNodes, type BridgedNodesOptions, type NodeExchange, type Silence } from './stdio-nodes.ts'
 import { ModernRequests } from './stdio-modern.ts'
 
 /**
@@ -29,6 +29,8 @@ export type BridgeOptions = {
   readonly ca?: string | undefined
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
+  /** Supplies the bearer tokens for a node. */
+  readonly tokensFor?: BridgedNodesOptions['tokensFor']
   readonly random: Random
   /** How long a message waits for a node to accept it. */
   readonly deliveryTimeoutMs: number

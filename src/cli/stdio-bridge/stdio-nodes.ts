@@ -1,10 +1,12 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { Pool } from 'undici'
+import type { Dispatcher } from 'undici'
 import { assert } from '../../std/assert.ts'
 import { realClock } from '../../std/clock.ts'
 import { deferred } from '../../std/deferred.ts'
 import { HttpExchange, type ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
-import { trusting } from '../../api/client/trust.ts'
+import type { TokenSource } from '../../mcp/upstream/http/token-source.ts'
+import { openPool } from '../../net/http-client/http-pool.ts'
+import { trusting } from '../../net/http-client/trust.ts'
 
 /**
  * The nodes that `quorate stdio` can use. It stays with one until that stops answering. This module performs single
@@ -63,28 +65,34 @@ export type BridgedNodesOptions = {
   readonly ca?: string | undefined
   /** Sent with every request. */
   readonly headers?: Readonly<Record<string, string>>
+  readonly tokensFor?: ((url: URL) => TokenSource) | undefined
   /** The limit of concurrent connections to one node. */
   readonly connections: number
   readonly silence: Silence
 }
 
 export class BridgedNodes {
-  readonly #nodes: readonly { readonly url: URL; readonly pool: Pool }[]
+  readonly #nodes: readonly { readonly url: URL; readonly pool: Dispatcher; readonly tokens: TokenSource | undefined }[]
   /** Each exchange, with the function that aborts it. */
   readonly #inFlight = new Map<HttpExchange, () => void>()
   readonly #headers: Readonly<Record<string, string>>
   #at = 0
 
-  constructor({ urls, ca, connections, silence, headers = {} }: BridgedNodesOptions) {
+  constructor({ urls, ca, connections, silence, tokensFor, headers = {} }: BridgedNodesOptions) {
     this.#headers = headers
     this.#nodes = urls.map((url) => ({
       url,
-      pool: new Pool(url.origin, {
-        connections,
-        connect: { timeout: connectTimeoutMs, ...trusting(ca) },
-        headersTimeout: silence.headMaxMs,
-        bodyTimeout: silence.streamMaxMs,
-      }),
+      tokens: tokensFor?.(url),
+      pool: openPool(
+        url.origin,
+        {
+          connections,
+          connect: { timeout: connectTimeoutMs, ...trusting(ca) },
+          headersTimeout: silence.headMaxMs,
+          bodyTimeout: silence.streamMaxMs,
+        },
+        process.env,
+      ),
     }))
   }
 
@@ -105,7 +113,7 @@ export class BridgedNodes {
     const node = this.#at
     const target = this.#nodes[node]
     assert(target !== undefined, 'the present node is one of the nodes')
-    const { url, pool } = target
+    const { url, pool, tokens } = target
     const ended = deferred<NodeAnswer>()
     const settle = (end: ExchangeEnd): void => {
       limit?.cancel()
@@ -122,6 +130,7 @@ export class BridgedNodes {
         headers,
         messageBytesMax,
         refusalBytesMax,
+        tokens,
       },
       {
         accepted: (responseHeaders) => request.accepted?.(responseHeaders),

@@ -4,6 +4,7 @@ import { isLoopbackHost } from '../../model/addresses.ts'
 import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
 import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
+import { authorizationParametersKey, clientAuthMethodKey, redirectUriKey, resourceKey } from './oauth.ts'
 import { rateLimitKey } from './rate-limit.ts'
 
 const name = {
@@ -35,10 +36,24 @@ const jwt = z.strictObject({
   audience: z.union([z.string().min(1), z.array(z.string().min(1)).min(1)], {
     error: 'expected the aud claim of accepted tokens: a string or a list, for example https://mcp.example.org/mcp',
   }),
+  audienceClaim: optionalText({ ...filled, about: 'the claim that holds the audience; aud if omitted' }),
   jwksUrl: optionalText({ ...secureUrl, about: "the issuer's public keys; discovered if omitted" }),
   rolesClaim: text({ ...filled, default: 'roles', about: 'the claim that lists roles' }),
   defaultRoles: textList({ ...roleNames, about: 'roles of every valid token' }),
   scopes: textList({ ...filled, expected: 'a list of scopes', about: 'scopes that clients should request' }),
+})
+
+const login = z.strictObject({
+  clientId: requiredText({ ...filled, about: 'ID of the client that is registered at auth.jwt.issuer' }),
+  clientSecret: optionalText({ ...filled, about: 'secret of that client' }),
+  clientAuthMethod: clientAuthMethodKey,
+  scopes: textList({ ...filled, expected: 'a list of scopes', about: 'scopes to request' }),
+  resource: resourceKey,
+  authorizationParameters: authorizationParametersKey,
+  redirectUri: redirectUriKey,
+  authorizationUrl: optionalText({ ...secureUrl, about: 'authorization endpoint; discovered if omitted' }),
+  tokenUrl: optionalText({ ...secureUrl, about: 'token endpoint; discovered if omitted' }),
+  revocationUrl: optionalText({ ...secureUrl, about: 'token revocation endpoint; discovered if omitted' }),
 })
 
 const role = z.strictObject({
@@ -55,6 +70,10 @@ export const authSection = z.strictObject({
     expected: 'a list of at most 5000 entries {name, key, roles}',
   }),
   jwt: structure(jwt.nullable().default(null), { about: 'the token issuer', expected: 'a map {issuer, audience}' }),
+  login: structure(login.nullable().default(null), {
+    about: 'the client with which the dashboard and the CLI sign in',
+    expected: 'a map {clientId, clientSecret}',
+  }),
   roles: structure(z.record(z.string(), role).default({}), {
     about: 'custom roles',
     expected: 'a map of role names to {tools, resources, prompts, operations, rateLimit}',
@@ -68,7 +87,9 @@ export const authSection = z.strictObject({
 })
 
 export type AuthConfig = z.output<typeof authSection>
-export type JwtConfig = z.output<typeof jwt>
+/** A replicated section has `audienceClaim` only if it is set. */
+export type JwtConfig = Omit<z.output<typeof jwt>, 'audienceClaim'> & { readonly audienceClaim?: string | null }
+export type LoginConfig = z.output<typeof login>
 
 export function hasAuthentication(auth: AuthConfig): boolean {
   return auth.apiKeys.length > 0 || auth.jwt !== null
@@ -105,6 +126,10 @@ export function checkAuth(auth: AuthConfig, source: Pick<Source, 'reject' | 'war
     if (auth.jwt.jwksUrl === null && !isSecureUrl(auth.jwt.issuer))
       source.reject(['auth', 'jwt', 'issuer'], `expected ${secureUrl.expected}; otherwise set jwksUrl`)
   }
+  if (auth.login !== null && auth.jwt === null)
+    source.reject(['auth', 'login'], 'needs auth.jwt in the same file, which names the issuer')
+  else if (auth.login && !(auth.login.authorizationUrl && auth.login.tokenUrl) && !isSecureUrl(auth.jwt?.issuer ?? ''))
+    source.reject(['auth', 'login'], 'needs authorizationUrl and tokenUrl, because auth.jwt.issuer is not an https URL')
   for (const [each, { rateLimit: _, ...lists }] of Object.entries(auth.roles)) {
     const path = ['auth', 'roles', each]
     if (!name.test(each)) source.reject(path, `expected ${name.expected}`)

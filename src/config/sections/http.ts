@@ -4,7 +4,7 @@ import { optionalText, text, textList, wholeNumber } from '../keys.ts'
 
 export const httpSection = z.strictObject({
   publicUrl: optionalText({
-    about: 'base of the signed URLs that outside systems call; by default the address of the node that issues one',
+    about: 'the URL at which clients reach the cluster, with any path prefix',
     expected: 'an http or https URL without a query, for example https://mcp.example.org',
     test: (value) => /^https?:\/\/[^\s?#@]+$/.test(value) && URL.canParse(value),
   }),

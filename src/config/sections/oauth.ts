@@ -13,6 +13,17 @@ const derivedParameters = new Set(
   'response_type client_id redirect_uri state code_challenge code_challenge_method scope resource'.split(' '),
 )
 
+export const clientAuthMethodKey = optionalText<(typeof clientAuthMethods)[number]>({
+  about: 'how clientSecret is sent; discovered if omitted',
+  ...oneOf(clientAuthMethods),
+})
+
+export const redirectUriKey = optionalText({
+  about: "where the CLI receives the browser's redirect",
+  expected: 'an http URL on loopback, for example http://localhost:6279/callback',
+  test: isLoopbackRedirect,
+})
+
 export const resourceKey = structure(
   z
     .custom<string | false>((value) => value === false || (typeof value === 'string' && /^\S+$/.test(value)))
@@ -54,15 +65,8 @@ const settings = z
     authorizationUrl: optionalText({ about: 'authorization endpoint; discovered if omitted', ...url }),
     registrationUrl: optionalText({ about: 'client registration endpoint; discovered if omitted', ...url }),
     revocationUrl: optionalText({ about: 'token revocation endpoint; discovered if omitted', ...url }),
-    clientAuthMethod: optionalText<(typeof clientAuthMethods)[number]>({
-      about: 'how clientSecret is sent; discovered if omitted',
-      ...oneOf(clientAuthMethods),
-    }),
-    redirectUri: optionalText({
-      about: 'where "quorate server login" receives the redirect',
-      expected: 'an http URL on loopback, for example http://localhost:6279/callback',
-      test: isLoopbackRedirect,
-    }),
+    clientAuthMethod: clientAuthMethodKey,
+    redirectUri: redirectUriKey,
     resource: resourceKey,
     authorizationParameters: authorizationParametersKey,
     audience: optionalText({ about: 'audience parameter, for issuers that need one', ...filled }),

@@ -1,7 +1,7 @@
 /** Calls the HTTP API of the node that served the page. */
 import { parseJson, type JsonObject } from '../core/json.ts'
 import { operations, type Input, type OperationName, type Output } from './operations.ts'
-import { apiKey, signOut } from './session.ts'
+import { apiKey, keepTokens, renewal, signInReason, signOut } from './session.ts'
 import { basePath } from './storage.ts'
 
 type ErrorFields = { code: string; message: string; traceId?: string; details?: JsonObject }
@@ -49,7 +49,9 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
   const values = input as Record<string, string | undefined>
   const url = urlOf(name, values)
   const fields = Object.entries(values).filter(([field, value]) => value !== undefined && !path.includes(`{${field}}`))
-  const key = apiKey.peek()
+  const isPublic = name.startsWith('login.')
+  if (!isPublic) await renewIfDue()
+  const key = isPublic ? '' : apiKey.peek()
   const headers = new Headers(key === '' ? {} : { authorization: `Bearer ${key}` })
   const request: RequestInit = { method, headers, signal, cache: 'no-store' }
   const hasBody = method !== 'GET' && method !== 'DELETE'
@@ -69,8 +71,12 @@ export async function send(name: OperationName, input: object, signal?: AbortSig
   const body = (await response.json().catch(() => null)) as { error?: ApiError } | null
   const error =
     body?.error?.code === undefined ? noAnswer(name, ` (HTTP ${response.status})`) : new ApiError(body.error)
-  if (response.status === 401 && key === apiKey.peek())
-    signOut(key === '' ? '' : `The key was not accepted: ${error.message}`)
+  if (response.status === 401 && !isPublic && key === apiKey.peek())
+    signOut(
+      key === ''
+        ? (signInReason.peek() ?? '')
+        : `The ${renewal() === null ? 'key' : 'token'} was not accepted: ${error.message}`,
+    )
   throw error
 }
 
@@ -86,8 +92,31 @@ export async function download<Name extends OperationName>(
   setTimeout(() => URL.revokeObjectURL(href), 60_000)
 }
 
+let renewing: Promise<void> | null = null
+
+/** Renews the issuer's token shortly before it expires. While the issuer is down, the old one serves until then. */
+async function renewIfDue(): Promise<void> {
+  const { session, renewAt = Infinity, expiresAt = Infinity } = renewal() ?? {}
+  if (!session || Date.now() < renewAt) return
+  const isCurrent = (): boolean => renewal()?.session === session
+  renewing ??= call('login.refresh', { session })
+    .then(
+      (tokens) => (isCurrent() ? keepTokens(tokens, session) : undefined),
+      (error: ApiError) => {
+        if (['unauthenticated', 'not-configured'].includes(error.code) && isCurrent())
+          signOut(`Sign in again: ${error.message}`)
+        throw error
+      },
+    )
+    .finally(() => (renewing = null))
+  if (Date.now() < expiresAt - 1000) renewing.catch(() => undefined)
+  else await renewing
+}
+
 function noAnswer(name: OperationName, detail = ''): ApiError {
   const advice =
-    operations[name].method === 'GET' ? '' : ' The request may have been applied; check before repeating it.'
+    operations[name].method === 'GET' || name.startsWith('login.')
+      ? ''
+      : ' The request may have been applied; check before repeating it.'
   return new ApiError({ code: 'disconnected', message: `No answer from the node${detail}.${advice}` })
 }

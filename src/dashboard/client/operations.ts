@@ -19,6 +19,7 @@ import type * as routing from '../../features/servers/routing/operations.ts'
 import type * as servers from '../../features/servers/registry/operations.ts'
 import type * as rollouts from '../../features/servers/rollout/operations.ts'
 import type * as sessions from '../../features/clients/sessions/operations.ts'
+import type * as signIn from '../../features/security/sign-in/operations.ts'
 import type * as tools from '../../features/clients/tools/operations.ts'
 import type * as workflows from '../../features/workflows/operations.ts'
 
@@ -55,6 +56,11 @@ export const operations = {
   'kv.delete': route<typeof kv.kvDelete>('DELETE', '/v1/kv/{key}', { ifMatch: 'ifRevision' }),
   'kv.list': route<typeof kv.kvList>('GET', '/v1/kv'),
   'kv.put': route<typeof kv.kvPut>('PUT', '/v1/kv/{key}', { text: 'value', ifMatch: 'ifRevision' }),
+  'login.begin': route<typeof signIn.loginBegin>('POST', '/v1/login'),
+  'login.end': route<typeof signIn.loginEnd>('POST', '/v1/login/end'),
+  'login.finish': route<typeof signIn.loginFinish>('PUT', '/v1/login'),
+  'login.refresh': route<typeof signIn.loginRefresh>('POST', '/v1/login/refresh'),
+  'login.show': route<typeof signIn.loginShow>('GET', '/v1/login'),
   'node.drain': route<typeof membership.nodeDrain>('POST', '/v1/nodes/{id}/drain'),
   'node.leave': route<typeof membership.nodeLeave>('POST', '/v1/nodes/{id}/leave'),
   'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),

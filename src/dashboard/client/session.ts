@@ -1,19 +1,45 @@
-/** Who is signed in, and what they may do. The key is kept in this tab's session storage only. */
+/** Who is signed in, and what they may do. The key or token is kept in this tab's session storage only. */
 import { signal } from '@preact/signals'
 import type { OperationName, Output } from './operations.ts'
 import { storedSignal } from './storage.ts'
 
 export const apiKey = storedSignal('sessionStorage', 'key')
+/** How to renew `apiKey`, if it came from the issuer. */
+const storedRenewal = storedSignal('sessionStorage', 'renewal')
 export const identity = signal<Output<'auth.whoami'> | null>(null)
 /** Not null while the sign-in form is needed. The text, if any, says why. */
 export const signInReason = signal<string | null>(null)
 
 export function may(operation: OperationName): boolean {
-  return operation === 'auth.whoami' || identity.value?.operations.includes(operation) === true
+  return (
+    operation === 'auth.whoami' || operation === 'login.show' || identity.value?.operations.includes(operation) === true
+  )
+}
+
+type Renewal = { readonly session: string | null; readonly renewAt: number; readonly expiresAt: number }
+type Tokens = Output<'login.refresh'>
+
+export function renewal(): Renewal | null {
+  return JSON.parse(storedRenewal.peek() || 'null') as Renewal | null
+}
+
+/** A duplicated tab starts with a copy of this storage, and must not reuse a refresh token that the issuer has rotated. */
+const otherTabs = new BroadcastChannel('quorate:renewal')
+otherTabs.addEventListener('message', ({ data }: MessageEvent<Tokens & { replaces: string }>) => {
+  if (renewal()?.session === data.replaces) keepTokens(data)
+})
+
+export function keepTokens({ token, session, expiresInMs }: Tokens, replaces?: string): void {
+  const expiresAt = Date.now() + expiresInMs
+  apiKey.value = token
+  storedRenewal.value = JSON.stringify({ session, expiresAt, renewAt: expiresAt - Math.min(60_000, expiresInMs / 4) })
+  // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a channel is limited to its origin
+  if (replaces !== undefined) otherTabs.postMessage({ token, session, expiresInMs, replaces })
 }
 
 export function signOut(reason = ''): void {
   apiKey.value = ''
+  storedRenewal.value = ''
   identity.value = null
   signInReason.value = reason
 }

@@ -1,14 +1,20 @@
-/** Asks for an API key or a token. */
+/** Offers sign-in at the issuer, if the cluster has one, and asks for an API key or a token. */
 import type { VNode } from 'preact'
 import { Field, Form } from '../components/forms.tsx'
 import { Icon } from '../components/icon.tsx'
 import { ErrorNotice, Notice } from '../components/status.tsx'
 import { call } from '../client/api.ts'
-import { useAction } from '../client/query.ts'
+import { useAction, useQuery } from '../client/query.ts'
 import { apiKey, identity, signInReason } from '../client/session.ts'
+import { beginSignIn } from '../client/sign-in.ts'
 
 export function SignIn(): VNode {
   const action = useAction()
+  const issuer = useQuery('login.show', {}).data?.issuer
+  const signInAtIssuer = (): Promise<void> => {
+    signInReason.value = ''
+    return beginSignIn()
+  }
   return (
     <main class="centered">
       <div class="brand">
@@ -18,6 +24,16 @@ export function SignIn(): VNode {
       <div class="card">
         <Form onSubmit={({ key = '' }) => action.run(() => signIn(key))}>
           <h1>Sign in</h1>
+          {issuer && (
+            <button
+              type="button"
+              class="primary"
+              aria-disabled={action.isBusy}
+              onClick={() => action.run(signInAtIssuer)}
+            >
+              Sign in with {/^https?:\/\/([^/]+)/.exec(issuer)?.[1] ?? issuer}
+            </button>
+          )}
           <Field label="API key or token" hint="It is kept in this tab until you sign out or close the tab.">
             <input name="key" type="password" autocomplete="current-password" required autofocus />
           </Field>
@@ -25,7 +41,7 @@ export function SignIn(): VNode {
             <Notice tone="warn">This connection is not encrypted. Others on the network can read the key.</Notice>
           )}
           {signInReason.value ? <Notice tone="bad">{signInReason.value}</Notice> : <ErrorNotice error={action.error} />}
-          <button class="primary" aria-disabled={action.isBusy}>
+          <button class={issuer ? undefined : 'primary'} aria-disabled={action.isBusy}>
             Sign in
           </button>
           <small>

@@ -16,6 +16,8 @@ export function openPool(origin: string, options: Pool.Options, env: Environment
   try {
     const agent = new EnvHttpProxyAgent({
       ...options,
+      // The tunnel replaces `connect`, so its certificate authorities are passed on separately.
+      ...(typeof options.connect === 'object' && { requestTls: options.connect }),
       httpProxy: proxy,
       httpsProxy: proxy,
       noProxy: noProxy.join(','),

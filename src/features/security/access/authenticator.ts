@@ -7,8 +7,9 @@ import { sha256Hex } from '../../../std/hash.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import { askHook, type Authenticate } from './hook.ts'
-import { JwtVerifier } from './jwt.ts'
+import { JwtVerifier, notJwt, type VerifiedToken } from './jwt.ts'
 import type { PolicyStore } from './policy-store.ts'
+import { isIssuedFor } from './resource-url.ts'
 
 /** Finds the principal of an HTTP request. It tries API keys, then the token issuer, then the embedding program's hook. */
 export class Authenticator {
@@ -26,7 +27,27 @@ export class Authenticator {
     if (!this.#options.policies.current.isEnabled) return nobody
     const credential = credentialOf(request)
     const hash = credential === '' ? '' : sha256Hex(credential)
-    return this.#key(hash) ?? this.#verifier?.cached(hash) ?? this.#verify(request, credential, hash)
+    return this.#key(hash) ?? this.#cachedToken(request, hash) ?? this.#verify(request, credential, hash)
+  }
+
+  /** Throws unless the token is valid for every URL. */
+  async verifyToken(text: string): Promise<Principal> {
+    const verifier = this.#verifier
+    if (verifier === null) throw new OperatingError('not-configured', 'auth.jwt is not set')
+    const token = await verifier.verify(text, sha256Hex(text))
+    if (token.otherAudiences !== undefined) throw verifier.wrongAudience(token)
+    return token.principal
+  }
+
+  #cachedToken(request: IncomingMessage, hash: string): Identity | undefined {
+    const token = this.#verifier?.cached(hash)
+    return token !== undefined && this.#fits(token, request) ? token : undefined
+  }
+
+  #fits({ otherAudiences }: VerifiedToken, request: IncomingMessage): boolean {
+    if (otherAudiences === undefined) return true
+    const jwt = this.#verifier?.config
+    return jwt !== undefined && isIssuedFor(request, otherAudiences, { jwt, publicUrl: this.#options.publicUrl })
   }
 
   /** Only hashes are compared, so the time of a lookup says nothing about a key. */
@@ -37,23 +58,26 @@ export class Authenticator {
 
   async #verify(request: IncomingMessage, credential: string, hash: string): Promise<Identity> {
     const { policies, hook, clock, log } = this.#options
+    const verifier = credential.startsWith(createdKeyPrefix) ? null : this.#verifier
     if (credential.startsWith(createdKeyPrefix)) {
       // Another node may have created the key a moment ago.
       await ignoreRefusal(policies.state.barrier(newKeyWaitMs))
       const identity = this.#key(hash)
       if (identity !== undefined) return identity
-    } else if (this.#verifier !== null && credential.split('.').length === 3) {
+    } else if (verifier !== null && credential.split('.').length === 3) {
       try {
-        return await this.#verifier.verify(credential, hash)
+        const token = await verifier.verify(credential, hash)
+        if (this.#fits(token, request)) return token
+        throw verifier.wrongAudience(token)
       } catch (error) {
         if (hook === undefined) throw error
       }
     }
     if (hook !== undefined) return { principal: await askHook(hook, request, clock, log) }
-    throw new OperatingError(
-      'unauthenticated',
-      credential === '' ? missing : 'the API key is unknown, expired or revoked',
-    )
+    if (credential === '')
+      throw new OperatingError('unauthenticated', missing + (policies.current.login ? ', or run "quorate login"' : ''))
+    const asToken = verifier === null ? '' : `; if it is an access token, ${notJwt}`
+    throw new OperatingError('unauthenticated', `the API key is unknown, expired or revoked${asToken}`)
   }
 
   #followIssuer(): void {
@@ -64,6 +88,7 @@ export class Authenticator {
 
 export type AuthenticatorOptions = {
   readonly policies: PolicyStore
+  readonly publicUrl: string | null
   readonly hook: Authenticate | undefined
   readonly clock: Clock
   readonly log: Log

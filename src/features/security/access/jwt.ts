@@ -33,35 +33,53 @@ export class JwtVerifier {
     if (typeof subject !== 'string' || subject === '') throw invalid('it has no "sub" or "client_id" claim')
     if (claims['cnf'] !== undefined) throw invalid('sender-constrained tokens are not supported')
     const roles = [...new Set([...rolesIn(claims, this.config.rolesClaim), ...this.config.defaultRoles])]
-    const token = { principal: { id: `jwt:${subject}`, roles, expiresAt }, issuer: this.config.issuer }
+    const principal = { id: `jwt:${subject}`, roles, expiresAt }
+    const named = [claims[this.config.audienceClaim ?? 'aud']].flat().filter((each) => typeof each === 'string')
+    const isConfigured = [this.config.audience].flat().some((each) => named.includes(each))
+    const token = { principal, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }
     if (this.#cache.size >= cachedTokensMax) this.#cache.clear()
     this.#cache.set(hash, { token, until: Math.min(expiresAt, now + cacheMs) })
     return token
   }
 
+  /** The refusal of a token that is valid, but not for this request. */
+  wrongAudience({ otherAudiences = [] }: VerifiedToken): OperatingError {
+    const { audience, audienceClaim } = this.config
+    const found = otherAudiences.length > 1 ? otherAudiences : otherAudiences[0]
+    const hint = found === undefined ? '; if another claim names the client, set auth.jwt.audienceClaim' : ''
+    return invalid(
+      `${notAccepted(audienceClaim ?? 'aud', found)}; auth.jwt.audience is ${JSON.stringify(audience)}${hint}`,
+    )
+  }
+
   async #claimsOf(text: string): Promise<JWTPayload> {
     const { jwtVerify, errors } = await import('jose')
-    const { issuer, audience } = this.config
+    const { issuer } = this.config
     const currentDate = new Date(this.#ports.clock.now())
     try {
-      const options = { issuer, audience, algorithms, currentDate, requiredClaims: ['exp'], clockTolerance: 30 }
+      const options = { issuer, algorithms, currentDate, requiredClaims: ['exp'], clockTolerance: 30 }
       return (await jwtVerify(text, this.#keyFor.bind(this), options)).payload
     } catch (error) {
       if (error instanceof OperatingError) throw error
       if (error instanceof errors.JWTExpired) throw invalid('it has expired')
-      if (error instanceof errors.JWTClaimValidationFailed)
-        throw invalid(`its "${error.claim}" claim is missing or not accepted`)
+      // Claims are checked after the signature, so the quoted value is the issuer's own.
+      if (error instanceof errors.JWTClaimValidationFailed) {
+        const expected = error.claim === 'iss' ? `; auth.jwt.issuer is "${issuer}"` : ''
+        throw invalid(notAccepted(error.claim, error.payload[error.claim]) + expected)
+      }
+      if (error instanceof errors.JWSInvalid || error instanceof errors.JWTInvalid) throw invalid(notJwt)
       throw invalid('it is not signed by the issuer')
     }
   }
 
   async #keyFor(...token: Parameters<JWTVerifyGetKey>): Promise<Awaited<ReturnType<JWTVerifyGetKey>>> {
-    const { createRemoteJWKSet, errors } = await import('jose')
+    const { createRemoteJWKSet, customFetch, errors } = await import('jose')
+    const { fetchFromIssuer } = await import('./issuer-metadata.ts')
     const { clock, log } = this.#ports
     const mayRetry = clock.monotonic() - this.#failedAt >= retryMs
     if (this.#keys === null && !mayRetry) throw issuerUnavailable()
     this.#keys ??= jwksUrlOf(this.config).then(
-      (url) => createRemoteJWKSet(new URL(url), { cooldownDuration: retryMs, timeoutDuration: fetchMs }),
+      (url) => createRemoteJWKSet(new URL(url), { cooldownDuration: retryMs, [customFetch]: fetchFromIssuer }),
       (error: unknown) => {
         this.#keys = null
         throw error
@@ -82,29 +100,28 @@ export class JwtVerifier {
   }
 }
 
-export type VerifiedToken = { readonly principal: Principal; readonly issuer: string }
+export type VerifiedToken = {
+  readonly principal: Principal
+  readonly issuer: string
+  /** Set if the token names no configured audience. It is then valid at most for a URL that it names. */
+  readonly otherAudiences?: readonly string[]
+}
+
+export const notJwt = 'it is not a signed JWT; have the issuer sign tokens for auth.jwt.audience'
+
 type Ports = { readonly clock: Clock; readonly log: Log }
 
 const algorithms = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
 const cachedTokensMax = 10_000
 const cacheMs = 60_000
 const retryMs = 2000
-const fetchMs = 5000
 
-/** Tries OpenID Connect discovery, then RFC 8414. */
 async function jwksUrlOf({ issuer, jwksUrl }: JwtConfig): Promise<string> {
   if (jwksUrl !== null) return jwksUrl
-  const { origin, pathname } = new URL(issuer)
-  const path = pathname.replace(/\/$/, '')
-  for (const place of [`${path}/.well-known/openid-configuration`, `/.well-known/oauth-authorization-server${path}`]) {
-    const response = await fetch(origin + place, { redirect: 'manual', signal: AbortSignal.timeout(fetchMs) })
-    const metadata: unknown = await response.json().catch(() => null)
-    const url = isObject(metadata) && metadata['issuer'] === issuer ? metadata['jwks_uri'] : null
-    if (typeof url === 'string' && isSecureUrl(url)) return url
-  }
-  throw new Error(
-    'no discovery document has this exact issuer and an https jwks_uri; check auth.jwt.issuer or set jwksUrl',
-  )
+  const { fetchIssuerMetadata } = await import('./issuer-metadata.ts')
+  const { jwks_uri: url } = await fetchIssuerMetadata(issuer, 'jwks_uri')
+  if (typeof url === 'string' && isSecureUrl(url)) return url
+  throw new Error('the issuer publishes no https jwks_uri; set auth.jwt.jwksUrl')
 }
 
 /** `claim` is a name, which may contain dots, or else a dotted path. Its value is a list or a space-separated string. */
@@ -113,6 +130,11 @@ function rolesIn(claims: JWTPayload, claim: string): string[] {
     claims[claim] ?? claim.split('.').reduce<unknown>((at, name) => (isObject(at) ? at[name] : null), claims)
   if (typeof value === 'string') return value.split(' ').filter(Boolean)
   return Array.isArray(value) ? value.filter((role) => typeof role === 'string') : []
+}
+
+function notAccepted(claim: string, value: unknown): string {
+  if (value === undefined) return `its "${claim}" claim is missing`
+  return `its "${claim}" claim ${JSON.stringify(value).slice(0, 300)} is not accepted`
 }
 
 function invalid(reason: string): OperatingError {

@@ -1,5 +1,7 @@
-import { hasAuthentication, type AuthConfig } from '../../../config/sections/auth.ts'
+import { hasAuthentication, type AuthConfig, type JwtConfig, type LoginConfig } from '../../../config/sections/auth.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
@@ -11,12 +13,14 @@ export class PolicyStore {
   readonly #options: PolicyStoreOptions
   readonly #listeners = new Set<() => void>()
   #own: OwnDeclaration
+  #login: LoginConfig | null
   #policy: Policy | null = null
 
   constructor(options: PolicyStoreOptions) {
     const { node, auth, hasHook, state } = options
     this.#options = options
     this.state = state
+    this.#login = auth.login
     const declaration = declarationOf(auth, hasHook)
     // A start without the section, as after a restore, must not lock everybody out.
     const isEmpty =
@@ -43,14 +47,47 @@ export class PolicyStore {
     // Below feature level 2 nothing else remembers that authentication is on.
     declaration.enablesAuthentication ||= this.current.isEnabled && !this.state.tables.flags.has('enabled')
     this.#own = { ...this.#own, declaration }
+    this.#login = auth.login
     this.#changed()
+  }
+
+  /** Null if sign-in is not configured. This node's own client applies until it is replicated. */
+  loginSettings(): LoginSettings | null {
+    const { sealer } = this.#options
+    const { jwt, login: sealed } = this.current
+    if (jwt === null) return null
+    const { declaration } = this.#own
+    if (this.#login !== null && declaration?.login === undefined && declaration?.jwt?.issuer === jwt.issuer)
+      return { jwt, login: this.#login }
+    try {
+      return sealed === undefined ? null : { jwt, login: JSON.parse(sealer.open(sealed, loginContext)) as LoginConfig }
+    } catch (error) {
+      // A restore may have discarded the secrets.
+      if (error instanceof OperatingError) return null
+      throw error
+    }
   }
 
   async publish(): Promise<void> {
     const { state } = this
+    if (!state.isEnabled) return
+    await this.#sealLogin()
+    const { node, declaration: own } = this.#own
+    if (own === null) return
+    const declaration = state.featureLevel >= 3 ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
+    if (!isReplicated(state.tables, { node, declaration })) await state.propose('declare', { node, declaration })
+  }
+
+  /** A node that cannot seal must still replicate its keys and roles. */
+  async #sealLogin(): Promise<void> {
+    const { sealer } = this.#options
     const { node, declaration } = this.#own
-    if (declaration === null || !state.isEnabled || isReplicated(state.tables, this.#own)) return
-    await state.propose('declare', { node, declaration })
+    if (this.#login === null || declaration === null || declaration.login !== undefined) return
+    if (this.state.featureLevel < 3 || sealer.isLocked) return
+    const login = await sealer.seal(JSON.stringify(this.#login), loginContext)
+    if (declaration !== this.#own.declaration) return this.#sealLogin()
+    this.#own = { node, declaration: { ...declaration, login } }
+    this.#changed()
   }
 
   /** Drops the declarations of former members, provided that this node's file has credentials to take their place. */
@@ -83,7 +120,17 @@ export type PolicyStoreOptions = {
   /** Whether the embedding program supplies `authenticate`. */
   readonly hasHook: boolean
   readonly state: ModuleHandle<typeof accessState>
+  readonly sealer: Sealer
   readonly clock: Pick<Clock, 'now'>
+}
+
+export type LoginSettings = { readonly jwt: JwtConfig; readonly login: LoginConfig }
+
+const loginContext = 'auth.login'
+
+function withoutAudienceClaim(jwt: JwtConfig): JwtConfig {
+  const { audienceClaim: _, ...rest } = jwt
+  return rest
 }
 
 function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
@@ -96,7 +143,8 @@ function declarationOf(auth: AuthConfig, hasHook: boolean): Declaration {
   return {
     enablesAuthentication: hasHook || hasAuthentication(auth),
     keys,
-    jwt,
+    // An unchanged file must declare the same as it did in earlier releases.
+    jwt: jwt === null || (jwt.audienceClaim ?? 'aud') !== 'aud' ? jwt : withoutAudienceClaim(jwt),
     roles,
     ...(staleMaxMs !== null && { staleMaxMs }),
   }

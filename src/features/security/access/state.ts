@@ -18,6 +18,8 @@ export type Declaration = {
   readonly jwt: JwtConfig | null
   readonly roles: Readonly<Record<string, Role>>
   readonly staleMaxMs?: number
+  /** The sealed `auth.login` of `jwt.issuer`. From feature level 3, like `jwt.audienceClaim`. */
+  readonly login?: string
 }
 
 export const createdKeysMax = 10_000

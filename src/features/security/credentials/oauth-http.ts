@@ -1,4 +1,4 @@
-import { openPool } from '../../../net/http-client/http-pool.ts'
+import { fetchOnce } from '../../../net/http-client/fetch-once.ts'
 import { redirectsMax } from '../../../mcp/upstream/http/http-redirect.ts'
 import { isLoopbackHost } from '../../../model/addresses.ts'
 import { issuerUrlKeys } from '../../../model/oauth-settings.ts'
@@ -53,33 +53,9 @@ export class OAuthHttp {
     }
   }
 
-  async #send({ origin, pathname, search }: URL, { body, headers, skipsBody }: OAuthRequest): Promise<Response> {
-    const connect = { lookup: guardedLookup(sharedLookup) }
-    const pool = openPool(origin, { connect, maxResponseSize: responseBytesMax }, process.env, connect.lookup)
-    const abort = (): void => void pool.destroy()
-    const timeout = AbortSignal.timeout(requestTimeoutMs)
-    for (const signal of [timeout, this.#stopped]) signal.addEventListener('abort', abort)
-    try {
-      this.#stopped.throwIfAborted()
-      const response = await pool.request({
-        origin,
-        path: pathname + search,
-        method: body === undefined ? 'GET' : 'POST',
-        headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
-        body: body?.toString() ?? null,
-      })
-      response.body.on('error', () => {})
-      return new Response(skipsBody ? null : (await response.body.text()) || null, {
-        status: response.statusCode,
-        headers: Object.entries(response.headers).map(([name, value]): [string, string] => [name, String(value)]),
-      })
-    } catch (error) {
-      const cause = timeout.aborted ? 'timeout' : ((error as NodeJS.ErrnoException).code ?? 'invalid response')
-      throw new OperatingError('connection-failed', `the OAuth request to ${origin} failed (${cause})`)
-    } finally {
-      for (const signal of [timeout, this.#stopped]) signal.removeEventListener('abort', abort)
-      await pool.destroy()
-    }
+  #send(url: URL, { body, headers, skipsBody }: OAuthRequest): Promise<Response> {
+    const limits = { timeoutMs: requestTimeoutMs, signal: this.#stopped, lookup: guardedLookup(sharedLookup) }
+    return fetchOnce(url, { purpose: 'OAuth', body, headers, skipsBody, ...limits })
   }
 }
 
@@ -91,7 +67,6 @@ export type OAuthRequest = {
 
 /** Well below the refresh lease. */
 const requestTimeoutMs = 10_000
-const responseBytesMax = 256 * 1024
 
 function isLoopback({ hostname }: URL): boolean {
   return isLoopbackHost(hostname.replaceAll(/^\[|\]$/g, ''))

@@ -12,6 +12,8 @@ import { allGrants, Grants, noGrants, resolveRoles, type Role } from './grants.t
 export class Policy {
   readonly isEnabled: boolean
   readonly jwt: JwtConfig | null
+  /** The sealed sign-in client for this issuer. */
+  readonly login: string | undefined
   readonly roles: ReadonlyMap<string, Role>
   readonly keys: readonly KnownKey[]
   /** 0 means no limit. */
@@ -28,6 +30,7 @@ export class Policy {
     const declarations = oldestFirst(tables, own)
     this.isEnabled = tables.flags.has('enabled') || own.declaration?.enablesAuthentication === true
     this.jwt = declarations.findLast(({ jwt }) => jwt !== null)?.jwt ?? null
+    this.login = declarations.findLast(({ jwt, login }) => login && jwt?.issuer === this.jwt?.issuer)?.login
     this.staleMaxMs = declarations.findLast(({ staleMaxMs }) => staleMaxMs !== undefined)?.staleMaxMs ?? 0
     this.roles = resolveRoles(declarations.flatMap(({ roles }) => Object.entries(roles)))
     const keys = new Map<string, KnownKey>()

@@ -1,0 +1,27 @@
+/** What `http.publicUrl` means for the requests that a reverse proxy passes on. */
+import type { IncomingMessage } from 'node:http'
+
+/** The path prefix, without a trailing slash. */
+export function prefixOf(publicUrl: string | null): string {
+  return publicUrl === null ? '' : new URL(publicUrl).pathname.replace(/\/+$/, '')
+}
+
+/** The public host as an entry of `allowedHosts`. */
+export function publicHosts(publicUrl: string | null): string[] {
+  if (publicUrl === null) return []
+  const { hostname, port, protocol } = new URL(publicUrl)
+  return [`${hostname}:${port || (protocol === 'https:' ? 443 : 80)}`]
+}
+
+/** Removes the prefix if the proxy has not. One that resembles a route of the node is left to the proxy. */
+export function makePrefixStripper(publicUrl: string | null): (request: IncomingMessage) => void {
+  const prefix = prefixOf(publicUrl)
+  if (prefix === '' || /^\/(?:mcp|sse|messages|v1|metrics|readyz)(?:\/|$)/.test(prefix)) return () => {}
+  return (request) => {
+    const { url = '' } = request
+    const rest = url.slice(prefix.length)
+    if (!url.startsWith(prefix) || !/^(?:[/?]|$)/.test(rest)) return
+    // As in Express. The SSE transport then announces a relative endpoint.
+    Object.assign(request, { originalUrl: url, url: rest.startsWith('/') ? rest : `/${rest}` })
+  }
+}

@@ -1,0 +1,81 @@
+import type { ApiClient } from '../api/client/client.ts'
+import { loginRefresh } from '../features/security/sign-in/operations.ts'
+import type { TokenSource } from '../mcp/upstream/http/token-source.ts'
+import { httpStatus } from '../model/http-status.ts'
+import { OperatingError } from '../model/operating-error.ts'
+import { warn, type Terminal } from './printers/terminal.ts'
+import { clusterUrl, SavedLogins, tokenFields, type SavedLogin } from './saved-logins.ts'
+
+/** Supplies the token that `quorate login` has saved for a node's URL, and renews it shortly before it expires. */
+export class LoginTokens {
+  readonly #terminal: Terminal
+  readonly #store: SavedLogins | undefined
+  readonly #connect: (url: string) => ApiClient
+  readonly #cache = new Map<string, { readonly login: SavedLogin | undefined; readonly until: number }>()
+
+  /** `connect` returns a client without a credential, which an interrupt does not cancel. */
+  constructor(terminal: Terminal, connect: (url: string) => ApiClient) {
+    this.#terminal = terminal
+    this.#store = SavedLogins.of(terminal.env)
+    this.#connect = connect
+  }
+
+  /** Null without a login. Returns a promise only if the token has to be renewed. */
+  current(url: string): string | null | Promise<string | null> {
+    const store = this.#store
+    if (store === undefined) return null
+    const cached = this.#cache.get(url)
+    const login = cached !== undefined && Date.now() < cached.until ? cached.login : this.#load(url, store)
+    if (login === undefined || !isDue(login)) return login?.token ?? null
+    return this.#renewed(url, store, login)
+  }
+
+  /** For the URL of an MCP endpoint. */
+  sourceFor(url: string): TokenSource {
+    const base = clusterUrl(url)
+    return { current: () => this.current(base), replace: () => Promise.resolve(null), secrets: () => [] }
+  }
+
+  /** A long command, such as `quorate stdio`, notices a new login or a logout within a second. */
+  #load(url: string, store: SavedLogins): SavedLogin | undefined {
+    const login = store.find(url)
+    this.#cache.set(url, { login, until: Date.now() + 1000 })
+    return login
+  }
+
+  async #renewed(url: string, store: SavedLogins, old: SavedLogin): Promise<string | null> {
+    try {
+      const login = await store.update(url, (saved) => (saved && isDue(saved) ? this.#renew(url, saved) : saved))
+      this.#cache.delete(url)
+      return login?.token ?? null
+    } catch (error) {
+      if (Date.now() < old.expiresAt) return old.token
+      if (!(error instanceof OperatingError)) throw error
+      // Another cluster may have taken over the address.
+      if (error.code === 'not-configured' || error.code === 'not-found') return null
+      // The command's own request was not sent, so the client may try another node.
+      const code = httpStatus[error.code] >= 503 ? 'timeout' : error.code
+      throw new OperatingError(code, 'cannot renew the login', { cause: error })
+    }
+  }
+
+  async #renew(url: string, login: SavedLogin): Promise<SavedLogin | undefined> {
+    const end = (reason: string): undefined =>
+      void warn(this.#terminal, `${reason}; run "${this.#terminal.self} login"`)
+    if (login.session === null) return end('the sign-in has expired')
+    const client = this.#connect(url)
+    try {
+      const issued = await client.call(loginRefresh, { session: login.session }, { waitMs: 25_000 })
+      return { ...login, ...tokenFields(issued) }
+    } catch (error) {
+      if (error instanceof OperatingError && error.code === 'unauthenticated') return end(error.message)
+      throw error
+    } finally {
+      await client.close()
+    }
+  }
+}
+
+function isDue({ session, renewAt, expiresAt }: SavedLogin): boolean {
+  return Date.now() >= (session === null ? expiresAt : renewAt)
+}

@@ -1,0 +1,120 @@
+/** The logins of `quorate login`, in one file that only its owner can read. */
+import { mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import { OperatingError } from '../model/operating-error.ts'
+import type { Terminal } from './printers/terminal.ts'
+
+const savedLogin = z.object({
+  /** The URLs at which the user logged in. */
+  urls: z.array(z.string()),
+  /** The addresses of the cluster's nodes. The token goes to these and to `urls`, and nowhere else. */
+  members: z.array(z.string()),
+  principal: z.string(),
+  token: z.string(),
+  session: z.string().nullable(),
+  renewAt: z.number(),
+  expiresAt: z.number(),
+})
+export type SavedLogin = z.output<typeof savedLogin>
+
+export class SavedLogins {
+  readonly file: string
+
+  constructor(file: string) {
+    this.file = file
+  }
+
+  /** Undefined if the environment names no home directory. */
+  static of(env: Terminal['env']): SavedLogins | undefined {
+    const home = env['HOME'] && path.join(env['HOME'], '.config')
+    const directory = env['XDG_CONFIG_HOME'] || env['APPDATA'] || home
+    return directory ? new SavedLogins(path.join(directory, 'quorate', 'logins.json')) : undefined
+  }
+
+  find(url: string): SavedLogin | undefined {
+    const [logins, key] = [this.#read(), clusterUrl(url)]
+    return logins.find(({ urls }) => urls.includes(key)) ?? logins.find(({ members }) => members.includes(key))
+  }
+
+  /** Replaces a login. Other processes wait meanwhile, because an issuer ends a login whose refresh token is used twice. */
+  async update(
+    url: string,
+    change: (login: SavedLogin | undefined) => SavedLogin | undefined | Promise<SavedLogin | undefined>,
+  ): Promise<SavedLogin | undefined> {
+    const lock = `${this.file}.lock`
+    while (!this.#guarded(() => tryLock(lock))) await sleep(50)
+    try {
+      const before = this.find(url)
+      const after = await change(before)
+      if (after === before) return after
+      const others = this.#read()
+        .filter(({ token }) => token !== before?.token)
+        .map((login) => ({ ...login, urls: login.urls.filter((each) => !after?.urls.includes(each)) }))
+        .filter(({ urls }) => urls.length > 0)
+      this.#guarded(() => this.#write(after === undefined ? others : [after, ...others]))
+      return after
+    } finally {
+      rmSync(lock, { recursive: true, force: true })
+    }
+  }
+
+  /** A missing or damaged file holds no logins. */
+  #read(): SavedLogin[] {
+    try {
+      return z.object({ logins: z.array(savedLogin) }).parse(JSON.parse(readFileSync(this.file, 'utf8'))).logins
+    } catch {
+      return []
+    }
+  }
+
+  #write(logins: readonly SavedLogin[]): void {
+    const temporary = `${this.file}.tmp`
+    rmSync(temporary, { force: true })
+    writeFileSync(temporary, JSON.stringify({ logins }, null, 2), { mode: 0o600, flag: 'wx' })
+    renameSync(temporary, this.file)
+  }
+
+  #guarded<Result>(work: () => Result): Result {
+    try {
+      return work()
+    } catch (cause) {
+      const message = `cannot write ${this.file}; set XDG_CONFIG_HOME to a writable directory`
+      throw new OperatingError('storage-failed', message, { cause })
+    }
+  }
+}
+
+/** A node's URL without the path of an MCP endpoint. */
+export function clusterUrl(url: string): string {
+  const { origin, pathname } = new URL(url)
+  return origin + pathname.replace(/\/mcp(?:\/group)?(?:\/[^/]+)?\/*$|\/+$/, '')
+}
+
+/** The fields of a login that a new token changes. */
+export function tokenFields(issued: {
+  readonly token: string
+  readonly session: string | null
+  readonly expiresInMs: number
+}): Pick<SavedLogin, 'token' | 'session' | 'renewAt' | 'expiresAt'> {
+  const { token, session, expiresInMs } = issued
+  const expiresAt = Date.now() + expiresInMs
+  return { token, session, expiresAt, renewAt: expiresAt - Math.min(60_000, expiresInMs / 4) }
+}
+
+/** Longer than a renewal can take. A killed process leaves its lock behind. */
+const lockLifeMs = 45_000
+
+function tryLock(lock: string): boolean {
+  mkdirSync(path.dirname(lock), { recursive: true, mode: 0o700 })
+  try {
+    mkdirSync(lock)
+    return true
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+    const takenAt = statSync(lock, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()
+    if (Math.abs(Date.now() - takenAt) > lockLifeMs) rmSync(lock, { recursive: true, force: true })
+    return false
+  }
+}

@@ -1,0 +1,51 @@
+import type { LookupFunction } from 'node:net'
+import { OperatingError } from '../../model/operating-error.ts'
+import { openPool } from './http-pool.ts'
+
+/** Sends one small request on a connection of its own. It follows no redirect, and fails with `connection-failed`. */
+export async function fetchOnce(url: string | URL, request: SingleRequest): Promise<Response> {
+  const { origin, pathname, search } = new URL(url)
+  const { purpose, body, headers, skipsBody, timeoutMs, signal, lookup } = request
+  const options = { maxResponseSize: responseBytesMax, ...(lookup && { connect: { lookup } }) }
+  const pool = openPool(origin, options, process.env, lookup)
+  const abort = (): void => void pool.destroy()
+  const timeout = AbortSignal.timeout(timeoutMs)
+  for (const each of [timeout, signal]) each?.addEventListener('abort', abort)
+  try {
+    signal?.throwIfAborted()
+    const response = await pool.request({
+      origin,
+      path: pathname + search,
+      method: body === undefined ? 'GET' : 'POST',
+      headers: { accept: 'application/json', ...headers, 'user-agent': 'quorate' },
+      body: body?.toString() ?? null,
+    })
+    response.body.on('error', () => {})
+    return new Response(skipsBody ? null : (await response.body.text()) || null, {
+      status: response.statusCode,
+      headers: Object.entries(response.headers).map(([name, value]): [string, string] => [name, String(value)]),
+    })
+  } catch (error) {
+    // Network error messages quote addresses, which may hold credentials.
+    const cause = timeout.aborted ? 'timeout' : ((error as NodeJS.ErrnoException).code ?? 'invalid response')
+    throw new OperatingError('connection-failed', `the ${purpose} request to ${origin} failed (${cause})`)
+  } finally {
+    for (const each of [timeout, signal]) each?.removeEventListener('abort', abort)
+    await pool.destroy()
+  }
+}
+
+export type SingleRequest = {
+  /** Names the request in an error. */
+  readonly purpose: string
+  readonly timeoutMs: number
+  /** A request with a body is a POST. */
+  readonly body?: string | URLSearchParams | undefined
+  readonly headers?: Readonly<Record<string, string>> | undefined
+  readonly skipsBody?: boolean | undefined
+  readonly signal?: AbortSignal
+  /** A DNS lookup that may refuse a host, also behind a proxy. */
+  readonly lookup?: LookupFunction
+}
+
+const responseBytesMax = 256 * 1024
