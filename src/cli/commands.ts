@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { CommandContext } from './command.ts'
 import { addAlert } from './commands/alert.ts'
 import { addAudit } from './commands/audit.ts'
+import { addCall } from './commands/call.ts'
 import { addClusterViews } from './commands/cluster-views.ts'
 import { addConfig } from './commands/config.ts'
 import { addCredential } from './commands/credential.ts'
@@ -54,6 +55,7 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addWorkflow(program, context)
   addRun(program, context)
   addRouting(program, context)
+  addCall(program, context)
   addAlert(program, context)
   addHistory(program, context)
   addKv(program, context)
