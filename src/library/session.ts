@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import type { LogLevel } from '../model/log-level.ts'
-import type { JsonObject, Root, SamplingRequest, SamplingResult } from './content.ts'
+import type { ElicitationRequest, ElicitationResult, JsonObject, Root, SamplingRequest, SamplingResult } from './content.ts'
 import type { Listenable } from './emitter.ts'
 
 /** An MCP client's session, on a node or on a standalone server. The properties are live. */
@@ -8,7 +8,7 @@ export type Session<Data = JsonObject> = Listenable<SessionEvents> & {
   readonly sessionId: string
   /** What `authenticate` returned. */
   readonly data: Data | undefined
-  readonly clientInfo: { readonly name?: string; readonly version?: string }
+  readonly clientInfo: ClientInfo
   readonly clientCapabilities: JsonObject
   /** Empty until the client has answered; see the `rootsChanged` event. */
   readonly roots: readonly Root[]
@@ -19,8 +19,28 @@ export type Session<Data = JsonObject> = Listenable<SessionEvents> & {
   unmount(server: string): Promise<void>
   /** Reverses `unmount`. It never grants a server that the session's roles do not permit. */
   mount(server: string): Promise<void>
-  requestSampling(request: SamplingRequest): Promise<SamplingResult>
+  requestSampling(request: SamplingRequest, options?: RequestOptions): Promise<SamplingResult>
+  requestElicitation(request: ElicitationRequest, options?: RequestOptions): Promise<ElicitationResult>
+  /** Resolves when the client has initialized. Only a session that `connect` returns can be earlier than that. */
+  waitForReady(): Promise<void>
   close(): Promise<void>
+}
+
+/** What a client says about itself. Nothing verifies it. */
+export type ClientInfo = { readonly name?: string; readonly version?: string }
+
+/** Options of a request to the client. On a node, a session's requests use only `signal` and `timeout`. */
+export type RequestOptions = {
+  readonly signal?: AbortSignal
+  /** In milliseconds. Default: 10 minutes. */
+  readonly timeout?: number
+  readonly maxTotalTimeout?: number
+  readonly resetTimeoutOnProgress?: boolean
+  readonly onprogress?: (progress: { progress: number; total?: number | undefined }) => void
+}
+
+export function clientInfoOf(envelope: { readonly clientInfo?: string | undefined } | undefined): ClientInfo | undefined {
+  return envelope?.clientInfo === undefined ? undefined : (JSON.parse(envelope.clientInfo) as ClientInfo)
 }
 
 export type SessionEvents = {
@@ -41,7 +61,12 @@ export type Authenticate<Data = JsonObject> = (request: IncomingMessage) => Awai
 export type Awaitable<Value> = Value | Promise<Value>
 
 /** Pings clients. `enabled` defaults to true once the option is given, and `intervalMs` to 5000. */
-export type PingOptions = { readonly enabled?: boolean; readonly intervalMs?: number }
+export type PingOptions = {
+  readonly enabled?: boolean
+  readonly intervalMs?: number
+  /** The level at which a standalone server logs an unanswered ping. Default: `debug`. */
+  readonly logLevel?: LogLevel
+}
 
 /** Null if pings are off. */
 export function pingInterval(ping: PingOptions | undefined): number | null {

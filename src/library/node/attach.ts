@@ -3,9 +3,9 @@ import type { NodeParts } from '../../node/parts.ts'
 import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
 import type { Emitter } from '../emitter.ts'
-import type { Definition } from '../server/definition.ts'
+import { emittersOf, type Definition } from '../server/definition.ts'
 import type { Host } from '../server/sdk-server.ts'
-import { pingInterval, type ServerEvents } from '../session.ts'
+import { clientInfoOf, pingInterval, type ServerEvents } from '../session.ts'
 import { callerFilter } from './filter.ts'
 import { localBackend, type LocalNode } from './local-backend.ts'
 import { Mounts } from './mounts.ts'
@@ -18,11 +18,10 @@ import { anonymousContext } from '../../model/principal.ts'
 /** Connects the library to the parts of a node that is starting. */
 export function attachLibrary(parts: NodeParts, { options, events, closed }: Owner): Attached {
   const { access, operations, clock, log } = parts
-  access.filter = options.filter && callerFilter(options.filter, log)
   const sessions = new NodeSessions(parts, {
     emit(name, event) {
       // A server hears of its own errors only.
-      const servers = name === 'error' ? [] : new Set(mounts.definitions.map((definition) => definition.events))
+      const servers = name === 'error' ? [] : emittersOf([...mounts.defined()].map(([, definition]) => definition))
       return Promise.all([events, ...servers].map((emitter) => emitter.emit(name, event)))
     },
     asksForRoots: options.clientRoots !== false,
@@ -48,7 +47,8 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
       throw new OperatingError('bad-request', `cannot mount "${name}": it has an authenticate function, ${advice}`)
     }
     return {
-      log: log.child({ server: name }),
+      log: (definition.options.logger ? definition.log : log).child({ server: name }),
+      hidesTools: false,
       async callerOf(extra) {
         const call = callOf(extra)
         const context = call?.context ?? anonymousContext
@@ -60,6 +60,8 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
         return {
           client,
           data,
+          clientInfo: clientInfoOf(call?.client),
+          requestId: call?.id,
           isFilteredByHost: !origin,
           cluster: () => (cluster ??= clusterOver(localBackend(local, context, extra.signal))),
         }
@@ -71,6 +73,7 @@ export function attachLibrary(parts: NodeParts, { options, events, closed }: Own
     }
   }
   const mounts: Mounts = new Mounts(parts, { env: options.env ?? process.env, closed, hostFor })
+  access.filter = callerFilter(options.filter, mounts, log)
 
   const rootsListeners = new Set<() => void>()
   parts.servers.upstreams.provideRoots((server) => {

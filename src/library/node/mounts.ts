@@ -26,8 +26,9 @@ export class Mounts {
     this.#options = options
   }
 
-  get definitions(): Definition[] {
-    return [...this.#mounted.values()].flatMap(({ definition }) => definition ?? [])
+  /** The mounted servers that this program has defined, by name. */
+  *defined(): Generator<readonly [ServerName, Definition]> {
+    for (const { server, definition } of this.#mounted.values()) if (definition) yield [server.name, definition]
   }
 
   rootsOf(server: string): Roots | undefined {
@@ -60,7 +61,7 @@ export class Mounts {
     const { roots, ...settings } = request.options ?? {}
     checkRoots(roots)
     const original = isObject(target) ? Definition.of(target) : undefined
-    const definition = original && request.isCopy ? new Definition(original.options, original) : original
+    const definition = original && request.isCopy ? original.copy() : original
     const host = definition && hostFor(name, definition)
     const links = definition && host ? sdkLinks(() => sdkServerFor(definition, host)) : linksOf(target)
     // Per-session connections to one instance would receive each other's messages.
@@ -80,6 +81,7 @@ export class Mounts {
         'bad-request',
         `server "${name}": isolation "${server.isolation}" needs a function that creates the server`,
       )
+    definition?.warnOfRoutes(name)
     for (const warning of warnings) this.#parts.log.warn('config-warning', { server: name, warning })
     return config.disabled ? undefined : { server, links, definition, roots, prefix: request.name }
   }
@@ -164,7 +166,7 @@ function entryOf(name: string, target: unknown): object {
   if (typeof target === 'string' || target instanceof URL) return { url: String(target) }
   if (isObject(target)) return target
   throw new TypeError(
-    `cannot mount "${name}": expected a defineServer result, an SDK server, a URL or an mcpServers entry`,
+    `cannot mount "${name}": expected a FastMCP or defineServer server, an SDK server, a URL or an mcpServers entry`,
   )
 }
 

@@ -1,14 +1,16 @@
 import type { SessionRecord } from '../../model/client-session.ts'
 import type { SessionId } from '../../model/ids.ts'
 import type { NodeParts } from '../../node/parts.ts'
+import { deferred } from '../../std/deferred.ts'
 import { pause } from '../../std/pause.ts'
 import { within } from '../../std/within.ts'
-import type { JsonObject, SamplingResult } from '../content.ts'
+import type { JsonObject } from '../content.ts'
 import { Emitter, toError } from '../emitter.ts'
 import { UserError } from '../errors.ts'
 import {
   clientRequestTimeoutMs,
   pingTimeoutMs,
+  type RequestOptions,
   type ServerEvents,
   type Session,
   type SessionEvents,
@@ -130,6 +132,17 @@ function track(
   { id, clientInfo, capabilities }: SessionRecord,
 ): Tracked {
   const events = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
+  const ask = async (capability: string, method: string, params: JsonObject, options?: RequestOptions): Promise<never> => {
+    if (session.clientCapabilities[capability] === undefined)
+      throw new UserError(`the client does not support ${capability}`)
+    const { signal, timeout: timeoutMs = clientRequestTimeoutMs } = options ?? {}
+    signal?.throwIfAborted()
+    const aborted = deferred<never>()
+    const abort = (): void => aborted.reject(signal?.reason)
+    signal?.addEventListener('abort', abort)
+    const answer = Promise.race([sessionSettings.clients.request(id, { method, params, timeoutMs }), aborted.promise])
+    return JSON.parse(await answer.finally(() => signal?.removeEventListener('abort', abort))) as never
+  }
   const session: Session = {
     ...events.listenable,
     sessionId: id,
@@ -149,12 +162,9 @@ function track(
     },
     mount: (server) => sessionSettings.setMounted(id, server, true),
     unmount: (server) => sessionSettings.setMounted(id, server, false),
-    async requestSampling(params) {
-      if (session.clientCapabilities['sampling'] === undefined)
-        throw new UserError('the client does not support sampling')
-      const request = { method: 'sampling/createMessage', params, timeoutMs: clientRequestTimeoutMs }
-      return JSON.parse(await sessionSettings.clients.request(id, request)) as SamplingResult
-    },
+    requestSampling: (params, options) => ask('sampling', 'sampling/createMessage', params, options),
+    requestElicitation: (params, options) => ask('elicitation', 'elicitation/create', params, options),
+    waitForReady: () => Promise.resolve(),
     close: async () => void (await sessions.close(id)),
   }
   const tracked: Tracked = { session, events, isOpenedHere: false }

@@ -4,7 +4,7 @@ import type { Cluster } from '../cluster/types.ts'
 import type { NodeConfig, ServerEntry } from '../config.ts'
 import type { JsonObject, Root } from '../content.ts'
 import type { Listenable } from '../emitter.ts'
-import type { Server } from '../server/types.ts'
+import type { DefinedServer } from '../server/types.ts'
 import type { Authenticate, Awaitable, PingOptions, ServerEvents, Session } from '../session.ts'
 import type { Model } from '../../features/clients/query/model.ts'
 
@@ -79,7 +79,7 @@ export type QuorateNode<Data = JsonObject> = Cluster &
 
 /** A string is the URL of a remote server. The servers of a block are named `NAME-KEY`. */
 export type Mountable =
-  | Pick<Server, 'name' | 'start'>
+  | DefinedServer
   | SdkServer
   | (() => Awaitable<SdkServer>)
   | ServerEntry

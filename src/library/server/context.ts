@@ -1,35 +1,45 @@
 import type { RequestHandlerExtra } from '@modelcontextprotocol/sdk/shared/protocol.js'
 import { CreateMessageResultWithToolsSchema, ElicitResultSchema, McpError } from '@modelcontextprotocol/sdk/types.js'
 import type { Notification, Request } from '@modelcontextprotocol/sdk/types.js'
+import { AjvJsonSchemaValidator } from '@modelcontextprotocol/sdk/validation/ajv'
+import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 import { logLevels, type LogLevel } from '../../model/log-level.ts'
 import type { Cluster } from '../cluster/types.ts'
-import type { JsonObject } from '../content.ts'
-import { UserError } from '../errors.ts'
-import { clientRequestTimeoutMs, type Session } from '../session.ts'
+import type { ElicitationRequest, ElicitationResult, JsonObject } from '../content.ts'
+import { SessionError, UserError } from '../errors.ts'
+import { clientRequestTimeoutMs, type ClientInfo, type RequestOptions, type Session } from '../session.ts'
+import type { Dialect } from './dialect.ts'
 import type { Context } from './types.ts'
-import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 
 /** Builds the context that a tool, resource or prompt receives. */
-export function makeContext(extra: Extra, caller: Caller, toolName: string): Context {
+export function makeContext(extra: Extra, caller: Caller, toolName: string, dialect: Dialect): Context {
   const { client, data, isFilteredByHost = false } = caller
   const { signal } = extra
+  const clientInfo = caller.clientInfo ?? client?.clientInfo
   // A client that has gone away must not fail the tool.
   const notify = (method: string, params: JsonObject): Promise<void> =>
     extra.sendNotification({ method, params }).catch(() => undefined)
   const logAt = (level: LogLevel) => (message: string, context?: unknown) => {
-    if (isFilteredByHost || logLevels.indexOf(level) >= logLevels.indexOf(client?.loggingLevel ?? 'info'))
+    const passes = logLevels.indexOf(level) >= logLevels.indexOf(client?.loggingLevel ?? 'info')
+    if (passes || isFilteredByHost || dialect.ignoresLogLevel)
       void notify('notifications/message', { level, data: { message, context } })
   }
-  const ask = async (capability: keyof typeof clientRequests, params: JsonObject): Promise<never> => {
-    const unsupported = new UserError(`this call needs a client that supports ${capability}`)
-    if (!isFilteredByHost && client?.clientCapabilities[capability] === undefined) throw unsupported
-    const { method, schema } = clientRequests[capability]
+  const ask = async (kind: keyof typeof clientRequests, params: JsonObject, given?: RequestOptions): Promise<never> => {
+    const unsupported = new UserError(`this call needs a client that supports ${kind}`)
+    if (!isFilteredByHost && client?.clientCapabilities[kind] === undefined) throw unsupported
+    const { method, schema } = clientRequests[kind]
+    const options = {
+      timeout: clientRequestTimeoutMs,
+      ...given,
+      signal: given?.signal ? AbortSignal.any([signal, given.signal]) : signal,
+    }
     try {
-      return (await extra.sendRequest({ method, params }, schema, { signal, timeout: clientRequestTimeoutMs })) as never
+      return (await extra.sendRequest({ method, params }, schema, options)) as never
     } catch (error) {
       throw error instanceof McpError && error.code === rpcCodes.methodNotFound ? unsupported : error
     }
   }
+  const givenId = extra._meta?.['requestId']
   return {
     log: { debug: logAt('debug'), info: logAt('info'), warn: logAt('warning'), error: logAt('error') },
     async reportProgress(progress) {
@@ -37,12 +47,17 @@ export function makeContext(extra: Extra, caller: Caller, toolName: string): Con
       if (progressToken !== undefined) await notify('notifications/progress', { ...progress, progressToken })
     },
     streamContent: (content) => notify('notifications/tool/streamContent', { toolName, content: [content].flat() }),
-    elicit: (request) => ask('elicitation', request),
-    sample: (request) => ask('sampling', request),
+    async elicit(request, options) {
+      const result = await ask('elicitation', request, options)
+      return dialect.checksElicitedContent ? checkElicited(request, result) : result
+    },
+    sample: (request, options) => ask('sampling', request, options),
     signal,
     session: data,
-    sessionId: client?.sessionId,
-    client,
+    sessionId: dialect.hasFastMcpContext && caller.isLocal ? extra.sessionId : client?.sessionId,
+    requestId: typeof givenId === 'string' ? givenId : String(caller.requestId ?? extra.requestId),
+    clientInfo,
+    client: dialect.hasFastMcpContext ? withVersion(client, clientInfo) : client,
     get cluster() {
       return caller.cluster()
     },
@@ -54,13 +69,55 @@ export type Extra = RequestHandlerExtra<Request, Notification>
 export type Caller = {
   readonly client: Session | undefined
   readonly data: JsonObject | undefined
+  /** Of a client without a session. */
+  readonly clientInfo?: ClientInfo | undefined
+  readonly requestId?: string | undefined
   /** The call has no session, and the host applies the capabilities and log level that came with the request. */
   readonly isFilteredByHost?: boolean
+  /** The client is on stdio, or on a transport that the program has connected. */
+  readonly isLocal?: boolean
   /** Built on demand, since most calls do not use it. */
   cluster(): Cluster
+}
+
+export function checkElicited({ requestedSchema }: ElicitationRequest, result: ElicitationResult): ElicitationResult {
+  if (result.action !== 'accept' || result.content === undefined || requestedSchema === undefined) return result
+  // A shared validator would cache every schema forever.
+  const { valid, errorMessage } = new AjvJsonSchemaValidator().getValidator(requestedSchema)(result.content)
+  if (valid) return result
+  throw new UserError(`the answer does not match the requested schema: ${errorMessage}`)
 }
 
 const clientRequests = {
   sampling: { method: 'sampling/createMessage', schema: CreateMessageResultWithToolsSchema },
   elicitation: { method: 'elicitation/create', schema: ElicitResultSchema },
+}
+
+/** fastmcp programs read `client.version` without checking for a session. */
+function withVersion(session: Session | undefined, version: ClientInfo | undefined): Session {
+  return Object.assign(Object.create(session ?? sessionless) as Session, { version })
+}
+
+function needsSession(): Promise<never> {
+  return Promise.reject(new SessionError('this call has no session'))
+}
+
+const sessionless: Session = {
+  // Nothing is emitted, so listeners need not be kept.
+  on: () => () => undefined,
+  once: () => () => undefined,
+  off: () => undefined,
+  sessionId: '',
+  data: undefined,
+  clientInfo: {},
+  clientCapabilities: {},
+  roots: [],
+  loggingLevel: 'info',
+  unmounted: [],
+  mount: needsSession,
+  unmount: needsSession,
+  requestSampling: needsSession,
+  requestElicitation: needsSession,
+  waitForReady: needsSession,
+  close: needsSession,
 }

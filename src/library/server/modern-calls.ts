@@ -10,10 +10,12 @@ import { realClock, type Clock } from '../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 import { UserError } from '../errors.ts'
+import { clientInfoOf, type ClientInfo } from '../session.ts'
 import type { Extra } from './context.ts'
 import type { Definition } from './definition.ts'
-import { RpcError, serveRequests } from './sdk-server.ts'
-import { listsPermitted, noCluster } from './standalone-session.ts'
+import { RpcError } from './rpc-error.ts'
+import { serveRequests } from './sdk-server.ts'
+import { noCluster } from './standalone-session.ts'
 import type { Execute } from '../../mcp/calls/stages.ts'
 
 /** Runs a definition's handlers for stateless clients. A handler that asks for input is suspended, as on a node, and runs once. */
@@ -31,8 +33,10 @@ export class ModernCalls {
     serveRequests({ setRequestHandler }, definition, {
       log: definition.log,
       failed,
-      lists: listsPermitted(failed),
-      callerOf: ({ authInfo }) => ({
+      hidesTools: true,
+      callerOf: ({ authInfo, clientInfo }: ModernExtra) => ({
+        clientInfo,
+        isLocal: authInfo === undefined,
         client: undefined,
         data: authInfo?.extra,
         cluster: noCluster,
@@ -74,7 +78,8 @@ export class ModernCalls {
     const params = JSON.parse(call.params) as Request['params']
     const send = (message: object): void => listener.onEvent(toJsonText(message), { hold: nothing, release: nothing })
     let isFinished = false
-    const extra: Extra = {
+    const extra: ModernExtra = {
+      clientInfo: clientInfoOf(call.client),
       requestId: call.id,
       signal: controller.signal,
       ...(params?._meta && { _meta: params._meta }),
@@ -114,6 +119,7 @@ export class ModernCalls {
 type ModernCall = Pick<Call, 'method' | 'params' | 'client' | 'continuation'> & {
   readonly authInfo?: Extra['authInfo']
 }
+type ModernExtra = Extra & { readonly clientInfo?: ClientInfo | undefined }
 type Handler = (request: Request, extra: Extra) => object | Promise<object>
 type RequestSchema = { readonly shape: { readonly method: { readonly value: string } } }
 type InputResponse = { result: JsonText } | { error: JsonText }

@@ -11,7 +11,8 @@ import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import type { JsonObject } from '../content.ts'
 import type { Definition } from './definition.ts'
 import { ModernCalls } from './modern-calls.ts'
-import { capabilities, type RpcError } from './sdk-server.ts'
+import type { RpcError } from './rpc-error.ts'
+import { capabilities } from './sdk-server.ts'
 
 /** Builds v2 SDK servers for a definition. They share its suspended calls, because each HTTP request gets its own server. */
 export class ModernServers {
@@ -25,9 +26,9 @@ export class ModernServers {
   }
 
   create(): Server {
-    const { name, version = '1.0.0', title, instructions } = this.#definition.options
+    const { instructions } = this.#definition.options
     const server = new Server(
-      { name, version, title },
+      this.#definition.serverInfo,
       { capabilities, ...(instructions !== undefined && { instructions }) },
     )
     for (const method of this.#calls.methods)
@@ -53,10 +54,14 @@ export class ModernServers {
       bind: () => normalizedJson(toJsonText(binding)),
     })
     const state = mcpReq.requestState<string>()
+    const clientInfo = envelope[metaKeys.clientInfo]
     const call = {
       method,
       params: toJsonText({ ...params, inputResponses: mcpReq.inputResponses }),
-      client: { capabilities: toJsonText(envelope[metaKeys.clientCapabilities] ?? {}) },
+      client: {
+        capabilities: toJsonText(envelope[metaKeys.clientCapabilities] ?? {}),
+        clientInfo: clientInfo === undefined ? undefined : toJsonText(clientInfo),
+      },
       continuation: state === undefined ? {} : { suspended: await states.verify(state, context).catch(rejectState) },
       authInfo: http?.authInfo,
     }

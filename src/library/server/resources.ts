@@ -6,20 +6,32 @@ import { checkArguments } from './arguments.ts'
 import type { Definition } from './definition.ts'
 import type { Context, ResourceOutput } from './types.ts'
 
-/** Reads the resource with this URI, or else from the first template that matches it. */
-export async function readResource(definition: Definition, uri: string, context: Context): Promise<JsonObject[]> {
-  const resource = definition.resources.get(uri)?.item
-  if (resource !== undefined) return contentsOf(await resource.load(context.session, context), uri, resource.mimeType)
-  for (const [template, { item }] of definition.templates) {
-    const values = match(template, uri)
-    if (values === null) continue
-    // A loader with several templates may declare arguments that this template lacks.
-    const { variableNames } = new UriTemplate(template)
-    const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
-    checkArguments({ name: item.name, arguments: declared }, values)
-    return contentsOf(await item.load(values, context.session, context), uri, item.mimeType)
+/** Reads the resource with this URI, or else from the first template that matches it. Undefined if there is none. */
+export async function readResource(
+  definition: Definition,
+  uri: string,
+  contextFor: (owner: Definition) => Context,
+): Promise<JsonObject[] | undefined> {
+  const resource = definition.resources.get(uri)
+  if (resource !== undefined) {
+    const context = contextFor(resource.owner)
+    return contentsOf(await resource.item.load(context.session, context), uri, resource.item.mimeType)
   }
-  throw new ResourceError('Resource not found', { uri })
+  // A variable takes a `/` only if no template matches without that.
+  for (const takesSlashes of [false, true])
+    for (const [template, { item, owner }] of definition.templates) {
+      const { dialect } = owner
+      if (takesSlashes && !dialect.hasLenientArguments) continue
+      const values = match(takesSlashes ? template.replaceAll(/\{(?=\w)/g, '{+') : template, uri)
+      if (values === null) continue
+      // A loader with several templates may declare arguments that this template lacks.
+      const { variableNames } = new UriTemplate(template)
+      const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
+      if (!dialect.hasLenientArguments) checkArguments({ name: item.name, arguments: declared }, values, dialect)
+      const context = contextFor(owner)
+      return contentsOf(await item.load(values, context.session, context), uri, item.mimeType)
+    }
+  return undefined
 }
 
 /** Returns the decoded variables. The SDK alone would require all query parameters, in the template's order. */
@@ -49,10 +61,11 @@ function decode(text: string): string {
 }
 
 function contentsOf(output: ResourceOutput, uri: string, mimeType: string | undefined): JsonObject[] {
-  if (typeof output === 'string') return [{ uri, mimeType, text: output }]
-  if (output instanceof Uint8Array) return [{ uri, mimeType, blob: Buffer.from(output).toString('base64') }]
+  const base = { uri, ...(mimeType !== undefined && { mimeType }) }
+  if (typeof output === 'string') return [{ ...base, text: output }]
+  if (output instanceof Uint8Array) return [{ ...base, blob: Buffer.from(output).toString('base64') }]
   return [output].flat().map((body: JsonObject | undefined) => {
-    if (typeof (body?.['text'] ?? body?.['blob']) === 'string') return { uri, mimeType, ...body }
+    if (typeof (body?.['text'] ?? body?.['blob']) === 'string') return { ...base, ...body, uri: body?.['uri'] ?? uri }
     throw new TypeError('load must return a string, bytes, { text } or { blob }')
   })
 }

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import * as mcp from '@modelcontextprotocol/sdk/types.js'
+import { AjvJsonSchemaValidator } from '@modelcontextprotocol/sdk/validation/ajv'
 import type { Log } from '../../std/log/log.ts'
 import type { JsonObject } from '../content.ts'
 import { toError } from '../emitter.ts'
@@ -10,21 +11,25 @@ import { checkArguments, complete } from './arguments.ts'
 import { makeContext, type Caller, type Extra } from './context.ts'
 import type { Definition, Entry, Watcher } from './definition.ts'
 import { readResource } from './resources.ts'
-import { errorResult, runTool } from './tools.ts'
-import type { Context, Tool } from './types.ts'
+import { Rejection, RpcError } from './rpc-error.ts'
+import { errorResult, mayUse, runTool } from './tools.ts'
+import type { Context, ServerOptions } from './types.ts'
 import { parseTraceparent } from '../../model/trace.ts'
 
 /** Builds the SDK server for one connection to a definition. */
-export function sdkServerFor(definition: Definition, host: Host): Server {
-  const { name, version = '1.0.0', title, instructions } = definition.options
-  const server = new Server(
-    { name, version, title },
-    { capabilities, debouncedNotificationMethods, ...(instructions !== undefined && { instructions }) },
-  )
+export function sdkServerFor(definition: Definition, host: Host): Server & { readonly watcher: Watcher } {
+  const { instructions } = definition.options
+  const server = new Server(definition.serverInfo, {
+    capabilities,
+    debouncedNotificationMethods,
+    jsonSchemaValidator,
+    ...(instructions !== undefined && { instructions }),
+  })
   serveRequests(server, definition, host)
   const watcher = watcherFor(server)
   definition.watchers.add(watcher)
   return Object.assign(server, {
+    watcher,
     onclose() {
       definition.watchers.delete(watcher)
       host.closed?.()
@@ -46,8 +51,8 @@ export type Host = {
   callerOf(extra: Extra): Awaitable<Caller>
   /** Receives each error that was masked. */
   failed(error: Error, session: Session | undefined): void
-  /** Default: every tool is listed. */
-  lists?(tool: Tool, extra: Extra): Awaitable<boolean>
+  /** Whether lists omit the tools that `canAccess` refuses. A node shares one list among all callers. */
+  readonly hidesTools: boolean
   closed?(): void
 }
 
@@ -64,90 +69,113 @@ const debouncedNotificationMethods = ['tools', 'resources', 'prompts'].map(
 )
 const subscriptionsMax = 100_000
 const resourceNotFound = -32_002
-
-/** The SDK sends `code`, `message` and `data`. Its own McpError would repeat the code in the message. */
-export class RpcError extends Error {
-  readonly code: number
-  readonly data: JsonObject | undefined
-
-  constructor(code: number, message: string, data?: JsonObject) {
-    super(message)
-    this.code = code
-    this.data = data
-  }
+/** By default, the SDK builds a validator for each connection, which costs more than a call. */
+const jsonSchemaValidator: Pick<AjvJsonSchemaValidator, 'getValidator'> = {
+  getValidator: (schema) => new AjvJsonSchemaValidator().getValidator(schema),
 }
 
-function serveLists(server: Registrar, { tools, resources, templates, prompts }: Definition, host: Host): void {
-  const listed = (entries: Map<string, Entry<unknown>>): JsonObject[] =>
+function serveLists(server: Registrar, definition: Definition, host: Host): void {
+  const listed = (entries: ReadonlyMap<string, Entry<unknown>>): JsonObject[] =>
     Array.from(entries.values(), (entry) => entry.listed)
   server.setRequestHandler(mcp.ListToolsRequestSchema, async (_, extra) => {
-    const shown: JsonObject[] = []
-    for (const tool of tools.values()) if (await (host.lists?.(tool.item, extra) ?? true)) shown.push(tool.listed)
-    return { tools: shown }
+    if (!host.hidesTools) return { tools: listed(definition.tools) }
+    const caller = await host.callerOf(extra)
+    const hide = (error: unknown): false => {
+      host.failed(toError(error), caller.client)
+      return false
+    }
+    const tools: JsonObject[] = []
+    for (const tool of definition.tools.values()) if (await mayUse(tool, caller).catch(hide)) tools.push(tool.listed)
+    return { tools }
   })
-  server.setRequestHandler(mcp.ListResourcesRequestSchema, () => ({ resources: listed(resources) }))
-  server.setRequestHandler(mcp.ListResourceTemplatesRequestSchema, () => ({ resourceTemplates: listed(templates) }))
-  server.setRequestHandler(mcp.ListPromptsRequestSchema, () => ({ prompts: listed(prompts) }))
+  server.setRequestHandler(mcp.ListResourcesRequestSchema, () => ({ resources: listed(definition.resources) }))
+  server.setRequestHandler(mcp.ListResourceTemplatesRequestSchema, () => ({
+    resourceTemplates: listed(definition.templates),
+  }))
+  server.setRequestHandler(mcp.ListPromptsRequestSchema, () => ({ prompts: listed(definition.prompts) }))
 }
 
 function serveCalls(server: Registrar, definition: Definition, host: Host): void {
+  const { codes } = definition.dialect
+  const find = <Item>(entries: ReadonlyMap<string, Entry<Item>>, kind: string, key: string): Entry<Item> => {
+    const entry = entries.get(key)
+    if (entry === undefined) throw new Rejection(codes.unknownEntry, `unknown ${kind} "${key}"`)
+    return entry
+  }
   /** Runs the user's code. Rejects only with an RpcError that the client may see. */
   const run = async <T>(
     kind: string,
     name: string,
     extra: Extra,
-    work: (context: Context) => Promise<T>,
+    work: (contextFor: (owner: Definition) => Context, caller: Caller) => Promise<T>,
   ): Promise<T> => {
-    let caller: Caller | undefined
+    let client: Session | undefined
     try {
-      caller = await host.callerOf(extra)
-      return await work(makeContext(extra, caller, name))
+      const caller = await host.callerOf(extra)
+      client = caller.client
+      return await work(({ dialect }) => makeContext(extra, caller, name, dialect), caller)
     } catch (thrown) {
+      if (thrown instanceof Rejection) throw thrown
       if (thrown instanceof ResourceError) throw new RpcError(resourceNotFound, thrown.message, thrown.extras)
-      if (thrown instanceof UserError) throw new RpcError(mcp.ErrorCode.InvalidParams, thrown.message, thrown.extras)
+      if (thrown instanceof UserError) throw new RpcError(codes.userError, thrown.message, thrown.extras)
       const traceId = parseTraceparent(extra._meta?.['traceparent'])?.slice(3, 35) ?? randomBytes(8).toString('hex')
       if (!extra.signal.aborted) {
         const error = toError(thrown)
         host.log.error('handler-failed', { [kind]: name, traceId, error, stack: error.stack })
-        host.failed(error, caller?.client)
+        host.failed(error, client)
       }
       throw new RpcError(mcp.ErrorCode.InternalError, `${kind} "${name}" failed: internal error (trace ${traceId})`)
     }
   }
-  server.setRequestHandler(mcp.CallToolRequestSchema, ({ params: { name, arguments: args = {} } }, extra) => {
+  server.setRequestHandler(mcp.CallToolRequestSchema, ({ params: { name, arguments: given = {} } }, extra) => {
     const tool = find(definition.tools, 'tool', name)
-    return run('tool', name, extra, (context) => runTool(tool, args, context)).catch(({ message, data }: RpcError) =>
-      errorResult(tool, { message, extras: data }),
-    )
+    const result = run('tool', name, extra, (contextFor, caller) =>
+      runTool(tool, { server: definition, name, given, caller, context: contextFor(tool.owner) }),
+    ).catch((error: RpcError) => {
+      if (error instanceof Rejection) throw error
+      return errorResult(tool.item, { message: error.message, extras: error.data })
+    })
+    const keepalive = definition.options.streamKeepalive ?? tool.owner.options.streamKeepalive
+    return keepalive?.enabled ? result.finally(startKeepalive(keepalive, extra)) : result
   })
   server.setRequestHandler(mcp.ReadResourceRequestSchema, ({ params: { uri } }, extra) =>
-    run('resource', uri, extra, async (context) => ({ contents: await readResource(definition, uri, context) })),
+    run('resource', uri, extra, async (contextFor) => {
+      const contents = await readResource(definition, uri, contextFor)
+      if (contents === undefined) throw new Rejection(codes.unknownResource, 'Resource not found', { uri })
+      return { contents }
+    }),
   )
   server.setRequestHandler(mcp.GetPromptRequestSchema, ({ params: { name, arguments: args = {} } }, extra) => {
-    const prompt = find(definition.prompts, 'prompt', name)
-    return run('prompt', name, extra, async (context) => {
-      checkArguments(prompt, args)
-      const loaded = await prompt.load(args, context.session, context)
+    const { item: prompt, owner } = find(definition.prompts, 'prompt', name)
+    return run('prompt', name, extra, async (contextFor, { data }) => {
+      checkArguments(prompt, args, owner.dialect)
+      const loaded = await prompt.load(args, data, contextFor(owner))
       const messages =
         typeof loaded === 'string' ? [{ role: 'user', content: { type: 'text', text: loaded } }] : loaded.messages
       return mcp.GetPromptResultSchema.parse({ description: prompt.description, messages })
     })
   })
   server.setRequestHandler(mcp.CompleteRequestSchema, ({ params: { ref, argument } }, extra) => {
-    const owner =
+    const { item } =
       ref.type === 'ref/prompt'
         ? find(definition.prompts, 'prompt', ref.name)
-        : (definition.resources.get(ref.uri)?.item ?? find(definition.templates, 'resource template', ref.uri))
-    return run('completion', owner.name, extra, async ({ session }) => ({
-      completion: await complete(owner, argument, session),
+        : (definition.resources.get(ref.uri) ?? find(definition.templates, 'resource template', ref.uri))
+    return run('completion', item.name, extra, async (_, { data }) => ({
+      completion: await complete(item, argument, data),
     }))
   })
 }
 
-function find<Item>(entries: Map<string, Entry<Item>>, kind: string, key: string): Item {
-  const entry = entries.get(key)
-  if (entry === undefined) throw new RpcError(mcp.ErrorCode.InvalidParams, `unknown ${kind} "${key}"`)
-  return entry.item
+/** Writes to a call's response stream until the call ends or is cancelled. Returns the function that stops it. */
+function startKeepalive(options: NonNullable<ServerOptions['streamKeepalive']>, extra: Extra): () => void {
+  const { intervalMs = 0, logLevel: level = 'debug' } = options
+  const params = { level, logger: 'fastmcp-keepalive', data: { message: 'the call is still running' } }
+  const send = (): void => {
+    if (extra.signal.aborted) return clearInterval(timer)
+    extra.sendNotification({ method: 'notifications/message', params }).catch(() => undefined)
+  }
+  const timer = setInterval(send, intervalMs >= 1 ? Math.min(intervalMs, 86_400_000) : 20_000).unref()
+  return () => clearInterval(timer)
 }
 
 function watcherFor(server: Server): Watcher {

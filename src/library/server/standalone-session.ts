@@ -1,51 +1,68 @@
+import type { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js'
 import * as mcp from '@modelcontextprotocol/sdk/types.js'
 import { metaKeys } from '../../mcp/protocol/modern.ts'
-import { isObject } from '../../std/is-object.ts'
 import type { LogLevel } from '../../model/log-level.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import { deferred } from '../../std/deferred.ts'
+import { isObject } from '../../std/is-object.ts'
 import { clusterOver } from '../cluster/cluster.ts'
 import type { Cluster } from '../cluster/types.ts'
-import type { JsonObject, Root, SamplingResult } from '../content.ts'
-import { Emitter, toError } from '../emitter.ts'
-import { clientRequestTimeoutMs, pingTimeoutMs, type Session, type SessionEvents } from '../session.ts'
-import type { Definition } from './definition.ts'
-import { sdkServerFor, type Host } from './sdk-server.ts'
+import type { ElicitationResult, JsonObject, Root, SamplingResult } from '../content.ts'
+import { Emitter } from '../emitter.ts'
+import { SessionError } from '../errors.ts'
+import { clientRequestTimeoutMs, pingInterval, pingTimeoutMs } from '../session.ts'
+import type { ServerEvents, Session, SessionEvents } from '../session.ts'
+import { emittersOf, type Definition, type Watcher } from './definition.ts'
+import { sdkServerFor } from './sdk-server.ts'
 
 /** Serves one client of a standalone server, and tracks its session. */
 export async function connectSession(server: StandaloneServer, options: ConnectionOptions): Promise<Connection> {
-  const { definition, sessions, pingMs } = server
-  const { events, log } = definition
+  const { definition, sessions } = server
+  const { events, log, dialect } = definition
+  const { isLocal = false, isStateless = false } = options
+  const pingMs = pingIntervalOf(definition, isLocal)
   const own = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
+  /** False if the session ends first. */
+  const initialized = deferred<boolean>()
   let roots: readonly Root[] = []
   let areRootsStale = true
   let level: LogLevel = 'info'
   let isListening = options.isListening ?? true
   let pingTimer: NodeJS.Timeout | undefined
 
+  const announce = <Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void => {
+    for (const emitter of emittersOf([definition])) void emitter.emit(name, event)
+  }
   const failed = (error: Error): void => {
     void own.emit('error', { error })
     void events.emit('error', { error, session })
   }
   const requestFailed = (method: string) => (cause: unknown) => {
-    if (sessions.has(session)) failed(new Error(`the client did not answer ${method}`, { cause }))
+    if (!sessions.has(session)) return
+    const error = new Error(`the client did not answer ${method}`, { cause })
+    const isPing = method === 'ping'
+    log[isPing ? ownLevelOf(definition.options.ping?.logLevel) : 'debug']('client-request-failed', { error })
+    if (!(isPing && dialect.pingsByDefault)) failed(error)
   }
   const end = (): void => {
     clearTimeout(pingTimer)
-    if (sessions.delete(session)) void events.emit('disconnect', { session })
+    initialized.resolve(false)
+    if (sessions.delete(session)) announce('disconnect', { session })
   }
   const sdk = sdkServerFor(definition, {
     log,
     failed,
+    hidesTools: true,
     callerOf: ({ authInfo }) => ({
-      client: options.isStateless ? undefined : session,
-      data: authInfo?.extra,
+      client: isStateless ? undefined : session,
+      data: isLocal ? (options.data ?? authInfo?.extra) : authInfo?.extra,
+      isLocal,
       cluster: noCluster,
     }),
-    lists: listsPermitted(failed),
     closed() {
       end()
-      options.closed()
+      options.closed?.()
     },
   })
   const session: Session = {
@@ -67,10 +84,16 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     unmounted: [],
     mount: async () => needsNode(),
     unmount: async () => needsNode(),
-    requestSampling: async (request) =>
-      (await sdk.createMessage(request as never, { timeout: clientRequestTimeoutMs })) as SamplingResult,
+    requestSampling: async (request, given) =>
+      (await sdk.createMessage(request as never, { timeout: clientRequestTimeoutMs, ...given })) as SamplingResult,
+    requestElicitation: async (request, given) =>
+      (await sdk.elicitInput(request as never, { timeout: clientRequestTimeoutMs, ...given })) as ElicitationResult,
+    async waitForReady() {
+      if (!(await initialized.promise)) throw new SessionError('the session ended before the client initialized')
+    },
     close: () => sdk.close(),
   }
+  standaloneSessions.set(session, { sdk, watcher: sdk.watcher, transport: options.transport, isLocal })
 
   const refreshRoots = (): void => {
     const hasRoots = definition.options.roots?.enabled !== false && session.clientCapabilities['roots'] !== undefined
@@ -79,7 +102,7 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     sdk.listRoots().then((result) => {
       roots = result.roots
       void own.emit('rootsChanged', { roots })
-      void events.emit('rootsChanged', { session, roots })
+      announce('rootsChanged', { session, roots })
     }, requestFailed('roots/list'))
   }
   const schedulePing = (): void => {
@@ -99,15 +122,21 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     areRootsStale = true
     refreshRoots()
   })
+  if (!server.eras.includes('legacy'))
+    sdk.setRequestHandler(mcp.InitializeRequestSchema, () => {
+      throw new mcp.McpError(mcp.ErrorCode.InvalidRequest, 'this server serves only MCP 2026-07-28')
+    })
   sdk.oninitialized = () => {
-    if (options.isStateless || sessions.has(session)) return
+    if (isStateless || sessions.has(session)) return
     sessions.add(session)
-    void events.emit('connect', { session })
+    initialized.resolve(true)
+    announce('connect', { session })
     refreshRoots()
     schedulePing()
   }
   await sdk.connect(options.transport)
   return {
+    session,
     setListening(value) {
       isListening = value
       refreshRoots()
@@ -115,6 +144,17 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     end,
     close: () => sdk.close(),
   }
+}
+
+/** What a standalone session has beyond a node's. */
+export const standaloneSessions = new WeakMap<
+  Session,
+  { readonly sdk: Server; readonly watcher: Watcher; readonly transport: Transport; readonly isLocal: boolean }
+>()
+
+/** Null if pings are off. */
+export function pingIntervalOf({ options: { ping }, dialect }: Definition, isLocal: boolean): number | null {
+  return pingInterval(dialect.pingsByDefault ? { ...ping, enabled: ping?.enabled ?? !isLocal } : ping)
 }
 
 /** An MCP 2026-07-28 message names its revision, and belongs to no session. */
@@ -126,36 +166,32 @@ export function isModernMessage(message: unknown): boolean {
 export type StandaloneServer = {
   readonly definition: Definition
   readonly sessions: Set<Session>
-  readonly pingMs: number | null
+  readonly eras: readonly ('legacy' | 'modern')[]
 }
 
 export type ConnectionOptions = {
   readonly transport: Transport
   readonly sessionId: string
   readonly data: JsonObject | undefined
+  /** See `Caller.isLocal`. */
+  readonly isLocal?: boolean
   readonly isListening?: boolean
   readonly isStateless?: boolean
-  closed(): void
+  closed?(): void
 }
 
 export type Connection = {
-  /** Over HTTP, a request reaches the client only while its GET stream is open. */
+  readonly session: Session
+  /** Over HTTP, pings and requests for roots wait until the client's GET stream is open. */
   setListening(isListening: boolean): void
   /** Ends the session but leaves the transport open. */
   end(): void
   close(): Promise<void>
 }
 
-/** Lists the tools whose `canAccess` admits the caller. */
-export function listsPermitted(failed: (error: Error) => void): NonNullable<Host['lists']> {
-  return async (tool, { authInfo }) => {
-    try {
-      return tool.canAccess === undefined || (await tool.canAccess(authInfo?.extra))
-    } catch (error) {
-      failed(toError(error))
-      return false
-    }
-  }
+function ownLevelOf(level: LogLevel = 'debug'): 'debug' | 'info' | 'warn' | 'error' {
+  if (level === 'debug' || level === 'info') return level
+  return level === 'notice' ? 'info' : level === 'warning' ? 'warn' : 'error'
 }
 
 function needsNode(): never {

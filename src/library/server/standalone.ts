@@ -1,21 +1,30 @@
 import { randomUUID } from 'node:crypto'
 import { StdioServerTransport } from '@modelcontextprotocol/sdk/server/stdio.js'
 import type { JSONRPCMessage } from '@modelcontextprotocol/sdk/types.js'
-import { pingInterval, type Session } from '../session.ts'
+import type { Session } from '../session.ts'
 import type { Definition } from './definition.ts'
+import { serveHttp } from './http/listener.ts'
 import type { ModernStdio } from './modern-transports.ts'
-import { connectSession, isModernMessage } from './standalone-session.ts'
+import { checkStartOptions } from './options.ts'
+import { connectSession, isModernMessage, pingIntervalOf } from './standalone-session.ts'
 import type { StartOptions } from './types.ts'
-import { serveHttp } from './standalone-http.ts'
 
 /** A server that runs without a node. */
-export type Standalone = { readonly url?: string; readonly sessions: ReadonlySet<Session>; stop(): Promise<void> }
+export type Standalone = { readonly url?: string; stop(): Promise<void> }
 
-export async function startStandalone(definition: Definition, options: StartOptions): Promise<Standalone> {
+export async function startStandalone(
+  definition: Definition,
+  sessions: Set<Session>,
+  options: StartOptions,
+): Promise<Standalone> {
   const { httpStream, transportType = httpStream ? 'httpStream' : 'stdio' } = options
-  const sessions = new Set<Session>()
-  const shared = { definition, sessions, pingMs: pingInterval(definition.options.ping) }
-  if (transportType === 'httpStream') return { sessions, ...(await serveHttp(shared, httpStream ?? {})) }
+  checkStartOptions(options, definition.log)
+  // An invalid interval must fail the start, not each session.
+  pingIntervalOf(definition, false)
+  const hasOnlySessions = definition.dialect.expectsSessions && !(transportType === 'httpStream' && httpStream?.stateless)
+  const { eras = hasOnlySessions ? (['legacy'] as const) : (['legacy', 'modern'] as const) } = definition.options
+  const shared = { definition, sessions, eras }
+  if (transportType === 'httpStream') return serveHttp(shared, httpStream ?? {})
   if (transportType !== 'stdio')
     throw new TypeError(`unknown transportType ${JSON.stringify(transportType)}; use "stdio" or "httpStream"`)
 
@@ -26,11 +35,17 @@ export async function startStandalone(definition: Definition, options: StartOpti
     transport,
     sessionId: randomUUID(),
     data: undefined,
+    isLocal: true,
     closed: () => process.stdin.off('end', onEnd),
   })
   process.stdin.once('end', onEnd)
-  const closeModern = divertModern(definition, transport)
-  return { sessions, stop: () => closeModern().then(() => connection.close()) }
+  const closeModern = eras.includes('modern') ? divertModern(definition, transport) : undefined
+  return {
+    async stop() {
+      await closeModern?.()
+      await connection.close()
+    },
+  }
 }
 
 /** Takes the MCP 2026-07-28 messages from a connected transport. Returns the function that ends their calls. */

@@ -1,26 +1,71 @@
 import { ContentBlockSchema } from '@modelcontextprotocol/sdk/types.js'
+import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 import { isObject } from '../../std/is-object.ts'
 import type { Content, JsonObject, ToolResult } from '../content.ts'
 import { UserError } from '../errors.ts'
-import { validate } from './schemas.ts'
-import type { Context, Tool } from './types.ts'
+import type { Caller } from './context.ts'
+import type { Definition, Entry } from './definition.ts'
+import { Rejection } from './rpc-error.ts'
+import { describeIssues, validate } from './schemas.ts'
+import type { Context, Schema, SchemaIssue, Tool } from './types.ts'
+
+export type ToolCall = {
+  /** The server that received the call. It may have mounted the tool's owner. */
+  readonly server: Definition
+  readonly name: string
+  readonly given: JsonObject
+  readonly caller: Caller
+  readonly context: Context
+}
 
 /** Runs a tool: checks access and arguments, applies its timeout, and converts its return value to a result. */
-export async function runTool(tool: Tool, given: JsonObject, context: Context): Promise<ToolResult> {
-  const { name, parameters, outputSchema, timeoutMs } = tool
-  if (tool.canAccess !== undefined && !(await tool.canAccess(context.session)))
-    throw new UserError(`access to tool "${name}" is denied`)
-  const args = parameters
-    ? await validate(parameters, given, (problems) => new UserError(`invalid arguments for "${name}": ${problems}`))
-    : given
-  const output = await (timeoutMs === undefined ? tool.execute(args, context) : runWithin(tool, args, context))
-  if (outputSchema === undefined) return toResult(output)
+export async function runTool(entry: Entry<Tool>, call: ToolCall): Promise<ToolResult> {
+  const { item: tool, owner } = entry
+  const { server, name, given, context } = call
+  const { parameters, timeoutMs } = tool
+  if (tool.canAccess !== undefined && !(await mayUse(entry, call.caller)))
+    throw owner.dialect.rejectsBadCalls
+      ? new Rejection(server.dialect.codes.unknownEntry, `unknown tool "${name}"`)
+      : new UserError(`access to tool "${name}" is denied`)
+  const args = parameters ? await validate(parameters, given, (issues) => invalidArguments(owner, name, issues)) : given
+  const [outerHook, ownHook] = [server.options.onToolCall, owner.options.onToolCall]
+  if (outerHook) await outerHook({ toolName: name, arguments: args })
+  if (ownHook && ownHook !== outerHook) await ownHook({ toolName: tool.name, arguments: args })
+  const output = await (timeoutMs ? runWithin(tool, args, context) : tool.execute(args, context))
+  return tool.outputSchema === undefined ? plainResult(entry, output) : structuredResult(entry, tool.outputSchema, output)
+}
 
-  const invalid = (problems: string): Error => new Error(`the result does not match outputSchema: ${problems}`)
+export async function mayUse({ item, owner }: Entry<Tool>, { data, isLocal }: Caller): Promise<boolean> {
+  if (item.canAccess === undefined) return true
+  return (data === undefined && isLocal === true && owner.dialect.trustsLocalClients) || item.canAccess(data)
+}
+
+function invalidArguments({ options, dialect }: Definition, name: string, issues: readonly SchemaIssue[]): Error {
+  const problems = options.utils?.formatInvalidParamsErrorMessage?.(issues) ?? describeIssues(issues)
+  const message = `invalid arguments for "${name}": ${problems}`
+  return dialect.rejectsBadCalls ? new Rejection(rpcCodes.invalidParams, message) : new UserError(message)
+}
+
+function plainResult({ item, owner }: Entry<Tool>, output: unknown): ToolResult {
+  const result = toResult(output)
+  const isMalformed =
+    owner.dialect.reportsBadResults &&
+    result !== output &&
+    isObject(output) &&
+    (Array.isArray(output['content']) || (contentTypes.has(output['type']) && !isContent(output)))
+  if (isMalformed) throw new UserError(`tool "${item.name}" returned malformed content`)
+  return result
+}
+
+async function structuredResult({ owner }: Entry<Tool>, schema: Schema, output: unknown): Promise<ToolResult> {
+  const invalid = (issues: readonly SchemaIssue[]): Error => {
+    const message = `the result does not match outputSchema: ${describeIssues(issues)}`
+    return owner.dialect.reportsBadResults ? new UserError(message) : new Error(message)
+  }
   if (isResult(output) && output.isError === true) return output
   if (isResult(output) && output.structuredContent !== undefined)
-    return { ...output, structuredContent: await validate(outputSchema, output.structuredContent, invalid) }
-  return jsonResult(await validate(outputSchema, output, invalid))
+    return { ...output, structuredContent: await validate(schema, output.structuredContent, invalid) }
+  return jsonResult(await validate(schema, output, invalid))
 }
 
 export function errorResult(tool: Tool, { message, extras }: Pick<UserError, 'message' | 'extras'>): ToolResult {
@@ -70,6 +115,7 @@ function textResult(text: string): ToolResult {
   return { content: [{ type: 'text', text }] }
 }
 
+const contentTypes = new Set<unknown>(['text', 'image', 'audio', 'resource', 'resource_link'])
 const resultKeys = new Set(['content', 'structuredContent', 'isError', '_meta'])
 
 /** Ordinary data may also have a `content` or `type` field, so the whole shape decides. */

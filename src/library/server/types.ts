@@ -1,9 +1,12 @@
 /** The public types of `defineServer`. */
+import type { Hono } from 'hono'
+import type { LogLevel } from '../../model/log-level.ts'
 import type { Cluster } from '../cluster/types.ts'
 import type { Content, ElicitationRequest, ElicitationResult, JsonObject, Message } from '../content.ts'
 import type { ResourceBody, SamplingRequest, SamplingResult, ToolResult } from '../content.ts'
 import type { Listenable } from '../emitter.ts'
-import type { Authenticate, Awaitable, PingOptions, ServerEvents, Session } from '../session.ts'
+import type { Authenticate, Awaitable, ClientInfo, PingOptions, RequestOptions, ServerEvents, Session } from '../session.ts'
+import type { CorsOptions, EventStore, HTTPMethod, OAuthDiscovery, RouteHandler, RouteOptions } from './http/types.ts'
 
 export type ServerOptions<Data = JsonObject> = {
   readonly name: string
@@ -11,14 +14,40 @@ export type ServerOptions<Data = JsonObject> = {
   readonly version?: string
   readonly title?: string
   readonly instructions?: string
-  /** `authenticate`, `health`, `ping` and `roots` apply to `start`. A mounted server follows its node's options. */
+  readonly icons?: readonly { readonly src: string; readonly [key: string]: unknown }[]
+  readonly websiteUrl?: string
+  /** Receives the server's own log. Default: JSON lines on stderr, from `warn` up. */
+  readonly logger?: Logger
+  /** Runs before each tool, with the validated arguments. An exception fails the call. */
+  readonly onToolCall?: (call: { toolName: string; arguments: JsonObject }) => unknown
+  /** Sends a log message on the stream of a running tool call, by default every 20 s, so that proxies keep it open. */
+  readonly streamKeepalive?: { enabled?: boolean; intervalMs?: number; logLevel?: LogLevel }
+  readonly utils?: { formatInvalidParamsErrorMessage?: (issues: readonly SchemaIssue[]) => string }
+  /** This option and those below apply to `start`. A mounted server follows its node's options. */
   readonly authenticate?: Authenticate<Data>
   /** By default, `GET /health` returns 200 and `ok`. */
   readonly health?: { enabled?: boolean; path?: string; status?: number; message?: string }
   readonly ping?: PingOptions
   /** Whether to ask clients for their roots. Default: true. */
   readonly roots?: { enabled?: boolean }
+  /** `['legacy']` keeps clients on sessions, and `['modern']` serves only MCP 2026-07-28. */
+  readonly eras?: readonly ('legacy' | 'modern')[]
+  readonly oauth?: OAuthDiscovery
 }
+
+export type Logger = {
+  debug(...args: unknown[]): void
+  info(...args: unknown[]): void
+  warn(...args: unknown[]): void
+  error(...args: unknown[]): void
+  log?(...args: unknown[]): void
+}
+
+/** What `defineServer` or `new FastMCP` returns. */
+export type DefinedServer = { start(): Promise<void>; stop(): Promise<void> } | Pick<Server, 'name' | 'start'>
+
+/** A server transport from any copy of the official SDK. */
+export type Transport = { start(): Promise<void>; send(message: never): Promise<void>; close(): Promise<void> }
 
 /** Adding an entry replaces any entry with the same name, or with the same URI for resources and templates. */
 export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
@@ -27,6 +56,7 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   readonly sessions: readonly Session<Data>[]
   /** The MCP URL while the server runs over HTTP. */
   readonly url: string | undefined
+  readonly serverState: 'running' | 'stopped' | 'error'
   addTool<Args = JsonObject>(tool: Tool<Args, Data>): void
   addResource(resource: Resource<Data>): void
   addResourceTemplate<const Uri extends string>(template: ResourceTemplate<Uri, Data>): void
@@ -35,6 +65,27 @@ export type Server<Data = JsonObject> = Listenable<ServerEvents<Data>> & {
   removeResource(nameOrUri: string): void
   removeResourceTemplate(nameOrTemplate: string): void
   removePrompt(name: string): void
+  addTools<Args extends readonly unknown[]>(tools: { readonly [I in keyof Args]: Tool<Args[I], Data> }): void
+  addResources(resources: readonly Resource<Data>[]): void
+  addResourceTemplates(templates: readonly ResourceTemplate<string, Data>[]): void
+  addPrompts(prompts: readonly Prompt<readonly Argument<Data>[], Data>[]): void
+  removeTools(names: readonly string[]): void
+  removeResources(namesOrUris: readonly string[]): void
+  removeResourceTemplates(namesOrTemplates: readonly string[]): void
+  removePrompts(names: readonly string[]): void
+  /** Loads one of the server's resources, for a `resource` content block. The loader gets no session data by default. */
+  embedded(uri: string, session?: Data): Promise<ResourceBody & { uri: string }>
+  /** Serves another server's tools and prompts as `name__…`, and its resources, and follows its changes. */
+  mount(name: string, server: DefinedServer): Promise<void>
+  /** Like `mount`, but serves only what the server offers now. */
+  import(name: string, server: DefinedServer): Promise<void>
+  unmount(name: string): Promise<void>
+  /** Adds an HTTP route beside the MCP endpoint. `authenticate` guards it, unless it is `public`. */
+  addRoute(method: HTTPMethod, path: string, handler: RouteHandler<Data>, options?: RouteOptions): void
+  /** The Hono app behind the custom routes. Routes that are added to it are public. */
+  getApp(): Hono
+  /** Serves one client on a transport that the caller owns: `stop` leaves it open. */
+  connect(transport: Transport, session?: Data): Promise<Session<Data>>
   /** Notifies the clients that have subscribed to the resource. */
   sendResourceUpdated(uri: string): Promise<void>
   /** Runs the server alone, without a node. */
@@ -55,12 +106,22 @@ export type HttpOptions = {
   readonly host?: string
   /** Default: `/mcp`. */
   readonly endpoint?: string
+  /** A prefix for the MCP endpoint and the health paths. */
+  readonly basePath?: string
   readonly enableJsonResponse?: boolean
   /** Serves each request without a session. */
   readonly stateless?: boolean
   /** Accepted `Host` and `Origin` values besides loopback ones. */
   readonly allowedHosts?: readonly string[]
   readonly allowedOrigins?: readonly string[]
+  /** `true` admits pages from every origin. */
+  readonly cors?: boolean | CorsOptions
+  /** Makes a session's streams resumable. */
+  readonly eventStore?: EventStore
+  /** Paths of PEM files. With `sslCa`, clients must present a certificate that it has signed. */
+  readonly sslCert?: string
+  readonly sslKey?: string
+  readonly sslCa?: string
 }
 
 export type Context<Data = JsonObject> = {
@@ -69,20 +130,29 @@ export type Context<Data = JsonObject> = {
   readonly reportProgress: (progress: { progress: number; total?: number; message?: string }) => Promise<void>
   /** Sends partial output as `notifications/tool/streamContent`. */
   readonly streamContent: (content: Content | Content[]) => Promise<void>
-  readonly elicit: (request: ElicitationRequest) => Promise<ElicitationResult>
-  readonly sample: (request: SamplingRequest) => Promise<SamplingResult>
+  readonly elicit: (request: ElicitationRequest, options?: RequestOptions) => Promise<ElicitationResult>
+  readonly sample: (request: SamplingRequest, options?: RequestOptions) => Promise<SamplingResult>
   /** Aborted when the call is cancelled or times out. */
   readonly signal: AbortSignal
   /** What `authenticate` returned for this request. */
   readonly session: Data | undefined
   readonly sessionId: string | undefined
+  /** The request's `_meta.requestId`, or else an id that the call has anyway. */
+  readonly requestId?: string
+  /** Also set for a client without a session, if it sends its name. */
+  readonly clientInfo?: ClientInfo | undefined
   /** Undefined for a call without an MCP session, such as a workflow step. */
   readonly client: Session<Data> | undefined
   /** The cluster's operations, with the caller's permissions. They reject on a standalone server. */
   readonly cluster: Cluster
 }
 
-/** A zod schema of any version from 3.24 on, or another Standard Schema that can produce JSON Schema. */
+export type SchemaIssue = {
+  readonly message: string
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
+}
+
+/** A Standard Schema: zod from 3.24 on, Valibot, ArkType, or any other that can produce JSON Schema. */
 export type Schema<Output = unknown> = {
   readonly '~standard': { readonly vendor: string; readonly types?: { readonly output: Output } | undefined }
 }

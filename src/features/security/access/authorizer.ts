@@ -4,13 +4,13 @@ import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
-import type { ServerName, SessionId } from '../../../model/ids.ts'
+import type { SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { boundTo, isSessionOf } from '../../../model/session-owner.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
 import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
-import { filteredCatalog, passesFilter, type Allows, type CallerFilter } from './core/caller-filter.ts'
+import { filteredCatalog, passesFilter, type CallerFilter, type Restriction } from './core/caller-filter.ts'
 import { CatalogView } from './core/catalog-view.ts'
 import { allGrants, type Grants } from './core/grants.ts'
 import { authWhoami } from './operations.ts'
@@ -57,12 +57,12 @@ export class Authorizer implements GatewayAccess {
   }
 
   isFilteredOut(call: Call): boolean {
-    const allows = this.#filterFor(call.context)
-    return allows !== undefined && !passesFilter(call, allows)
+    const restriction = this.#filterFor(call.context)
+    return restriction !== undefined && !passesFilter(call, restriction)
   }
 
   mayReceive(context: RequestContext, { server, message }: QueuedNotification): boolean {
-    if (this.#filterFor(context)?.(server) === false && !this.catalog(context).servers.has(server)) return false
+    if (this.#filterFor(context)?.allows(server) === false && !this.catalog(context).servers.has(server)) return false
     const grants = this.grantsOf(context)
     if (grants.isUnrestricted) return true
     const method = jsonScalarAt(message, 'method')
@@ -87,8 +87,8 @@ export class Authorizer implements GatewayAccess {
   catalog(context: RequestContext): Catalog {
     const grants = this.grantsOf(context)
     const permitted = grants === allGrants ? this.#catalog() : this.#view(grants).visible
-    const allows = this.#filterFor(context)
-    return allows === undefined ? permitted : filteredCatalog(permitted, allows)
+    const restriction = this.#filterFor(context)
+    return restriction === undefined ? permitted : filteredCatalog(permitted, restriction)
   }
 
   /** What the HTTP API lists: the `read` permission inspects the whole cluster, including tools that it may not call. */
@@ -97,8 +97,8 @@ export class Authorizer implements GatewayAccess {
   }
 
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean {
-    const allows = this.#filterFor(context)
-    if (allows !== undefined && (list === 'tools' || !allows(server as ServerName))) return false
+    const restriction = this.#filterFor(context)
+    if (restriction?.covers(server) && (list === 'tools' || !restriction.allows(server))) return false
     const grants = this.grantsOf(context)
     return grants === allGrants || (server !== builtinServerName && grants.allowsWholeList(server, list))
   }
@@ -134,7 +134,7 @@ export class Authorizer implements GatewayAccess {
     if (this.isEnabled) for (const listener of this.#listeners) listener(...denial)
   }
 
-  #filterFor(context: RequestContext | undefined): Allows | undefined {
+  #filterFor(context: RequestContext | undefined): Restriction | undefined {
     return this.filter?.(context?.principal ?? null)
   }
 

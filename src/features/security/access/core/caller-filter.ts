@@ -1,21 +1,25 @@
 import type { Call } from '../../../../mcp/calls/call.ts'
 import type { Catalog, CatalogScope } from '../../../../mcp/routing/catalog.ts'
 import { Listing } from '../../../../mcp/routing/listing.ts'
-import type { ServerName } from '../../../../model/ids.ts'
 import type { Principal } from '../../../../model/principal.ts'
 import { isUnambiguous, jsonScalarAt } from '../../../../std/json-text.ts'
 import { sessionMethods } from './catalog-view.ts'
 
 /** An embedding program's restriction on top of the roles. Returns undefined for a caller that it does not restrict. */
-export type CallerFilter = (principal: Principal | null) => Allows | undefined
+export type CallerFilter = (principal: Principal | null) => Restriction | undefined
 
-/** `tool` is the server's own name for it. Without `tool`, the answer covers everything else that the server offers. */
-export type Allows = (server: ServerName, tool?: string) => boolean
+export type Restriction = {
+  /** False if everything on the server is allowed. */
+  readonly covers: (server: string) => boolean
+  /** `tool` is the server's own name for it. Without `tool`, the answer is for everything else that the server offers. */
+  readonly allows: (server: string, tool?: string) => boolean
+}
 
 /** Callers with the same answers get the same object, so that pages and digests stay cached. */
-export function filteredCatalog(catalog: Catalog, allows: Allows): Catalog {
+export function filteredCatalog(catalog: Catalog, { covers, allows }: Restriction): Catalog {
   const hidden = new Set<string>()
   for (const { server, tools } of catalog.servers.values()) {
+    if (!covers(server)) continue
     if (!allows(server)) hidden.add(server)
     for (const { own } of tools.entries) if (!allows(server, own)) hidden.add(toolKey(server, own))
   }
@@ -28,7 +32,8 @@ export function filteredCatalog(catalog: Catalog, allows: Allows): Catalog {
   return subset
 }
 
-export function passesFilter({ server, method, params }: Call, allows: Allows): boolean {
+export function passesFilter({ server, method, params }: Call, { covers, allows }: Restriction): boolean {
+  if (!covers(server)) return true
   if (method !== 'tools/call') return sessionMethods.has(method) || allows(server)
   const name = isUnambiguous(params, ['name']) ? jsonScalarAt(params, 'name') : null
   return typeof name === 'string' && allows(server, name)
