@@ -12,7 +12,15 @@ export { ResourceError } from './library/errors.ts'
 export * from './library/fastmcp/index.ts'
 // fastmcp has types with the same names. `quorate/fastmcp` exports those.
 export type { Content } from './library/content.ts'
-export type { Context, Logger, Prompt, Resource, ResourceTemplate, ServerOptions, Tool } from './library/server/types.ts'
+export type {
+  Context,
+  Logger,
+  Prompt,
+  Resource,
+  ResourceTemplate,
+  ServerOptions,
+  Tool,
+} from './library/server/types.ts'
 export type { EventStore, OAuthDiscovery } from './library/server/http/types.ts'
 export { OperatingError as QuorateError, type ErrorCode } from './model/operating-error.ts'
 export type * from './features/clients/query/model.ts'
@@ -21,7 +29,15 @@ export type * from './library/config.ts'
 export type * from './library/content.ts'
 export type * from './library/node/types.ts'
 export type * from './library/server/types.ts'
-export type { Authenticate, ClientInfo, PingOptions, RequestOptions, ServerEvents, Session, SessionEvents } from './library/session.ts'
+export type {
+  Authenticate,
+  ClientInfo,
+  PingOptions,
+  RequestOptions,
+  ServerEvents,
+  Session,
+  SessionEvents,
+} from './library/session.ts'
 
 /** Starts a node in this process. Resolves when it can serve calls. */
 export function createNode<Data extends object = JsonObject>(

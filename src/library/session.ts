@@ -1,6 +1,13 @@
 import type { IncomingMessage } from 'node:http'
 import type { LogLevel } from '../model/log-level.ts'
-import type { ElicitationRequest, ElicitationResult, JsonObject, Root, SamplingRequest, SamplingResult } from './content.ts'
+import type {
+  ElicitationRequest,
+  ElicitationResult,
+  JsonObject,
+  Root,
+  SamplingRequest,
+  SamplingResult,
+} from './content.ts'
 import type { Listenable } from './emitter.ts'
 
 /** An MCP client's session, on a node or on a standalone server. The properties are live. */
@@ -39,7 +46,9 @@ export type RequestOptions = {
   readonly onprogress?: (progress: { progress: number; total?: number | undefined }) => void
 }
 
-export function clientInfoOf(envelope: { readonly clientInfo?: string | undefined } | undefined): ClientInfo | undefined {
+export function clientInfoOf(
+  envelope: { readonly clientInfo?: string | undefined } | undefined,
+): ClientInfo | undefined {
   return envelope?.clientInfo === undefined ? undefined : (JSON.parse(envelope.clientInfo) as ClientInfo)
 }
 

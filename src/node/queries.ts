@@ -53,9 +53,14 @@ export function wireQueries(
       await catchUp()
       const [grants, visible] = [access.grantsOf(context.request), access.catalog(context.request).servers]
       const readsResources = grants.role.resources.length > 0
+      const passesFilter = (name: string): boolean => access.filter?.(context.request.principal)?.allows(name) ?? true
       return sourcesOf(catalog.current(), servers.registry.entries)
-        .filter(({ name }) => (visible.has(name) || grants.mentions(name)) && !ports.unmounted(context).includes(name))
-        .map((source) => ({ ...source, hasResources: source.hasResources && readsResources }))
+        .filter(({ name }) => visible.has(name) || (grants.mentions(name) && passesFilter(name)))
+        .filter(({ name }) => !ports.unmounted(context).includes(name))
+        .map((source) => ({
+          ...source,
+          hasResources: source.hasResources && readsResources && passesFilter(source.name),
+        }))
     },
   }
   handleToolDiscovery(operations, ports.index, ports)

@@ -1,3 +1,4 @@
+/** The `FastMCP` class: fastmcp's API over the implementation of `defineServer`. */
 import { EventEmitter } from 'node:events'
 import type { Hono } from 'hono'
 import { serverOver } from '../server/server.ts'
@@ -67,7 +68,9 @@ export class FastMCP<Auth extends FastMCPSessionAuth = FastMCPSessionAuth> exten
     for (const resource of resources) this.addResource(resource)
   }
 
-  addResourceTemplate<const Args extends ResourceTemplateArgument<Auth>[]>(template: ResourceTemplate<Auth, Args>): void {
+  addResourceTemplate<const Args extends ResourceTemplateArgument<Auth>[]>(
+    template: ResourceTemplate<Auth, Args>,
+  ): void {
     this.#server.addResourceTemplate(template as never)
   }
 

@@ -1,6 +1,13 @@
 /** `quorate/fastmcp`: the exports of the npm package fastmcp. `quorate` has them too, except for the types that it also has. */
 export { FastMCPError, SessionError, UnexpectedStateError, UserError } from '../errors.ts'
-export type { CorsOptions, FastMCPRequest, FastMCPResponse, HTTPMethod, RouteHandler, RouteOptions } from '../server/http/types.ts'
+export type {
+  CorsOptions,
+  FastMCPRequest,
+  FastMCPResponse,
+  HTTPMethod,
+  RouteHandler,
+  RouteOptions,
+} from '../server/http/types.ts'
 export * from './access.ts'
 export { FastMCP, ServerState, type FastMCPEvents } from './fastmcp.ts'
 export * from './json-schema-adapter.ts'

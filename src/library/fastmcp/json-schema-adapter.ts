@@ -39,7 +39,9 @@ async function compile({ $schema, ...schema }: JsonSchemaObject): Promise<Valida
 
 function issueOf({ instancePath, message = 'is invalid', params }: ErrorObject): SchemaIssue {
   const steps = instancePath.split('/').slice(1)
-  const path = steps.map((step) => (/^\d+$/.test(step) ? Number(step) : step.replaceAll('~1', '/').replaceAll('~0', '~')))
+  const path = steps.map((step) =>
+    /^\d+$/.test(step) ? Number(step) : step.replaceAll('~1', '/').replaceAll('~0', '~'),
+  )
   const property: unknown = params['missingProperty'] ?? params['additionalProperty']
   return { message, path: typeof property === 'string' ? [...path, property] : path }
 }

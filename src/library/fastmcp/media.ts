@@ -18,7 +18,11 @@ export async function audioContent(source: MediaSource): Promise<AudioContent> {
   return { type: 'audio', ...(await encode(source, 'audio', 'audio/mpeg')) }
 }
 
-async function encode(source: MediaSource, kind: string, fallback: string): Promise<{ data: string; mimeType: string }> {
+async function encode(
+  source: MediaSource,
+  kind: string,
+  fallback: string,
+): Promise<{ data: string; mimeType: string }> {
   const bytes = await load(source).catch((cause: unknown) => {
     throw new Error(`cannot load the ${kind}: ${describeError(cause)}`, { cause })
   })

@@ -1,3 +1,4 @@
+/** The session object of a `FastMCP` server. */
 import { EventEmitter } from 'node:events'
 import type { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import type * as mcp from '@modelcontextprotocol/sdk/types.js'

@@ -7,7 +7,9 @@ export function withRuntimeOptions(
 ): StartOptions {
   const setting = (flag: string): string | undefined => {
     const at = argv.indexOf(`--${flag}`, 2)
-    return (at === -1 ? undefined : argv[at + 1]) ?? (env[`FASTMCP_${flag.replace('-', '_').toUpperCase()}`] || undefined)
+    return (
+      (at === -1 ? undefined : argv[at + 1]) ?? (env[`FASTMCP_${flag.replace('-', '_').toUpperCase()}`] || undefined)
+    )
   }
   const transport = given.transportType ?? setting('transport') ?? 'stdio'
   const transportType = (transport === 'http-stream' ? 'httpStream' : transport) as 'stdio' | 'httpStream'

@@ -30,7 +30,12 @@ export type ResourceContent = {
   resource: { uri: string; mimeType?: string; text?: string; blob?: string }
 }
 export type Content = TextContent | ImageContent | AudioContent | ResourceContent | ResourceLink
-export type ContentResult = { content: Content[]; structuredContent?: JsonObject; isError?: boolean; _meta?: JsonObject }
+export type ContentResult = {
+  content: Content[]
+  structuredContent?: JsonObject
+  isError?: boolean
+  _meta?: JsonObject
+}
 
 export type Progress = { progress: number; total?: number; message?: string }
 export type SerializableValue =
@@ -66,7 +71,9 @@ export type ToolParameters = {
     readonly types?: { readonly input: unknown; readonly output: unknown } | undefined
   }
 }
-type Validation = { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly own.SchemaIssue[] }
+type Validation =
+  | { readonly value: unknown; readonly issues?: undefined }
+  | { readonly issues: readonly own.SchemaIssue[] }
 type OutputOf<Schema extends ToolParameters> = NonNullable<Schema['~standard']['types']>['output']
 
 export type Tool<
@@ -132,10 +139,18 @@ export type PromptArgument<Auth extends FastMCPSessionAuth = FastMCPSessionAuth>
 export type Prompt<
   Auth extends FastMCPSessionAuth = FastMCPSessionAuth,
   Arguments extends PromptArgument<Auth>[] = PromptArgument<Auth>[],
-  Values = { [Argument in Arguments[number] as Argument['name']]: string | (Argument extends { required: true } ? never : undefined) },
+  Values = {
+    [Argument in Arguments[number] as Argument['name']]:
+      | string
+      | (Argument extends { required: true } ? never : undefined)
+  },
 > = Named<Auth> & {
   arguments?: Arguments
-  load: (args: Values, auth?: Auth, context?: LoadContext<Auth>) => Promise<string | Pick<mcp.GetPromptResult, 'messages'>>
+  load: (
+    args: Values,
+    auth?: Auth,
+    context?: LoadContext<Auth>,
+  ) => Promise<string | Pick<mcp.GetPromptResult, 'messages'>>
 }
 
 export type SamplingResponse = {

@@ -132,7 +132,12 @@ function track(
   { id, clientInfo, capabilities }: SessionRecord,
 ): Tracked {
   const events = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
-  const ask = async (capability: string, method: string, params: JsonObject, options?: RequestOptions): Promise<never> => {
+  const ask = async (
+    capability: string,
+    method: string,
+    params: JsonObject,
+    options?: RequestOptions,
+  ): Promise<never> => {
     if (session.clientCapabilities[capability] === undefined)
       throw new UserError(`the client does not support ${capability}`)
     const { signal, timeout: timeoutMs = clientRequestTimeoutMs } = options ?? {}

@@ -1,6 +1,6 @@
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 
-/** Everything in which `defineServer` and `FastMCP` behave differently. docs/fastmcp.md has the same table. */
+/** Everything in which `defineServer` and `FastMCP` behave differently. */
 export type Dialect = {
   readonly factory: 'defineServer' | 'FastMCP'
   readonly codes: Readonly<Record<'unknownEntry' | 'unknownResource' | 'missingArgument' | 'userError', number>>

@@ -27,10 +27,10 @@ export class ModernServers {
 
   create(): Server {
     const { instructions } = this.#definition.options
-    const server = new Server(
-      this.#definition.serverInfo,
-      { capabilities, ...(instructions !== undefined && { instructions }) },
-    )
+    const server = new Server(this.#definition.serverInfo, {
+      capabilities,
+      ...(instructions !== undefined && { instructions }),
+    })
     for (const method of this.#calls.methods)
       server.setRequestHandler(
         method as RequestMethod,

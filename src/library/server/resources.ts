@@ -4,6 +4,7 @@ import type { JsonObject } from '../content.ts'
 import { ResourceError } from '../errors.ts'
 import { checkArguments } from './arguments.ts'
 import type { Definition } from './definition.ts'
+import { matchLeniently } from './lenient-templates.ts'
 import type { Context, ResourceOutput } from './types.ts'
 
 /** Reads the resource with this URI, or else from the first template that matches it. Undefined if there is none. */
@@ -20,16 +21,18 @@ export async function readResource(
   // A variable takes a `/` only if no template matches without that.
   for (const takesSlashes of [false, true])
     for (const [template, { item, owner }] of definition.templates) {
-      const { dialect } = owner
-      if (takesSlashes && !dialect.hasLenientArguments) continue
-      const values = match(takesSlashes ? template.replaceAll(/\{(?=\w)/g, '{+') : template, uri)
+      const isLenient = owner.dialect.hasLenientArguments
+      const strict = takesSlashes ? null : match(template, uri)
+      const values = isLenient && (takesSlashes || strict) ? decoding(() => matchLeniently(template, uri)) : strict
       if (values === null) continue
-      // A loader with several templates may declare arguments that this template lacks.
-      const { variableNames } = new UriTemplate(template)
-      const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
-      if (!dialect.hasLenientArguments) checkArguments({ name: item.name, arguments: declared }, values, dialect)
+      if (!isLenient) {
+        // A loader with several templates may declare arguments that this template lacks.
+        const { variableNames } = new UriTemplate(template)
+        const declared = item.arguments?.filter(({ name }) => variableNames.includes(name)) ?? []
+        checkArguments({ name: item.name, arguments: declared }, strict ?? {}, owner.dialect)
+      }
       const context = contextFor(owner)
-      return contentsOf(await item.load(values, context.session, context), uri, item.mimeType)
+      return contentsOf(await item.load(values as Record<string, string>, context.session, context), uri, item.mimeType)
     }
   return undefined
 }
@@ -42,7 +45,7 @@ function match(template: string, uri: string): Record<string, string> | null {
   const variables = Object.entries(new UriTemplate(pathTemplate).match(path) ?? {})
   const { variableNames } = new UriTemplate(queryTemplate)
   return Object.fromEntries([
-    ...variables.map(([name, value]) => [name, decode(String(value))] as const),
+    ...variables.map(([name, value]) => [name, decoding(() => decodeURIComponent(String(value)))] as const),
     ...[...new URLSearchParams(query)].filter(([name]) => variableNames.includes(name)),
   ])
 }
@@ -52,9 +55,9 @@ function splitAt(text: string, marker: string): [string, string] {
   return at === -1 ? [text, ''] : [text.slice(0, at), text.slice(at)]
 }
 
-function decode(text: string): string {
+function decoding<Value>(decode: () => Value): Value {
   try {
-    return decodeURIComponent(text)
+    return decode()
   } catch {
     throw new ResourceError('the URI has an invalid percent-encoding; write a literal % as %25')
   }

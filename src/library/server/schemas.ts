@@ -1,3 +1,4 @@
+/** Converts and validates the schemas of tools. */
 // The bundle's banner already imports the name `createRequire`.
 import Module from 'node:module'
 import { toJsonSchemaCompat } from '@modelcontextprotocol/sdk/server/zod-json-schema-compat.js'

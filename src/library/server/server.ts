@@ -63,7 +63,11 @@ export function serverOver(definition: Definition): Server {
         { transport: transport as Transport, sessionId: randomUUID(), data, isLocal: true },
       )
       state = 'running'
-      await within(session.waitForReady(), { clock: realClock, ms: initializeWaitMs, cancelled: new AbortController().signal })
+      await within(session.waitForReady(), {
+        clock: realClock,
+        ms: initializeWaitMs,
+        cancelled: new AbortController().signal,
+      })
       return session
     },
     async start(options = {}) {
@@ -98,7 +102,11 @@ function definitionOf(name: string, server: unknown): Definition {
   )
 }
 
-async function embedded(definition: Definition, uri: string, data?: JsonObject): Promise<ResourceBody & { uri: string }> {
+async function embedded(
+  definition: Definition,
+  uri: string,
+  data?: JsonObject,
+): Promise<ResourceBody & { uri: string }> {
   const extra: Extra = {
     requestId: randomUUID(),
     signal: new AbortController().signal,

@@ -21,7 +21,8 @@ export async function startStandalone(
   checkStartOptions(options, definition.log)
   // An invalid interval must fail the start, not each session.
   pingIntervalOf(definition, false)
-  const hasOnlySessions = definition.dialect.expectsSessions && !(transportType === 'httpStream' && httpStream?.stateless)
+  const hasOnlySessions =
+    definition.dialect.expectsSessions && !(transportType === 'httpStream' && httpStream?.stateless)
   const { eras = hasOnlySessions ? (['legacy'] as const) : (['legacy', 'modern'] as const) } = definition.options
   const shared = { definition, sessions, eras }
   if (transportType === 'httpStream') return serveHttp(shared, httpStream ?? {})

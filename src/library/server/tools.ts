@@ -1,3 +1,4 @@
+/** Runs tools and converts what they return. */
 import { ContentBlockSchema } from '@modelcontextprotocol/sdk/types.js'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
 import { isObject } from '../../std/is-object.ts'
@@ -32,7 +33,9 @@ export async function runTool(entry: Entry<Tool>, call: ToolCall): Promise<ToolR
   if (outerHook) await outerHook({ toolName: name, arguments: args })
   if (ownHook && ownHook !== outerHook) await ownHook({ toolName: tool.name, arguments: args })
   const output = await (timeoutMs ? runWithin(tool, args, context) : tool.execute(args, context))
-  return tool.outputSchema === undefined ? plainResult(entry, output) : structuredResult(entry, tool.outputSchema, output)
+  return tool.outputSchema === undefined
+    ? plainResult(entry, output)
+    : structuredResult(entry, tool.outputSchema, output)
 }
 
 export async function mayUse({ item, owner }: Entry<Tool>, { data, isLocal }: Caller): Promise<boolean> {

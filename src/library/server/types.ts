@@ -5,7 +5,15 @@ import type { Cluster } from '../cluster/types.ts'
 import type { Content, ElicitationRequest, ElicitationResult, JsonObject, Message } from '../content.ts'
 import type { ResourceBody, SamplingRequest, SamplingResult, ToolResult } from '../content.ts'
 import type { Listenable } from '../emitter.ts'
-import type { Authenticate, Awaitable, ClientInfo, PingOptions, RequestOptions, ServerEvents, Session } from '../session.ts'
+import type {
+  Authenticate,
+  Awaitable,
+  ClientInfo,
+  PingOptions,
+  RequestOptions,
+  ServerEvents,
+  Session,
+} from '../session.ts'
 import type { CorsOptions, EventStore, HTTPMethod, OAuthDiscovery, RouteHandler, RouteOptions } from './http/types.ts'
 
 export type ServerOptions<Data = JsonObject> = {

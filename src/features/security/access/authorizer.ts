@@ -53,10 +53,10 @@ export class Authorizer implements GatewayAccess {
 
   mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const grants = this.grantsOf(call.context)
-    return grants === allGrants || this.#view(grants).allowsCall(call)
+    return (grants === allGrants || this.#view(grants).allowsCall(call)) && !this.isFilteredOut(call)
   }
 
-  isFilteredOut(call: Call): boolean {
+  isFilteredOut(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const restriction = this.#filterFor(call.context)
     return restriction !== undefined && !passesFilter(call, restriction)
   }

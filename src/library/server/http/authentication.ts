@@ -9,7 +9,10 @@ import type { Definition } from '../definition.ts'
 export const protectedResourcePath = '/.well-known/oauth-protected-resource'
 
 /** Runs `authenticate`. Returns the session data, or the response that refuses the request. */
-export async function identify(definition: Definition, req: IncomingMessage): Promise<JsonObject | Response | undefined> {
+export async function identify(
+  definition: Definition,
+  req: IncomingMessage,
+): Promise<JsonObject | Response | undefined> {
   const { authenticate } = definition.options
   if (!authenticate) return undefined
   let result: unknown
@@ -37,7 +40,11 @@ export function ownerOf({ dialect }: Definition, req: IncomingMessage, data: Jso
 
 function unauthorized(definition: Definition, req: IncomingMessage, message = 'authentication failed'): Response {
   const body = errorText(null, rpcError(rpcCodes.invalidRequest, message))
-  return withChallenge(new Response(body, { status: 401, headers: { 'content-type': 'application/json' } }), definition, req)
+  return withChallenge(
+    new Response(body, { status: 401, headers: { 'content-type': 'application/json' } }),
+    definition,
+    req,
+  )
 }
 
 function withChallenge(response: Response, { options: { oauth } }: Definition, req: IncomingMessage): Response {

@@ -63,7 +63,9 @@ export class BrowserAccess {
   #isConfigured(origin: string): boolean {
     if (this.#cors === undefined) return false
     const { origin: allowed = '*' } = this.#cors
-    return typeof allowed === 'function' ? allowed(origin) : [allowed].flat().some((one) => one === '*' || one === origin)
+    return typeof allowed === 'function'
+      ? allowed(origin)
+      : [allowed].flat().some((one) => one === '*' || one === origin)
   }
 }
 

@@ -82,11 +82,13 @@ function makeListener({ sslCert, sslKey, sslCa }: HttpOptions): Server {
   if (!sslCert && !sslKey && !sslCa) return createServer({ keepAliveTimeout })
   if (!sslCert || !sslKey) throw new TypeError('TLS needs both httpStream.sslCert and httpStream.sslKey')
   const read = (option: string, file: string): Buffer => {
+    // The error of a failed read would quote the key.
+    if (file.includes('-----BEGIN'))
+      throw new TypeError(`httpStream.${option} must be the path of a file, not its content`)
     try {
       return readFileSync(file)
     } catch (cause) {
-      const reason = file.includes('-----BEGIN') ? 'pass the path of a file, not its content' : describeError(cause)
-      throw new TypeError(`cannot read httpStream.${option}: ${reason}`, { cause: (cause as { code?: string }).code })
+      throw new TypeError(`cannot read httpStream.${option}: ${describeError(cause)}`, { cause })
     }
   }
   return createTlsServer({

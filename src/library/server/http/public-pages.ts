@@ -8,7 +8,11 @@ export type Page = () => { readonly status: number; readonly body: string | Json
 export type Paths = { readonly base: string; readonly endpoint: string }
 
 /** The health, readiness and OAuth discovery pages, by path. */
-export function publicPages(server: StandaloneServer, { base, endpoint }: Paths, isStateless: boolean): Map<string, Page> {
+export function publicPages(
+  server: StandaloneServer,
+  { base, endpoint }: Paths,
+  isStateless: boolean,
+): Map<string, Page> {
   const { health = {}, oauth } = server.definition.options
   const pages = new Map<string, Page>([['/ping', () => ({ status: 200, body: 'pong' })]])
   if (health.enabled !== false) {
@@ -17,7 +21,8 @@ export function publicPages(server: StandaloneServer, { base, endpoint }: Paths,
     pages.set(base + (health.path ?? '/health'), () => ({ status, body: message }))
   }
   const publish = (metadata: JsonObject | undefined, ...paths: string[]): void => {
-    if (oauth?.enabled && metadata) for (const path of paths) pages.set(path, () => ({ status: 200, body: snakeCased(metadata) }))
+    if (oauth?.enabled && metadata)
+      for (const path of paths) pages.set(path, () => ({ status: 200, body: snakeCased(metadata) }))
   }
   publish(oauth?.authorizationServer, `/.well-known/oauth-authorization-server${base}`)
   publish(oauth?.protectedResource, protectedResourcePath, protectedResourcePath + endpoint)

@@ -59,7 +59,9 @@ function requestOf({ req, env }: Context, auth: JsonObject | undefined): FastMCP
       throw error instanceof OperatingError ? new BadBody(error) : error
     }
   }
-  const query = Object.entries(req.queries()).map(([name, all]) => [name, all.length === 1 ? String(all[0]) : all] as const)
+  const query = Object.entries(req.queries()).map(
+    ([name, all]) => [name, all.length === 1 ? String(all[0]) : all] as const,
+  )
   const request: FastMCPRequest<JsonObject> = {
     ...(auth && { auth }),
     method: req.method,

@@ -32,7 +32,10 @@ export function filteredCatalog(catalog: Catalog, { covers, allows }: Restrictio
   return subset
 }
 
-export function passesFilter({ server, method, params }: Call, { covers, allows }: Restriction): boolean {
+export function passesFilter(
+  { server, method, params }: Pick<Call, 'server' | 'method' | 'params'>,
+  { covers, allows }: Restriction,
+): boolean {
   if (!covers(server)) return true
   if (method !== 'tools/call') return sessionMethods.has(method) || allows(server)
   const name = isUnambiguous(params, ['name']) ? jsonScalarAt(params, 'name') : null
