@@ -17,6 +17,7 @@ import {
 } from '../../protocol/server-messages.ts'
 import { latestSessionRevision, serverRevisions } from '../../protocol/revisions.ts'
 import { rpcError, errorText, notificationText, parseObject, resultText } from '../../protocol/json-rpc.ts'
+import { appsClientCapabilities } from '../../protocol/apps.ts'
 import { exceedsDepth, nestingMax } from '../../protocol/json-depth.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import type { Mask } from '../mask.ts'
@@ -58,10 +59,10 @@ export type Identity = {
   readonly clientInfo: JsonText
 }
 
-/** The node's identity as an MCP client. It declares no capabilities, because no user could answer a request. */
+/** The node's identity as an MCP client. It accepts no requests, because no user could answer them. */
 export function nodeIdentity(version: string): Identity {
   const clientInfo = toJsonText({ name: 'quorate', version })
-  return { protocolVersion: latestSessionRevision, capabilities: asJsonText('{}'), clientInfo }
+  return { protocolVersion: latestSessionRevision, capabilities: appsClientCapabilities, clientInfo }
 }
 
 /** Receives server-initiated messages. `on` is the call whose stream carried the message, or null if unknown. */
