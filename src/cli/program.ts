@@ -23,7 +23,7 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
   const { args, version, startNode } = options
   const terminal = textOnly(options.terminal)
   let work: Work | null = null
-  const context: CommandContext = { terminal, version, run: (chosen) => (work = chosen) }
+  const context: CommandContext = { terminal, version, run: (given) => (work = given) }
   const program = makeProgram(context)
   // A node would otherwise load every client command and keep it in memory.
   if (args[0] === 'start' && !args.includes('--help') && !args.includes('-h')) addStart(program, context, startNode)
@@ -35,12 +35,14 @@ export async function runProgram(options: ProgramOptions): Promise<ExitCode> {
     addCommands(program, context, startNode)
     addGuidance(program, context)
   }
+  let chosen = program
+  program.hook('preAction', (_, command) => void (chosen = command))
   try {
     await program.parseAsync(args, { from: 'user' })
     return work === null ? exitCodes.done : await (work as Work)()
   } catch (error) {
     if (error instanceof CommanderError) return wasRequested(error, args) ? exitCodes.done : exitCodes.badUsage
-    printError(terminal, error)
+    printError(terminal, error, await suggestion(terminal, chosen, error))
     return error instanceof OperatingError ? exitCodeOf[error.code] : exitCodes.failed
   }
 }
@@ -89,12 +91,17 @@ function wasRequested(error: CommanderError, args: readonly string[]): boolean {
   return error.code === 'commander.help' && args[0] === 'help'
 }
 
-function printError(terminal: Terminal, error: unknown): void {
+async function suggestion(terminal: Terminal, command: Command, error: unknown): Promise<string> {
+  if (!(error instanceof OperatingError) || error.code !== 'not-found') return ''
+  return (await import('./help/suggestions.ts')).suggestionFor(terminal, command, error.message)
+}
+
+function printError(terminal: Terminal, error: unknown, advice: string): void {
   const colours = createColors(hasColour(terminal, terminal.stderr))
   const { message: theirs } = objectOf(error instanceof OperatingError ? error.details?.['error'] : undefined)
   const detail = typeof theirs === 'string' ? `: ${theirs}` : ''
   const retry = error instanceof OperatingError && error.retryAfterMs !== undefined ? waitText(error.retryAfterMs) : ''
-  const message = harmless(terminal.stderr, `${describeError(error)}${detail}${retry}`)
+  const message = harmless(terminal.stderr, `${describeError(error)}${detail}${retry}${advice}`)
   writeStyled(terminal.stderr, `${colours.red('error')}: ${message}\n`)
 }
 

@@ -60,13 +60,20 @@ export function expand(template: string, { env, allowed, allowsVolume }: Variabl
     if (name === volumeVariable)
       return allowsVolume ? volumeReference : fail(`${name} works only in the args, env and cwd of a server`)
     if (allowed?.includes(name) === false)
-      return fail(`environment variable ${name} is not listed in registry.allowEnv`)
+      return fail(`environment variable ${name} is not listed in registry.allowEnv${nodeExpands(name)}`)
     names.push(name)
     const value = Object.hasOwn(env, name) ? env[name] : undefined
     const result = (value === '' ? fallback : value) ?? value ?? fallback ?? editorVariables.get(name)?.()
     if (result !== undefined) return result
     if (input !== undefined) return fail(`input "${input}" has no value; set the environment variable ${name}`)
+    if (allowed !== undefined) return fail(`environment variable ${name} is not set on this node${nodeExpands(name)}`)
     return fail(`environment variable ${name} is not set; set it, or write \${${name}:-default}`)
   })
   return { text, names, errors }
+}
+
+/** An entry from the API was written on another machine, where the variable may well be set. */
+function nodeExpands(name: string): string {
+  const credential = name.toLowerCase().replaceAll('_', '-')
+  return `; each node expands it from its own environment, not from your shell; to store the value in the cluster, run "quorate credential set ${credential}" and write \${credential:${credential}}`
 }

@@ -40,6 +40,7 @@ export function startServers(
   // The stored state may say that a server is disabled or placed elsewhere.
   void consensus.regained.then(() => stops.isRunning || runner.start())
   consensus.onNews(() => runner.replicasChanged())
+  parts.catalog.setDefined(() => registry.entries.values())
   cluster.watch(({ members }) => members && runner.reconcile())
   parts.sessions.onEnded(() => draining.reconcile())
   placement.watch(() => draining.reconcile())

@@ -7,7 +7,9 @@ import { runAgainst } from './fake-node.ts'
 const { program } = commandTree()
 const below = (command: Command): Command[] => command.commands.flatMap((each) => [each, ...below(each)])
 const pathOf = (command: Command): string => (command.parent ? `${pathOf(command.parent)} ${command.name()}` : '')
-const leaves = below(program).filter(({ commands }) => commands.length === 0)
+const leaves = below(program)
+  .filter(({ commands }) => commands.length === 0)
+  .filter((command) => !command.name().startsWith('__'))
 
 it('gives every command an example of that command', () => {
   const hasOwn = (command: Command) =>

@@ -79,3 +79,26 @@ it('config validate and show take the file as an argument', async () => {
   expect((await run(`config show ${file}`)).stdout).toContain('log.level\twarn')
   expect(await run(`config validate ${file} --config other.yaml`)).toMatchObject({ code: 2 })
 })
+
+describe("the beginning of a run's id", () => {
+  const ids = ['019b0000-b000-7000-8000-000000000000', '019b0000-a000-7000-8000-000000000000', '019a']
+  const listed = (from: number) => ({
+    body: { runs: ids.slice(from).map((id) => ({ id, workflow: 'w', status: 'failed' })) },
+  })
+
+  it('names the one run that starts with it', async () => {
+    node.answers.set('GET /v1/runs', listed(1))
+    node.answers.set(`DELETE /v1/runs/${ids[1]}`, { body: {} })
+    expect(await run('run delete 019b0000-a')).toMatchObject({ code: 0 })
+    expect(node.seen.at(-1)).toMatchObject({ method: 'DELETE', url: `/v1/runs/${ids[1]}` })
+  })
+
+  it('changes nothing if several runs do', async () => {
+    node.answers.set('GET /v1/runs', listed(0))
+    expect(await run('run cancel 019b0000')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining(`${ids[1]}  w  failed`),
+    })
+    expect(node.seen.map(({ method }) => method)).toEqual(['GET'])
+  })
+})

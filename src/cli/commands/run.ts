@@ -13,6 +13,7 @@ import { printJson } from '../printers/printers.ts'
 import { nextCommands } from '../printers/run-hints.ts'
 import { leftUndoneLines, printReport, printRun, printRuns } from '../printers/run-printers.ts'
 import { addRunDownload } from './run-download.ts'
+import { fullRunId } from './run-id.ts'
 import { watchRun } from './run-watch.ts'
 import { say, type Terminal } from '../printers/terminal.ts'
 import { parseExact } from '../../std/exact-json.ts'
@@ -41,6 +42,15 @@ export function addRun(program: Command, context: CommandContext): void {
   ): void {
     const show = options.json === true ? (body: Body): void => printJson(terminal, body) : print
     context.run(() => withClient(context, options, (client) => request(client).then(show)))
+  }
+  /** Like `remote`, for one run, of whose id the beginning is enough. */
+  function onRun<Body>(
+    given: string,
+    options: NodeOptions,
+    request: (client: ApiClient, id: string) => Promise<Body>,
+    print: (body: Body) => void,
+  ): void {
+    remote(options, async (client) => request(client, await fullRunId(client, given)), print)
   }
   function printChanged(changed: RunView & { notice?: string | undefined }): void {
     printRuns(terminal, [changed])
@@ -79,10 +89,10 @@ export function addRun(program: Command, context: CommandContext): void {
         },
       ),
     )
-  command('show <id>', { summary: 'show a run and its steps' }).action((id: string, options: NodeOptions) =>
+  command('show <id>', { summary: 'show a run and its steps' }).action((given: string, options: NodeOptions) =>
     context.run(() =>
       withClient(context, options, async (client) => {
-        const shown = await client.call(operations.runShow, { id })
+        const shown = await client.call(operations.runShow, { id: await fullRunId(client, given) })
         if (options.json === true) return printJson(terminal, shown)
         printRun(terminal, shown)
         for (const line of leftUndoneLines(shown)) say(terminal, line)
@@ -92,40 +102,42 @@ export function addRun(program: Command, context: CommandContext): void {
     ),
   )
   addRunDownload(run, context)
-  command('step <id> <step>', operations.runStep).action((id: string, step: string, options: NodeOptions) =>
-    remote(
+  command('step <id> <step>', operations.runStep).action((given: string, step: string, options: NodeOptions) =>
+    onRun(
+      given,
       options,
-      (client) => client.call(operations.runStep, { id, step }),
+      (client, id) => client.call(operations.runStep, { id, step }),
       (shown) => printJson(terminal, shown),
     ),
   )
   command('watch <id>', { summary: 'show the progress of a run until it ends' }).action(
-    (id: string, options: NodeOptions) =>
+    (given: string, options: NodeOptions) =>
       context.run(async () => {
         let exit: ExitCode = exitCodes.done
         await withClient(
           context,
           options,
-          async (client) => void (exit = await watchRun(terminal, client, id, options)),
+          async (client) => void (exit = await watchRun(terminal, client, await fullRunId(client, given), options)),
         )
         return exit
       }),
   )
-  command('report <id>', operations.runReport).action((id: string, options: NodeOptions) =>
-    remote(
+  command('report <id>', operations.runReport).action((given: string, options: NodeOptions) =>
+    onRun(
+      given,
       options,
-      (client) => client.call(operations.runReport, { id }),
+      (client, id) => client.call(operations.runReport, { id }),
       (report) => printReport(terminal, report),
     ),
   )
 
   const { runPause: pause, runResume: resume, runTerminate: terminate } = operations
   for (const [verb, operation] of Object.entries({ pause, resume, terminate }))
-    command(`${verb} <id>`, operation).action((id: string, options: NodeOptions) =>
-      remote(options, (client) => client.call(operation, { id }), printChanged),
+    command(`${verb} <id>`, operation).action((given: string, options: NodeOptions) =>
+      onRun(given, options, (client, id) => client.call(operation, { id }), printChanged),
     )
-  command('cancel <id>', operations.runCancel).action((id: string, options: NodeOptions) =>
-    remote(options, (client) => client.call(operations.runCancel, { id }), printChanged),
+  command('cancel <id>', operations.runCancel).action((given: string, options: NodeOptions) =>
+    onRun(given, options, (client, id) => client.call(operations.runCancel, { id }), printChanged),
   )
   command('retry <id>', operations.runRetry)
     .option('--latest', 'continue on the latest definition; unchanged finished steps are kept')
@@ -134,10 +146,11 @@ export function addRun(program: Command, context: CommandContext): void {
       step,
     ])
     .option('--dry-run', 'only list the steps that would run again')
-    .action((id: string, { latest, keep, dryRun, ...options }: RetryOptions) =>
-      remote(
+    .action((given: string, { latest, keep, dryRun, ...options }: RetryOptions) =>
+      onRun(
+        given,
         options,
-        (client) => client.call(operations.runRetry, { id, version: latest && 'latest', keep, dryRun }),
+        (client, id) => client.call(operations.runRetry, { id, version: latest && 'latest', keep, dryRun }),
         (retried) => {
           printChanged(retried)
           say(terminal, `${dryRun ? 'would run' : 'running'} again: ${retried.rerun.join(', ') || 'no step'}`)
@@ -149,24 +162,26 @@ export function addRun(program: Command, context: CommandContext): void {
   command('approve <id> [step]', operations.runApprove)
     .option('--comment <text>', 'recorded with the decision')
     .option('--data <json>', 'what later steps see as output.data (- reads stdin)')
-    .action((id: string, step: string | undefined, { comment, data, ...options }: DecideOptions) =>
-      remote(
+    .action((given: string, step: string | undefined, { comment, data, ...options }: DecideOptions) =>
+      onRun(
+        given,
         options,
-        async (client) => client.call(operations.runApprove, { id, step, comment, data: await dataOf(data) }),
+        async (client, id) => client.call(operations.runApprove, { id, step, comment, data: await dataOf(data) }),
         printChanged,
       ),
     )
   command('reject <id> [step]', operations.runReject)
     .option('--comment <text>', 'recorded with the decision')
-    .action((id: string, step: string | undefined, { comment, ...options }: DecideOptions) =>
-      remote(options, (client) => client.call(operations.runReject, { id, step, comment }), printChanged),
+    .action((given: string, step: string | undefined, { comment, ...options }: DecideOptions) =>
+      onRun(given, options, (client, id) => client.call(operations.runReject, { id, step, comment }), printChanged),
     )
   command('signal <id> [step]', operations.runSignal)
     .option('--data <json>', 'the output of the step (- reads stdin)')
-    .action((id: string, step: string | undefined, { data, ...options }: DecideOptions) =>
-      remote(
+    .action((given: string, step: string | undefined, { data, ...options }: DecideOptions) =>
+      onRun(
+        given,
         options,
-        async (client) => client.call(operations.runSignal, { id, step, data: await dataOf(data) }),
+        async (client, id) => client.call(operations.runSignal, { id, step, data: await dataOf(data) }),
         printChanged,
       ),
     )
@@ -177,10 +192,11 @@ export function addRun(program: Command, context: CommandContext): void {
         .makeOptionMandatory(),
     )
     .option('--output <json>', 'the output that later steps see (- reads stdin)')
-    .action((id: string, step: string | undefined, { outcome, output = 'null', ...options }: ResolveOptions) =>
-      remote(
+    .action((given: string, step: string | undefined, { outcome, output = 'null', ...options }: ResolveOptions) =>
+      onRun(
+        given,
         options,
-        async (client) =>
+        async (client, id) =>
           client.call(operations.runResolve, {
             id,
             step,
@@ -190,11 +206,12 @@ export function addRun(program: Command, context: CommandContext): void {
         printChanged,
       ),
     )
-  command('delete <id>', operations.runDelete).action((id: string, options: NodeOptions) =>
-    remote(
+  command('delete <id>', operations.runDelete).action((given: string, options: NodeOptions) =>
+    onRun(
+      given,
       options,
-      (client) => client.call(operations.runDelete, { id }),
-      () => say(terminal, `deleted run ${id}`),
+      (client, id) => client.call(operations.runDelete, { id }),
+      () => say(terminal, `deleted run ${given}`),
     ),
   )
 }

@@ -5,18 +5,17 @@
 import { randomInt } from 'node:crypto'
 import { Option, type Command } from 'commander'
 import { Random } from '../../std/random.ts'
-import { OperatingError } from '../../model/operating-error.ts'
 import { LineSplitter } from '../../mcp/upstream/stdio/line-splitter.ts'
-import { trustedCa, defaultUrl, loginTokens } from '../client.ts'
+import { trustedCa, defaultUrl, loginTokens, urlsOf } from '../client.ts'
 import type { CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { mcpUrls } from '../mcp-urls.ts'
 import { StdioBridge } from '../stdio-bridge/stdio-bridge.ts'
 import { silenceDefaults } from '../stdio-bridge/stdio-nodes.ts'
 import { harmless, say, warn, type Terminal } from '../printers/terminal.ts'
 
 type StdioOptions = { readonly url?: string; readonly path: string }
 
-const urlsMax = 16
 /** The size limit for one client message. */
 const lineBytesMax = 16 * 1024 * 1024
 /** How long a message waits for a node to accept it. */
@@ -34,7 +33,7 @@ export function addStdio(program: Command, context: CommandContext): void {
 }
 
 async function bridge({ terminal, version }: CommandContext, options: StdioOptions): Promise<ExitCode> {
-  const urls = urlsOf(options, terminal.env['QUORATE_URL'])
+  const urls = mcpUrls(urlsOf(terminal, options.url), options.path)
   const apiKey = terminal.env['QUORATE_API_KEY']?.trim() ?? ''
   const logins = loginTokens(terminal)
   const bridge = new StdioBridge({
@@ -58,24 +57,6 @@ async function bridge({ terminal, version }: CommandContext, options: StdioOptio
   const code = bridge.isRefused ? exitCodes.unavailable : exitCodes.done
   await bridge.stop()
   return code
-}
-
-/** The MCP URL of each node. A URL that already has the path is used unchanged. */
-function urlsOf({ url, path }: StdioOptions, fromEnv: string | undefined): readonly URL[] {
-  const texts = (url ?? fromEnv ?? defaultUrl).split(',').map((text) => text.trim())
-  if (!/^\/mcp(?:\/[^?#]+)?$/.test(path))
-    throw new OperatingError('bad-request', `--path must be /mcp or start with /mcp/, got ${JSON.stringify(path)}`)
-  if (texts.length > urlsMax) throw new OperatingError('bad-request', `--url takes at most ${urlsMax} addresses`)
-  return texts.map((text) => {
-    const parsed = URL.canParse(text) ? new URL(text) : null
-    if (parsed === null || !/^https?:$/.test(parsed.protocol))
-      throw new OperatingError(
-        'bad-request',
-        `${JSON.stringify(text)} is not an HTTP URL; expected something like ${defaultUrl}`,
-      )
-    if (!/\/mcp(?:\/|$)/.test(parsed.pathname)) parsed.pathname = `${parsed.pathname.replace(/\/+$/, '')}${path}`
-    return parsed
-  })
 }
 
 async function* linesOf(terminal: Terminal, bridge: StdioBridge): AsyncGenerator<string, void, void> {

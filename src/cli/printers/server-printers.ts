@@ -39,6 +39,10 @@ export function printServer(terminal: Terminal, server: Row): void {
     }),
     ...volumePairs(objectOf(server['volume'])),
     ...pendingText(server).map((text): Pair => ['pending', text]),
+    ...listOf(server, 'ineligible').map((each): Pair => [
+      `ineligible.${fieldText(each, 'node')}`,
+      fieldText(each, 'reason'),
+    ]),
     ...warningsOf(server).map((text): Pair => ['warning', oneLine(text)]),
     ...listOf(server, 'problems').map((each): Pair => [
       `problem.${fieldText(each, 'node')}`,

@@ -36,7 +36,11 @@ export type Catalog = {
   readonly collisions: readonly Collision[]
   /** Parts of listings that were invalid and were omitted or repaired. */
   readonly faults: readonly CatalogFault[]
+  /** Finds a matching server that is defined but has no replica, and so is not in `servers`. Only for error messages. */
+  readonly findAbsent?: (matches: (server: string) => boolean) => AbsentServer | undefined
 }
+
+export type AbsentServer = { readonly server: string; readonly status: 'pending' | 'disabled' }
 
 /** What one endpoint serves. */
 export type CatalogScope = PublicLists & {

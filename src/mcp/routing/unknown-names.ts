@@ -9,10 +9,18 @@ export function possibleOwners({ servers }: Pick<Catalog, 'servers'>, { scope, n
   return owners.flatMap((server) => servers.get(server) ?? [])
 }
 
+const stateTexts = {
+  starting: 'is still starting',
+  failed: 'has failed',
+  pending: 'is pending: no node runs it',
+  disabled: 'is disabled',
+}
+
 /** A suffix for the "unknown tool" error that names a possible owner that is not ready, or ''. */
-export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers'>, unknown: UnknownName): string {
-  const owner = possibleOwners(catalog, unknown).find(({ status }) => status !== 'ready')
-  if (owner === undefined) return ''
-  const state = owner.status === 'starting' ? 'is still starting' : 'has failed'
-  return ` (server "${owner.server}" ${state}; see "quorate server list")`
+export function unavailableOwnerHint(catalog: Pick<Catalog, 'servers' | 'findAbsent'>, unknown: UnknownName): string {
+  const owner =
+    catalog.findAbsent?.((server) => unknown.name.startsWith(`${server}__`)) ??
+    possibleOwners(catalog, unknown).find(({ status }) => status !== 'ready')
+  if (owner === undefined || owner.status === 'ready') return ''
+  return ` (server "${owner.server}" ${stateTexts[owner.status]}; see "quorate server show ${owner.server}")`
 }

@@ -3,7 +3,9 @@ import { once } from 'node:events'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
@@ -72,6 +74,41 @@ it('status warns of a node that joined without a certificate or settings', async
     (await warnings()).includes('TLS differs between nodes: enabled on n1, n2; disabled on n3'),
   )
   expect(await warnings()).toContain('registry.allowCommands differs between nodes: true on n1, n2; false on n3')
+}, 120_000)
+
+it('says why a node refuses a server, or cannot run it', async () => {
+  const refused = await quorate(`server add other --url http://127.0.0.1:${port + 20} -- node`)
+  expect(refused.stderr).toMatch(/needs registry.allowCommands.*restart the node with "quorate start --config FILE"/)
+  const outside = await quorate('server add other --read /usr -- node')
+  expect(outside.stderr).toContain(`set it in ${at('n1/cluster.yaml')} and in the files of the other nodes`)
+  expect((await quorate('server add other -e X=${API_TOKEN} -- node')).stderr).toMatch(
+    /not from your shell.*"quorate credential set api-token" and write \$\{credential:api-token\}/,
+  )
+
+  await quorate('server add big --no-wait --set placement.resources.gpu=1 -- node')
+  await until('every reason', async () =>
+    (await json('server show big')).ineligible[2]?.reason.includes('allowCommands'),
+  )
+  expect((await quorate('server show big')).stdout).toContain('ineligible.n1\tnot enough free gpu\n')
+  expect((await json('server show echo')).ineligible.map(({ node }) => node)).toEqual(['n1', 'n3'])
+}, 120_000)
+
+it("names the server's state when its tool is unknown, to callers who may use that server", async () => {
+  const pending = '(server "big" is pending: no node runs it; see "quorate server show big")'
+  const overMcp = async (key: string) => {
+    const client = new Client({ name: 'test', version: '1' })
+    onTestFinished(() => client.close())
+    const bridge = { command: process.execPath, args: [builtCli, 'stdio', '--url', urlOf(0)] }
+    await client.connect(
+      new StdioClientTransport({ ...bridge, env: { ...env, QUORATE_API_KEY: key }, stderr: 'ignore' }),
+    )
+    return client.callTool({ name: 'big__run' }).catch(String)
+  }
+  expect(await quorate('tool call big__run')).toMatchObject({ code: 3, stderr: expect.stringContaining(pending) })
+  expect(await overMcp((await json('key create agent --role client')).key)).toContain(pending)
+  expect(await overMcp((await json('key create watcher --role viewer')).key)).toMatch(/Unknown tool: big__run$/)
+  await quorate('server disable big')
+  expect((await quorate('tool show big__run')).stderr).toContain('server "big" is disabled')
 }, 120_000)
 
 it('config reload names its node, and --all reaches every node despite a failure', async () => {

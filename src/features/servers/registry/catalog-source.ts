@@ -1,6 +1,7 @@
 import { buildCatalog } from '../../../mcp/routing/catalog.ts'
-import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { AbsentServer, Catalog } from '../../../mcp/routing/catalog.ts'
 import type { GroupDefinition } from '../../../model/group.ts'
+import type { ServerName } from '../../../model/ids.ts'
 import type { Naming } from '../../../model/naming.ts'
 import type { Replica } from '../../../model/replica.ts'
 import type { StateReader } from '../../cluster-state/reader.ts'
@@ -23,6 +24,7 @@ export class CatalogSource {
   #cooldown: Timer | null = null
   #isNotificationDue = false
   #version = -1
+  #defined: () => Iterable<Defined> = () => []
   #catalog: Catalog = buildCatalog([])
   #reported: ReadonlySet<string> = new Set()
 
@@ -36,7 +38,8 @@ export class CatalogSource {
   current(): Catalog {
     if (this.#version !== this.#state.catalogVersion) {
       this.#version = this.#state.catalogVersion
-      this.#catalog = buildCatalog([...this.#state.replicas(), ...this.#local], this.#naming, this.#groups)
+      const catalog = buildCatalog([...this.#state.replicas(), ...this.#local], this.#naming, this.#groups)
+      this.#catalog = { ...catalog, findAbsent: (matches) => this.#findAbsent(catalog, matches) }
     }
     return this.#catalog
   }
@@ -53,6 +56,11 @@ export class CatalogSource {
     this.#groups = groups
     this.#version = -1
     this.changed()
+  }
+
+  /** Lets errors name the servers that have no replica. */
+  setDefined(defined: () => Iterable<Defined>): void {
+    this.#defined = defined
   }
 
   onChanged(listener: () => void): () => void {
@@ -81,6 +89,12 @@ export class CatalogSource {
     this.#cooldown?.cancel()
   }
 
+  #findAbsent({ servers }: Catalog, matches: (server: string) => boolean): AbsentServer | undefined {
+    for (const { name, disabled } of this.#defined())
+      if (!servers.has(name) && matches(name)) return { server: name, status: disabled ? 'disabled' : 'pending' }
+    return undefined
+  }
+
   #report(): void {
     const { collisions, faults } = this.current()
     const reported = new Set<string>()
@@ -94,6 +108,8 @@ export class CatalogSource {
     this.#reported = reported
   }
 }
+
+type Defined = { readonly name: ServerName; readonly disabled: boolean }
 
 /** The pause after a notification, as a multiple of the time that it took. */
 const cooldownFactor = 10

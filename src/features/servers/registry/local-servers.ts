@@ -22,6 +22,7 @@ import { placementState } from '../placement/state.ts'
 import type { RegistryCredentials } from './credentials-port.ts'
 import { guardedLookup } from './guarded-lookup.ts'
 import type { Publisher } from './publisher.ts'
+import { guardRemedy } from './guard-remedy.ts'
 import { Registry } from './registry.ts'
 import { replicaIndex, type ReplicaIndex } from './replica-index.ts'
 import { registryState } from './state/registry.ts'
@@ -106,6 +107,7 @@ export function makeLocalServers(node: Replica['node'], options: LocalServersOpt
     sealer: options.sealer,
     credentials: options.credentials,
     sandboxProblem: () => sandboxHost.support().problem,
+    remedyFor: (violation) => guardRemedy(violation, config, options.configFile),
   })
   const placement = cluster.module(placementState)
   const replicas = replicaIndex(cluster.state)

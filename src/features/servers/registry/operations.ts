@@ -92,6 +92,9 @@ export const serverShow = defineOperation({
     replacements: z.array(replacementView).describe('The nodes that are replacing their process, or have failed to.'),
     volume: volumeSummary.nullable().describe('Null if the server has no volume.'),
     warnings: z.array(z.string()).describe('Risks of the definition, such as replicas that may disagree.'),
+    ineligible: z
+      .array(z.object({ node: z.string(), reason: z.string() }))
+      .describe('The nodes that cannot take a replica.'),
   }),
   permission: 'read',
   mutates: false,

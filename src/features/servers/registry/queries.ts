@@ -11,6 +11,7 @@ import { volumeView } from '../volumes/views.ts'
 import { notFound } from './changes.ts'
 import { lastDistinctLines, lastLinesMax, type Diagnostics, type StderrCursor } from './diagnostics.ts'
 import { capabilityMatrix, matchesFilter } from './discovery.ts'
+import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { acceptsCalls } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
@@ -80,6 +81,7 @@ export class ServerQueries {
       updating,
       problems: [...listProblems, ...entryProblems, ...stuckReplicas(entry, replacements)],
       warnings,
+      ineligible: entry === undefined ? [] : ineligibleNodes(entry, this.#parts),
     }
   }
 

@@ -14,6 +14,8 @@ export type RegistrationContext = {
   readonly config: Pick<Config, 'registry' | 'orchestration'>
   readonly env: Readonly<Record<string, string | undefined>>
   readonly sealer: Pick<Sealer, 'seal' | 'open' | 'onUnlocked'>
+  /** A suffix for the message of a guard violation. */
+  readonly remedyFor?: ((violation: string) => string) | undefined
 }
 
 type Checked = ServerEntry & { readonly requirements: Requirements }
@@ -40,7 +42,11 @@ export function checkEntry(name: string, entry: unknown, context: RegistrationCo
       ...(parsed.written['sandbox'] === false && { sandbox: false as const }),
     }
     const violation = guardViolation(requirements, guardsOf(config))
-    if (violation !== null) throw new OperatingError('denied', `this node refuses server "${name}": ${violation}`)
+    if (violation !== null)
+      throw new OperatingError(
+        'denied',
+        `this node refuses server "${name}": ${violation}${context.remedyFor?.(violation) ?? ''}`,
+      )
     return { ...parsed, requirements }
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
@@ -110,7 +116,7 @@ export function openEntry(
     return JSON.parse(sealer.open(sealed, `server/${name}`)) as ServerEntry['written']
   } catch (cause) {
     if (!(cause instanceof OperatingError)) throw cause
-    const message = `cannot decrypt the definition of server "${name}"; use the original cluster secret, or, after a restore with --discard-secrets, remove the server and add it again`
+    const message = `cannot decrypt the definition of server "${name}"; use the cluster secret that "quorate status" names, or, after a restore with --discard-secrets, remove the server and add it again`
     throw new OperatingError(cause.code, message, { cause })
   }
 }

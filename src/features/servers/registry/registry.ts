@@ -25,6 +25,7 @@ export class Registry implements RegistrationContext {
   readonly sealer: RegistryOptions['sealer']
   readonly sandboxProblem: RegistryOptions['sandboxProblem']
   readonly credentials: RegistryOptions['credentials']
+  readonly remedyFor: RegistryOptions['remedyFor']
   readonly #node: NodeId
   readonly #entries = new Map<string, RegistryEntry>()
   readonly #mounted = new Map<string, OwnServer>()
@@ -32,7 +33,7 @@ export class Registry implements RegistrationContext {
   #fromFile = new Map<string, OwnServer>()
   #config: Config
 
-  constructor({ node, config, state, env, sealer, sandboxProblem, credentials }: RegistryOptions) {
+  constructor({ node, config, state, env, sealer, sandboxProblem, credentials, remedyFor }: RegistryOptions) {
     this.#node = node
     this.#config = config
     this.state = state
@@ -40,6 +41,7 @@ export class Registry implements RegistrationContext {
     this.sealer = sealer
     this.sandboxProblem = sandboxProblem
     this.credentials = credentials
+    this.remedyFor = remedyFor
     this.configure(config)
     sealer.onUnlocked(() => this.#refresh([...state.tables.registered.keys(), ...this.#usersOf(() => true)]))
     credentials?.onChanged((names) => {

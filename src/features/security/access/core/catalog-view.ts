@@ -82,6 +82,7 @@ export class CatalogView {
       groups: new Map(groups.filter(([, scope]) => scope.servers.size > 0)),
       collisions: [],
       faults: [],
+      findAbsent: (matches) => whole.findAbsent?.((server) => matches(server) && this.#grants.mentions(server)),
     }
   }
 

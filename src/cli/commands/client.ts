@@ -1,0 +1,169 @@
+/** `quorate client install`: adds the cluster to the configuration file of an MCP client. */
+import { readFile } from 'node:fs/promises'
+import { homedir } from 'node:os'
+import path from 'node:path'
+import { Argument, Option, type Command } from 'commander'
+import { toolList } from '../../features/clients/tools/operations.ts'
+import { describeError, OperatingError } from '../../model/operating-error.ts'
+import { decodeText } from '../../std/decode-text.ts'
+import { packageRoot } from '../../std/package-root.ts'
+import {
+  clientNames,
+  clients,
+  type Client,
+  type ClientName,
+  type Connection,
+  type Key,
+} from '../client-install/clients.ts'
+import { anonymousClient, makeClient, trustedCa, urlsOf } from '../client.ts'
+import { argumentText, talksToNode, type CommandContext, type NodeOptions } from '../command.ts'
+import { exitCodes, type ExitCode } from '../exit-codes.ts'
+import { withExamples } from '../help/examples.ts'
+import { mcpUrls } from '../mcp-urls.ts'
+import { printJson } from '../printers/printers.ts'
+import { say, warn, type Terminal } from '../printers/terminal.ts'
+
+type Options = NodeOptions &
+  Readonly<
+    Partial<Record<'group' | 'name' | 'keyFile' | 'file', string> & Record<'project' | 'dryRun' | 'force', boolean>>
+  >
+
+const keyVariable = 'QUORATE_API_KEY'
+const checkWithinMs = 3000
+
+export function addClient(program: Command, context: CommandContext): void {
+  const group = program.command('client').description('connect MCP clients to the cluster')
+  const command = talksToNode(group.command('install').description("add the cluster to an MCP client's configuration"))
+    .addArgument(new Argument('<client>', 'the client to connect').choices(clientNames))
+    .option('--group <name>', 'connect to this group instead of all servers')
+    .option('--name <name>', 'name of the entry (default: quorate, or quorate-GROUP)')
+    .addOption(
+      new Option('--key-file <file>', 'store the API key from this file in the entry; - reads stdin').conflicts(
+        'project',
+      ),
+    )
+    .addOption(new Option('--project', "write the current directory's file instead of your own").conflicts('file'))
+    .option('--file <file>', "write this file, in the client's format")
+    .option('--force', 'replace a different entry of the same name')
+    .option('--dry-run', 'print the entry, and change nothing')
+    .action((name: ClientName, options: Options) => context.run(() => install(context.terminal, name, options)))
+  withExamples(
+    command,
+    'client install claude-code',
+    'client install vscode --project --group support --dry-run',
+    'client install claude-desktop --key-file desktop.key # With a key from "key create"',
+  )
+}
+
+async function install(terminal: Terminal, clientName: ClientName, options: Options): Promise<ExitCode> {
+  const { applyChange, entryText, planChange } = await import('../client-install/client-file.ts')
+  const client = clients[clientName]
+  const { group, name = group === undefined ? 'quorate' : `quorate-${group}`, dryRun = false } = options
+  if (group !== undefined && !/^\w[\w.-]*$/.test(group)) throw badUsage('--group must be the name of a group')
+  if (!/^[A-Za-z0-9][\w-]{0,63}$/.test(name)) throw badUsage('give a --name of 1 to 64 characters from A-Z a-z 0-9 _ -')
+  const file = fileOf(terminal, client, options)
+  const connection = connectionOf(terminal, client, options)
+  const key = await keyOf(terminal, clientName, options)
+  const holdsKey = key !== null && 'value' in key
+  const shown = client.entry(connection, holdsKey ? { value: '[redacted]' } : key)
+  // Printed first, so that it can be added by hand to a file that cannot be edited.
+  if (dryRun && options.json !== true) terminal.stdout.write(entryText({ client, name, entry: shown }))
+  const change = planChange(file, { client, name, entry: client.entry(connection, key) })
+  const { action } = change
+  if (action === 'replace' && options.force !== true)
+    throw new OperatingError(
+      'conflict',
+      `${file} already has a different entry "${name}"; replace it with --force, or choose another --name`,
+    )
+  if (!dryRun && action !== 'none') applyChange(change, holdsKey)
+  if (options.json === true) printJson(terminal, { client: clientName, file, name, action, dryRun, entry: shown })
+  if (action === 'none') say(terminal, `${file} already has the entry "${name}"`)
+  else if (dryRun) say(terminal, `dry run: this would ${action} the entry "${name}" in ${file}`)
+  else say(terminal, `wrote the entry "${name}" to ${file}; restart ${client.title} to load it`)
+  if (key !== null && 'variable' in key)
+    say(
+      terminal,
+      `${client.title} reads its key from ${keyVariable} in its own environment; to store a key instead, use --key-file`,
+    )
+  if (!dryRun) await checkAccess(terminal, options, connection, key)
+  return exitCodes.done
+}
+
+function fileOf({ env }: Terminal, client: Client, { file, project }: Options): string {
+  if (file !== undefined) return path.resolve(file)
+  const { platform } = process
+  const home = env[platform === 'win32' ? 'USERPROFILE' : 'HOME'] || homedir()
+  if (project !== true) return client.userFile({ platform, home, env })
+  if (client.projectFile === null) throw badUsage(`${client.title} has no project file; omit --project`)
+  return path.resolve(client.projectFile)
+}
+
+/** Clients take one URL and trust only public authorities. The stdio bridge adds failover and a private CA. */
+function connectionOf(terminal: Terminal, client: Client, options: Options): Connection {
+  const { env } = terminal
+  const mcpPath = options.group === undefined ? '/mcp' : `/mcp/group/${options.group}`
+  const given = urlsOf(terminal, options.url)
+  const nodes = options.group === undefined ? given : given.map((url) => url.replace(/\/mcp\/?$/, ''))
+  const urls = mcpUrls(nodes, mcpPath).map(({ href }) => href)
+  if (options.group !== undefined && !urls.every((url) => url.endsWith(mcpPath)))
+    throw badUsage("the URL already names an MCP endpoint; with --group, give the node's own URL")
+  const hasPrivateCa = urls.some((url) => url.startsWith('https:')) && trustedCa(env) !== undefined
+  const [url, second] = urls
+  if (url !== undefined && second === undefined && !hasPrivateCa && !client.isStdioOnly) return { kind: 'http', url }
+  return {
+    kind: 'stdio',
+    // A client that starts from the desktop does not have the shell's PATH or directory.
+    command: process.execPath,
+    args: [path.join(packageRoot, 'dist/cli/main.js'), 'stdio', '--url', urls.join(',')],
+    env: hasPrivateCa ? { QUORATE_CA_FILE: path.resolve(env['QUORATE_CA_FILE'] ?? '') } : {},
+  }
+}
+
+/** The key in the shell is often an administrator's, so it is never copied into a file. */
+async function keyOf(terminal: Terminal, name: ClientName, { keyFile }: Options): Promise<Key> {
+  if (keyFile === undefined) {
+    if (!terminal.env[keyVariable]) return null
+    if (!clients[name].isStdioOnly) return { variable: keyVariable }
+    const { self } = terminal
+    throw badUsage(
+      `${clients[name].title} cannot read ${keyVariable}; give it its own key: ${self} key create ${name} --role client | ${self} client install ${name} --key-file -`,
+    )
+  }
+  const unreadable = (cause: unknown): never => {
+    throw new OperatingError('bad-request', 'cannot read --key-file; it takes a path, or - for stdin', {
+      cause: (cause as NodeJS.ErrnoException).code,
+    })
+  }
+  const text =
+    keyFile === '-' ? await argumentText(terminal, '-') : await readFile(keyFile).then(decodeText, unreadable)
+  if (!/^[!-~]+$/.test(text.trim())) throw badUsage('--key-file must hold one API key and nothing else')
+  return { value: text.trim() }
+}
+
+/** A client reports little more than "failed", so try its credentials now. The cluster may also be started later. */
+async function checkAccess(terminal: Terminal, options: Options, { kind }: Connection, key: Key): Promise<void> {
+  const env = key !== null && 'value' in key ? { ...terminal.env, [keyVariable]: key.value } : terminal.env
+  const nodes = urlsOf(terminal, options.url).map((url) => url.replace(/\/mcp\/.*/, '/mcp'))
+  // Only the bridge can use the login that this CLI has saved.
+  const isAnonymous = key === null && kind === 'http'
+  const client = isAnonymous
+    ? anonymousClient(terminal, nodes, terminal.interrupted)
+    : makeClient({ ...terminal, env }, nodes.join(','))
+  try {
+    await client.call(toolList, {}, { waitMs: checkWithinMs })
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error
+    if (error.code === 'unauthenticated' && key === null)
+      warn(
+        terminal,
+        'the cluster requires authentication; unless the client signs in with OAuth, repeat this with --key-file and --force',
+      )
+    else warn(terminal, `the client may fail to connect: ${describeError(error)}`)
+  } finally {
+    await client.close()
+  }
+}
+
+function badUsage(message: string): OperatingError {
+  return new OperatingError('bad-request', message)
+}

@@ -1,0 +1,218 @@
+import * as fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import * as fc from 'fast-check'
+import { parse as parseJsonc } from 'jsonc-parser'
+import { parse as parseToml } from 'smol-toml'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { clients } from '../../src/cli/client-install/clients.ts'
+import { jsonFile } from '../../src/cli/client-install/json-file.ts'
+import { createAuthority } from '../../src/features/security/tls/authority.ts'
+import { FakeNode, refuse, runAgainst } from './fake-node.ts'
+
+const node = new FakeNode()
+let [url, home] = ['', '']
+const at = (name: string) => path.join(home, name)
+const read = (name: string) => fs.readFileSync(at(name), 'utf8')
+const modeOf = (name: string) => fs.statSync(at(name)).mode & 0o777
+const install = (line: string, env = {}, stdin = '') =>
+  runAgainst(url, ['client', 'install', ...line.split(' ')], {
+    env: { HOME: home, USERPROFILE: home, ...env },
+    stdin: (async function* () {
+      yield stdin
+    })(),
+  })
+const entryOf = async (line: string, env = {}) => JSON.parse((await install(`${line} --json`, env)).stdout).entry
+
+function write(name: string, content: string | Buffer) {
+  fs.mkdirSync(path.dirname(at(name)), { recursive: true })
+  fs.writeFileSync(at(name), content)
+}
+
+beforeAll(async () => void (url = await node.open()))
+afterAll(() => node.close())
+beforeEach(() => {
+  home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
+  node.answers.set('GET /v1/tools', { body: { tools: [] } })
+  node.answers.set('GET /v1/status', { body: {} })
+  node.answers.set('GET /v1/groups/support', { body: {} })
+})
+afterEach(() => {
+  vi.restoreAllMocks()
+  fs.rmSync(home, { recursive: true })
+})
+
+const [cursor, codex] = ['.cursor/mcp.json', '.codex/config.toml']
+const settings = process.platform === 'darwin' ? 'Library/Application Support' : '.config'
+const bridge = (urls: string) => ({
+  command: process.execPath,
+  args: [expect.stringMatching(/^\/.*dist\/cli\/main\.js$/), 'stdio', '--url', urls],
+})
+
+it.each([
+  ['claude-code', '.claude.json', 'mcpServers', () => ({ type: 'http', url: `${url}/mcp` })],
+  ['claude-desktop', `${settings}/Claude/claude_desktop_config.json`, 'mcpServers', () => bridge(`${url}/mcp`)],
+  ['cursor', cursor, 'mcpServers', () => ({ url: `${url}/mcp` })],
+  ['vscode', `${settings}/Code/User/mcp.json`, 'servers', () => ({ type: 'http', url: `${url}/mcp` })],
+  ['codex', codex, 'mcp_servers', () => ({ url: `${url}/mcp` })],
+])('creates the file of %s, and a repeat changes nothing', async (client, file, section, entry) => {
+  expect(await install(client)).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warning') })
+  const text = read(file)
+  expect((client === 'codex' ? parseToml : JSON.parse)(text)).toEqual({ [section]: { quorate: entry() } })
+  expect(await install(client)).toMatchObject({ code: 0, stderr: expect.stringContaining('already has the entry') })
+  expect(read(file)).toBe(text)
+})
+
+it('finds the files on other platforms and in configured directories', () => {
+  const fileOf = (client, platform, env = {}) => path.relative(home, clients[client].userFile({ platform, home, env }))
+  expect(fileOf('vscode', 'darwin')).toBe('Library/Application Support/Code/User/mcp.json')
+  expect(fileOf('vscode', 'linux', { XDG_CONFIG_HOME: at('xdg') })).toBe('xdg/Code/User/mcp.json')
+  expect(fileOf('codex', 'linux', { CODEX_HOME: at('c') })).toBe('c/config.toml')
+  expect(fileOf('claude-code', 'linux', { CLAUDE_CONFIG_DIR: at('c') })).toBe('c/.claude.json')
+  expect(fileOf('claude-desktop', 'win32', { APPDATA: at('r') })).toBe('r/Claude/claude_desktop_config.json')
+  const packaged = 'AppData/Local/Packages/Claude_x/LocalCache/Roaming/Claude/claude_desktop_config.json'
+  write(packaged, '{}')
+  expect(fileOf('claude-desktop', 'win32')).toBe(packaged)
+})
+
+it('writes the file of a project, for a group', async () => {
+  vi.spyOn(process, 'cwd').mockReturnValue(at('project'))
+  await install('vscode --project --group support')
+  expect(JSON.parse(read('project/.vscode/mcp.json')).servers['quorate-support'].url).toBe(`${url}/mcp/group/support`)
+})
+
+/** Whether `after` is `before` with one piece of text inserted. */
+function isInsertion(before: string, after: string) {
+  const differs = before.split('').findIndex((character, index) => character !== after[index])
+  return differs === -1 || after.endsWith(before.slice(differs))
+}
+
+describe('the rest of the file', () => {
+  it.each([
+    [
+      'comments and trailing commas',
+      '// mine\n{\n  "mcpServers": { // own\n    "a": { "command": "a" }, // last\n  },\n}\n',
+    ],
+    ['a byte order mark, CRLF and tabs', '\uFEFF{\r\n\t"mcpServers": {\r\n\t\t"a": {}\r\n\t}\r\n}'],
+    ['one line with large numbers', '{"id":12345678901234567890,"x":1.0,"mcpServers":{"a":{"args":["\\u00e9"]}}}'],
+    ['servers of a project only', '{\n  "projects": { "/p": { "mcpServers": { "quorate": {} } } }\n}'],
+    ['a repeated section', '{ "mcpServers": { "a": {} }, "mcpServers": {} }'],
+    ['only a comment', '// nothing yet'],
+    ['nothing', ''],
+  ])('keeps every byte of JSON with %s', async (_, before) => {
+    write(cursor, before)
+    expect(await install('cursor')).toMatchObject({ code: 0 })
+    expect(isInsertion(before, read(cursor))).toBe(true)
+    expect(parseJsonc(read(cursor).replace('\uFEFF', '')).mcpServers.quorate).toEqual({ url: `${url}/mcp` })
+    expect(read(cursor)).not.toMatch(before.includes('\r') ? /[^\r]\n/ : /\r/)
+  })
+
+  it('keeps strict JSON strict, whatever it holds', () => {
+    const object = fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 2 }))
+    const property = fc.property(object, object, fc.nat(4), (rest, servers, indent) => {
+      const before = JSON.stringify({ ...rest, servers }, null, indent)
+      const after = jsonFile.withEntry(before, { section: 'servers', name: 'quorate', entry: { url: 'u' }, eol: '\n' })
+      const expected = JSON.parse(before)
+      expected.servers.quorate = { url: 'u' }
+      expect(JSON.parse(after)).toEqual(expected)
+    })
+    fc.assert(property, { seed: 1 })
+  })
+
+  it('replaces a different entry only with --force', async () => {
+    const around = (entry: string) => `{ "mcpServers": { /* a */ "a": {}, "quorate": ${entry}, "z": {} } }`
+    write(cursor, around('{ "url": "old" }'))
+    expect(await install('cursor')).toMatchObject({ code: 1, stderr: expect.stringContaining('--force') })
+    expect(read(cursor)).toContain('"old"')
+    await install('cursor --force')
+    expect(read(cursor)).toBe(around(`{\n      "url": "${url}/mcp"\n    }`))
+  })
+
+  it('appends to TOML, and replaces a table with its subtables', async () => {
+    const head = '# Mine\nmodel = "m"\nsince = 2026-01-01\nlist = [\n  ["a"]\n]\n\n'
+    const tail = '\n# Other\n[mcp_servers.quorate2] # kept\ncommand = "b"'
+    write(codex, head + tail)
+    await install('codex')
+    expect(read(codex)).toBe(`${head}${tail}\n\n[mcp_servers.quorate]\nurl = "${url}/mcp"\n`)
+    write(codex, `${head}[ mcp_servers."quorate" ]\ncommand = "old"\n[mcp_servers.quorate.env]\nA = "1"\n${tail}`)
+    await install('codex --force')
+    expect(read(codex)).toBe(`${head}[mcp_servers.quorate]\nurl = "${url}/mcp"\n${tail.trimStart()}`)
+  })
+
+  it.each([
+    ['cursor', cursor, '{\n"mcpServers": {"a": "secret" ', 'line 2 is not valid JSON'],
+    ['cursor', cursor, '[]', 'does not hold an object'],
+    ['cursor', cursor, '{"mcpServers": []}', 'mcpServers is not an object'],
+    ['cursor', cursor, Buffer.from('\uFEFF{}', 'utf16le'), 'not UTF-8'],
+    ['codex', codex, 'key = secret', 'line 1 is not valid TOML'],
+    ['codex', codex, 'mcp_servers = { a = { command = "a" } }', 'cannot be edited safely'],
+    ['codex', codex, 'note = """\n[mcp_servers.quorate]\n"""', 'cannot be edited safely'],
+  ])('leaves a file alone that it cannot edit: %s %s %s', async (client, file, content, message) => {
+    write(file, content)
+    const { code, stderr } = await install(`${client} --force`)
+    expect([code, stderr.includes('secret'), stderr]).toEqual([2, false, expect.stringContaining(message)])
+    expect(fs.readFileSync(at(file))).toEqual(Buffer.from(content))
+    expect(fs.readdirSync(path.dirname(at(file)))).toHaveLength(1)
+  })
+
+  it('keeps a symbolic link and the mode', async () => {
+    write('dotfiles/claude.json', '{}')
+    fs.chmodSync(at('dotfiles/claude.json'), 0o640)
+    fs.symlinkSync('dotfiles/claude.json', at('.claude.json'))
+    await install('claude-code')
+    expect(fs.lstatSync(at('.claude.json')).isSymbolicLink()).toBe(true)
+    expect([modeOf('dotfiles/claude.json'), read('dotfiles/claude.json')]).toEqual([
+      0o640,
+      expect.stringContaining(url),
+    ])
+  })
+
+  it('writes nothing with --dry-run, and hides the key', async () => {
+    const { stdout } = await install('codex --dry-run --key-file -', {}, 'the-key')
+    expect(parseToml(stdout)).toMatchObject({
+      mcp_servers: { quorate: { http_headers: { Authorization: 'Bearer [redacted]' } } },
+    })
+    expect(fs.readdirSync(home)).toEqual([])
+  })
+})
+
+describe('keys and certificates', () => {
+  const admin = { QUORATE_API_KEY: 'admin-key' }
+
+  it("refers to the shell's key in each client's syntax, and never copies it", async () => {
+    expect((await entryOf('claude-code', admin)).headers).toEqual({ Authorization: 'Bearer ${QUORATE_API_KEY}' })
+    for (const client of ['cursor', 'vscode'])
+      expect((await entryOf(client, admin)).headers).toEqual({ Authorization: 'Bearer ${env:QUORATE_API_KEY}' })
+    expect(await entryOf('codex', admin)).toEqual({ url: `${url}/mcp`, bearer_token_env_var: 'QUORATE_API_KEY' })
+    expect(await install('claude-desktop', admin)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('--key-file -'),
+    })
+  })
+
+  it('stores a given key, makes the file private and tries that key', async () => {
+    write(cursor, '{}')
+    await install('cursor --key-file -', admin, 'own-key\n')
+    expect(JSON.parse(read(cursor)).mcpServers.quorate.headers).toEqual({ Authorization: 'Bearer own-key' })
+    expect([modeOf(cursor), node.seen.at(-1)?.headers.authorization]).toEqual([0o600, 'Bearer own-key'])
+    expect(await install('cursor --key-file - --force')).toMatchObject({ code: 2 })
+    expect(await install('cursor --key-file - --project', {}, 'own-key')).toMatchObject({ code: 2 })
+  })
+
+  it('warns if the cluster wants a key', async () => {
+    node.answers.set('GET /v1/tools', refuse(401, 'unauthenticated'))
+    expect((await install('cursor')).stderr).toContain('warning: the cluster requires authentication')
+  })
+
+  it('uses the stdio bridge for several nodes or a private CA', async () => {
+    expect(await entryOf(`cursor --dry-run --url ${url},${url}/b`)).toEqual(bridge(`${url}/mcp,${url}/b/mcp`))
+    write('ca.pem', (await createAuthority('test', Date.now())).cert)
+    expect(await entryOf('codex --dry-run --url https://n1.test', { ...admin, QUORATE_CA_FILE: at('ca.pem') })).toEqual(
+      {
+        ...bridge('https://n1.test/mcp'),
+        env: { QUORATE_CA_FILE: at('ca.pem') },
+        env_vars: ['QUORATE_API_KEY'],
+      },
+    )
+  })
+})

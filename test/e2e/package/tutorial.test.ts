@@ -1,0 +1,81 @@
+import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+import { afterAll, expect, it, onTestFinished } from 'vitest'
+import { builtCli, repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { waitFor } from '../../wait.ts'
+import { roomyAddresses } from '../roomy-addresses.ts'
+
+// Runs the blocks of the tutorial in bash. Stand-ins for npm and npx use the build and the installed memory server.
+const dir = mkdtempSync(path.join(tmpdir(), 'quorate-tutorial-'))
+const at = (name: string) => path.join(dir, name)
+const installed = (name: string) => path.join(repositoryRoot, 'node_modules', name)
+const standIns = {
+  npm: `[ "$1" = ci ] && exit; [ "$1 $2" = 'start --' ] && shift 2 && exec node '${builtCli}' dev "$@"`,
+  npx: `[ "$1" = quorate ] && shift && exec node '${builtCli}' "$@"
+    [ "$*" = '-y @modelcontextprotocol/server-memory' ] && exec node '${installed('.bin/mcp-server-memory')}'`,
+}
+let cluster: ChildProcess | undefined
+
+afterAll(async () => {
+  if (cluster?.kill()) await once(cluster, 'exit')
+  rmSync(dir, { recursive: true, force: true })
+}, 60_000)
+
+it('works as it is written', async () => {
+  const { http, peer, raft } = await roomyAddresses()
+  const port = Number(http.split(':')[1])
+  const page = readFileSync(path.join(repositoryRoot, 'docs/getting-started.md'), 'utf8').replaceAll(
+    /:62[78]0\b/g,
+    (given) => `:${port + Number(given.slice(1)) - 6270}`,
+  )
+  const [start, ...blocks] = [...page.matchAll(/(?:Save it as `(\S+)`:\n\n)?^```(\w+)\n([^]*?)^```/gm)].map(
+    ([, file, language, text]) => ({ file, language, text }),
+  )
+  for (const name of ['bin', 'node_modules']) mkdirSync(at(name))
+  for (const [name, text] of Object.entries(standIns))
+    writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${text}`, { mode: 0o755 })
+  symlinkSync(repositoryRoot, at('node_modules/quorate'))
+  symlinkSync(installed('zod'), at('node_modules/zod'))
+  const env = { HOME: dir, PATH: [at('bin'), path.dirname(process.execPath), process.env['PATH']].join(':') }
+
+  let output = ''
+  const listen = { QUORATE_LISTEN_HTTP: http, QUORATE_LISTEN_PEER: peer, QUORATE_LISTEN_RAFT: raft }
+  cluster = spawn('bash', ['-c', start.text.replace('npm start', 'exec npm start')], {
+    cwd: dir,
+    env: { ...env, ...listen },
+  })
+  for (const stream of [cluster.stdout, cluster.stderr]) stream?.on('data', (text) => (output += text))
+  await waitFor(
+    () => `the cluster: ${output}`,
+    () => output.includes('\ntry: '),
+    90_000,
+  )
+  expect(output).toContain('export QUORATE_API_KEY="$(cat data/dev-admin.key)"')
+
+  for (const { file, text } of blocks) if (file !== undefined) writeFileSync(at(file), text)
+  const script = blocks.map(({ language, text }) => `${language === 'sh' ? text : ''}echo @@@\n`).join('')
+  const { stdout, stderr } = await promisify(execFile)('bash', ['-e', '-o', 'pipefail', '-c', script], {
+    cwd: dir,
+    env: { ...env, QUORATE_URL: `http://${http}` },
+  })
+  const outputs = stdout.split('@@@\n')
+  const shown = blocks.flatMap(({ language, text }, index) =>
+    language === 'text' ? [[outputs[index - 1], text.trim()]] : [],
+  )
+  expect(shown.length).toBeGreaterThan(3)
+  for (const [actual, documented] of shown) expect(actual).toContain(documented)
+  expect(stdout).toMatch(/key:grace.*workflow\.run/)
+  expect(stderr).not.toMatch(/warning: (?!.*server (?:files|greeter))/)
+
+  const { url, headers } = JSON.parse(readFileSync(at('.cursor/mcp.json'), 'utf8')).mcpServers.quorate
+  const client = new Client({ name: 'editor', version: '1' })
+  onTestFinished(() => client.close())
+  await client.connect(new StreamableHTTPClientTransport(new URL(url), { requestInit: { headers } }))
+  expect(JSON.stringify(await client.callTool({ name: 'memory__read_graph' }))).toContain('Hello, Grace!')
+}, 300_000)
