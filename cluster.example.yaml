@@ -205,6 +205,11 @@ alerts:
       ignore: [] # default: []
       failuresMin: 1 # default: 1; unit: runs
       windowMs: 86400000 # default: 86400000; unit: ms
+    # A policy holds a call for approval.
+    approval_pending:
+      enabled: true # default: true
+      forMs: 0 # default: 0; unit: ms
+      ignore: [] # default: []
     # A run has made no progress for thresholdMs, or is paused on a step of unknown outcome.
     run_stuck:
       enabled: true # default: true
@@ -417,7 +422,7 @@ mcpServers:
     # Concurrent calls per replica. Further calls wait in a bounded queue.
     concurrencyMax: 1024 # default: 1024; unit: calls
     queueMax: 256 # default: 256; unit: calls
-    # Calls to this server from the whole cluster, for example {requests: 100, perMs: 60000}
+    # Calls to this server from the whole cluster, for example {requests: 100, perMs: 60000}. Add per: principal to count each apart.
     rateLimit: null # default: none
     # Largest message accepted from the server.
     messageBytesMax: 16777216 # default: 16777216; unit: bytes
@@ -464,6 +469,10 @@ auth:
   roles: {} # default: {}
   # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.
   staleMaxMs: null # default: none; unit: milliseconds
+
+# Rules that deny, hold or check tool calls (docs/policies.md), for example
+# [{name: big-refunds, tools: [pay__refund], when: 'arguments.amount > 100', approval: {roles: [finance]}}]
+policies: null # default: none
 
 audit:
   # true or false. If unset, the log is written whenever authentication is on.

@@ -9,6 +9,7 @@
  *
  * - `--released` also runs each path through the last release (lib/released-build.ts) and reports the ratio.
  * - `--recording` also runs each path through nodes with `calls.enabled: false`. The ratio is the cost of recording calls.
+ * - `--policies` also runs each path through nodes with 100 policies, of which one, or none, names the tool.
  * - `--idle` measures what idle sessions and open streams cost in memory and in the speed of other calls.
  * - `--million` measures the memory that many calls through two nodes leave behind.
  * - `--dropped` measures what abandoned sessions with per-session processes leave behind.
@@ -24,6 +25,10 @@ import { printTable } from './lib/table.ts'
 
 const callsMax = 1_000_000
 const warmupMs = 500
+const policyBeds = [
+  ['one policy', true],
+  ['other policies', false],
+] as const
 /** The limit on per-session processes in the direct stdio path. Each has to compile its own code. */
 const processesMax = 64
 const processWarmupMs = 5000
@@ -38,6 +43,7 @@ const { values } = parseArgs({
     nodes: { type: 'string', default: '3' },
     released: { type: 'boolean', default: false },
     recording: { type: 'boolean', default: false },
+    policies: { type: 'boolean', default: false },
     idle: { type: 'boolean', default: false },
     'idle-sessions': { type: 'string', default: '10000' },
     'idle-streams': { type: 'string', default: '1000' },
@@ -76,10 +82,22 @@ async function main(): Promise<void> {
     const wanted = values.paths === '' ? bed.paths : values.paths.split(',').map((name) => pathNamed(bed, name.trim()))
     if (values.released) baselines.set('released', await startBed({ nodes, cli: (await releasedBuild()).cli }))
     if (values.recording) baselines.set('unrecorded', await startBed({ nodes, config: { calls: { enabled: false } } }))
+    for (const [name, isNamed] of values.policies ? policyBeds : [])
+      baselines.set(name, await startBed({ nodes, config: { policies: hundredPolicies(isNamed) } }))
     await measureAll(wanted.flatMap((path) => withBaselines(path, baselines)))
   } finally {
     await Promise.all([bed, ...baselines.values()].map((each) => each.stop()))
   }
+}
+
+/** With `isNamed`, one policy evaluates its condition on every call, and lets it pass. */
+function hundredPolicies(isNamed: boolean): object[] {
+  return Array.from({ length: 100 }, (_, index) => ({
+    name: `policy-${index}`,
+    tools: [isNamed && index === 50 ? '*__echo' : `*__other-${index}*`],
+    when: 'arguments.text.startsWith("forbidden")',
+    deny: 'Forbidden text',
+  }))
 }
 
 /** Pairs a path through nodes with the same path through each other cluster. The released build has no stateless calls. */
@@ -118,6 +136,7 @@ function print(paths: readonly CallPath[], summaries: readonly PathSummary[]): v
     'x session',
     'x released',
     'x unrecorded',
+    'x no policies',
     'p50 ms',
     'p99 ms',
     'CPU us/call',
@@ -139,6 +158,7 @@ function print(paths: readonly CallPath[], summaries: readonly PathSummary[]): v
       times(path?.withSessions),
       times(`${path?.withSessions ?? summary.path} (released)`),
       times(`${summary.path} (unrecorded)`),
+      times(/^(.*) \((?:one policy|other policies)\)$/.exec(summary.path)?.[1]),
       summary.p50Ms.toFixed(2),
       summary.p99Ms.toFixed(2),
       cpu.length === 0 ? '-' : cpu.reduce((sum, [, us]) => sum + us, 0).toFixed(0),

@@ -14,6 +14,7 @@ const entryPoints = {
   'cli/main': 'src/cli/main.ts',
   'library/index': 'src/index.ts',
   'demo/files': 'examples/servers/files.ts',
+  'demo/guard': 'examples/servers/guard.ts',
   'demo/sql': 'examples/servers/sql.ts',
   'demo/sql-worker': 'examples/servers/sql-worker.ts',
 }

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '../../src/std/random.ts'
 import { startLocalCluster, type LocalCluster } from '../lib/local-cluster.ts'
 import { amissInMembership, amissInState, waitForAgreement } from './agreement.ts'
+import { HeldCallLoad, heldCallPolicy } from './held-calls.ts'
 import { readExecutions, serversFor } from './executions.ts'
 import { endLeftovers, readFinals } from './finals.ts'
 import { Links } from './links.ts'
@@ -52,7 +53,7 @@ export async function runScenario(options: RunOptions): Promise<Run> {
     nodes: scenario.nodes,
     joiners: scenario.joining.length,
     servers: serversFor({ dir, nodes: [...ids, ...scenario.joining], replicas: scenario.replicas, weaken }),
-    config,
+    config: scenario.approvals === undefined ? config : { ...config, policies: [heldCallPolicy] },
     ...(options.cli === undefined ? {} : { cli: options.cli }),
     async fronted(plans) {
       await Promise.all(plans.map(({ id, fronts }) => links.add(id, fronts)))
@@ -107,6 +108,7 @@ async function play({ scenario, seed, weaken, cluster, links, recorder, random }
   recorder.begin()
   for (const node of cluster.nodes) recorder.follow(node)
   workload.start(() => player.targets())
+  const held = new HeldCallLoad(scenario.approvals ?? 0, () => player.targets(), new Random(seed))
   let history: History | null = null
   try {
     await Promise.all([player.play(scenario), weaken === 'lost-process' ? loseOne(player, scenario) : null])
@@ -115,13 +117,15 @@ async function play({ scenario, seed, weaken, cluster, links, recorder, random }
     await waitForRecovery({ workload, player, recorder })
     history = await workload.stop()
     recorder.phase('workload-stopped')
+    const undecided = await held.finish(cluster.dir)
     const members = player.members()
     const behind = await waitForAgreement(() => amissInState(members), { deadlineMs: sameStateMs, signal: null })
-    const all = [...player.failures, ...links.failures, ...amiss, ...behind]
+    const all = [...player.failures, ...links.failures, ...amiss, ...undecided, ...behind]
     const convergence = { isReached: all.length === 0, tookMs, amiss: all }
     const finals = await readFinals(members)
     return { history, convergence, finals }
   } finally {
+    held.stop()
     watch.stop()
     player.stopping()
     // Events during shutdown are not part of the scenario.

@@ -3,6 +3,7 @@
  *
  *   nodes 3                         the initial cluster size (3 to 7)
  *   replicas 1                      places the counting server on this many nodes instead of all
+ *   approvals 6                     adds this many clients whose calls a policy holds, and an approver
  *   at 2s isolate leader            a step, timed from the start of the workload
  *   end 14s                         remaining faults are healed then, and the cluster must recover
  *   expect gap <= 5s                an assertion in addition to the standard checks
@@ -52,6 +53,7 @@ export type Scenario = {
   readonly about: string
   readonly nodes: number
   readonly replicas?: number | undefined
+  readonly approvals?: number | undefined
   /** In the order in which they run. */
   readonly steps: readonly Step[]
   /** Ids of the nodes that join. */
@@ -71,7 +73,7 @@ export class ScenarioError extends Error {
 const nodesMin = 3
 const nodesMax = 7
 const endMsMax = 10 * 60_000
-const directives = 'nodes, at, end, expect, fails, replicas'
+const directives = 'nodes, at, end, expect, fails, replicas, approvals'
 
 export function parseScenario(text: string): Scenario {
   const about: string[] = []
@@ -79,6 +81,7 @@ export function parseScenario(text: string): Scenario {
   const expectations: Expectation[] = []
   let nodes: number | null = null
   let replicas: number | null = null
+  let approvals: number | null = null
   let endMs: number | null = null
   let failsWith: string | null = null
   const lines = text.split('\n')
@@ -89,6 +92,7 @@ export function parseScenario(text: string): Scenario {
     const directive = line.word(`a directive: ${directives}`)
     if (directive === 'nodes') nodes = once(line, nodes, () => line.integer(nodesMin, nodesMax))
     else if (directive === 'replicas') replicas = once(line, replicas, () => line.integer(1, nodesMax))
+    else if (directive === 'approvals') approvals = once(line, approvals, () => line.integer(1, 50))
     else if (directive === 'end') endMs = once(line, endMs, () => line.duration())
     else if (directive === 'at') steps.push(parseStep(line))
     else if (directive === 'expect') expectations.push(parseExpectation(line))
@@ -106,6 +110,7 @@ export function parseScenario(text: string): Scenario {
     about: about.join(' '),
     nodes,
     replicas: replicas ?? undefined,
+    approvals: approvals ?? undefined,
     steps: sorted,
     joining,
     endMs,

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { CommandContext } from './command.ts'
 import { addAlert } from './commands/alert.ts'
+import { addApproval } from './commands/approval.ts'
 import { addAudit } from './commands/audit.ts'
 import { addCall } from './commands/call.ts'
 import { addClusterViews } from './commands/cluster-views.ts'
@@ -13,6 +14,7 @@ import { addKey } from './commands/key.ts'
 import { addKv } from './commands/kv.ts'
 import { addLogin } from './commands/login.ts'
 import { addNode } from './commands/node.ts'
+import { addPolicy } from './commands/policy.ts'
 import { addPrompt } from './commands/prompt.ts'
 import { addQuery } from './commands/query.ts'
 import { addRaft } from './commands/raft.ts'
@@ -46,6 +48,8 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addLogin(program, context)
   addKey(program, context)
   addCredential(program, context)
+  addPolicy(program, context)
+  addApproval(program, context)
   addAudit(program, context)
   addRaft(program, context)
   addTool(program, context)

@@ -8,6 +8,7 @@ import { checkServer } from './check-server.ts'
 import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
 import { checkAuth, hasAuthentication } from './sections/auth.ts'
+import { checkPolicies } from './sections/policies.ts'
 import { warnOfEqualPriorities } from './check-priorities.ts'
 
 /** The secret in cluster.example.yaml. It is public, so `start` refuses it. */
@@ -30,6 +31,7 @@ export function checkConfig(config: Config, source: Source): void {
   checkCapacity(config, source)
   warnOfEqualPriorities(config, source)
   checkAuth(config.auth, source)
+  checkPolicies(config.policies ?? [], config.auth, source)
   const { heartbeatMs, electionTimeoutMs } = config.consensus
   if (electionTimeoutMs < 5 * heartbeatMs)
     source.reject(

@@ -17,6 +17,7 @@ import { logSection } from './sections/log.ts'
 import { mcpSection } from './sections/mcp.ts'
 import { nodeSection } from './sections/node.ts'
 import { orchestrationSection } from './sections/orchestration.ts'
+import { policiesSection } from './sections/policies.ts'
 import { registrySection } from './sections/registry.ts'
 import { serverSchema } from './server-schema.ts'
 import { workflowsSection } from './sections/workflows.ts'
@@ -32,6 +33,7 @@ export const configSchema = z.strictObject({
   advertise: advertiseSection.prefault({}),
   http: httpSection.prefault({}),
   auth: authSection.prefault({}),
+  policies: policiesSection,
   audit: auditSection.prefault({}),
   tls: tlsSection.prefault({}),
   consensus: consensusSection.prefault({}),

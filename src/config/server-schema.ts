@@ -22,7 +22,7 @@ import {
 } from './keys.ts'
 import { policies } from './sections/orchestration.ts'
 import { rolloutKey } from './sections/rollout.ts'
-import { rateLimitKey } from './sections/rate-limit.ts'
+import { serverRateLimitKey } from './sections/rate-limit.ts'
 import { oauthKey } from './sections/oauth.ts'
 import { volumeKey } from './sections/volume.ts'
 import { sandboxKey } from './sections/sandbox.ts'
@@ -186,7 +186,7 @@ export const serverSchema = z.strictObject({
     max: 1_000_000,
     about: 'concurrent calls per replica',
   }),
-  rateLimit: rateLimitKey,
+  rateLimit: serverRateLimitKey,
   queueMax: wholeNumber({
     default: 256,
     unit: 'calls',

@@ -8,6 +8,7 @@ import { literalWarning } from './literals.ts'
 import { fromText } from './override.ts'
 import { namesUnder, schemaAt } from './schema.ts'
 import { mayReferToVolume } from './sections/volume.ts'
+import { valueAt } from './values.ts'
 import { expand, type VariableScope } from './variables.ts'
 
 /** Where a value came from, or where a problem is. */
@@ -103,12 +104,17 @@ export class Source {
 
   #add(problem: Problem): void {
     const key = keyText(problem.path)
-    if (!this.problems.has(key)) this.problems.set(key, problem)
+    const [section, index = ''] = problem.path
+    // A position in a long list is hard to find.
+    const name = section === 'policies' ? valueAt(this.written, [section, index, 'name']) : undefined
+    const text =
+      typeof name === 'string' ? `policy ${JSON.stringify(name.slice(0, 64))}: ${problem.text}` : problem.text
+    if (!this.problems.has(key)) this.problems.set(key, { ...problem, text })
   }
 
   /** Files that started the first release must still load. It had no `auth` section and took no objects, so those are strict. */
   #isLenientAt([section]: Path): boolean {
-    return this.#origin.kind === 'file' && section !== 'auth'
+    return this.#origin.kind === 'file' && section !== 'auth' && section !== 'policies'
   }
 
   #atLine(line: number): Place {

@@ -9,6 +9,8 @@ import { sessionSettingsState } from './clients/sessions/state/settings.ts'
 import { auditState } from './security/audit/state.ts'
 import { credentialsState } from './security/credentials/state.ts'
 import { namedCredentialsState } from './security/credentials/named/state.ts'
+import { approvalsState } from './security/approvals/state.ts'
+import { policiesState } from './security/policies/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
@@ -19,6 +21,8 @@ export const stateModules: readonly StateModule[] = [
   volumesState,
   accessState,
   affinityState,
+  approvalsState,
+  policiesState,
   auditState,
   callKeysState,
   credentialsState,

@@ -1,6 +1,6 @@
 import type { CredentialUse } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
-import type { RateLimit } from './rate-limit.ts'
+import type { ServerRateLimit } from './rate-limit.ts'
 import type { RolloutSettings } from './rollout-settings.ts'
 import type { OAuthSettings } from './oauth-settings.ts'
 import type { SandboxBounds, SandboxSettings } from './sandbox.ts'
@@ -41,7 +41,7 @@ export type ConfiguredServer = {
   readonly startTimeoutMs: number
   readonly concurrencyMax: number
   readonly queueMax: number
-  readonly rateLimit?: RateLimit | null
+  readonly rateLimit?: ServerRateLimit | null
   readonly messageBytesMax: number
   readonly placement: PlacementPolicy
   /** Unset means the defaults; read it with `rolloutSettingsOf`. */

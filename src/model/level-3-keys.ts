@@ -8,6 +8,7 @@ const level3Keys: readonly string[] = [
   'sandbox',
   'volume',
   'rollout',
+  'rateLimit.per',
   'credentials',
   // Routing and sleep
   'affinity',

@@ -53,6 +53,7 @@ export const errorCodes = [
   'no-server', // a gather or query has no server to use
   'connection-failed', // a required server is down or unreachable; details.failures names each
   'fetch-failed', // a server did not deliver its resources; details.failures names each
+  'approval-pending', // the call is held and may still run; repeat it to get its outcome; details.approval is the id
   'generation-failed', // the model failed or gave no usable answer
 ] as const
 

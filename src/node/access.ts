@@ -45,6 +45,7 @@ export function startAccess(
     | 'operations'
     | 'access'
     | 'peers'
+    | 'policies'
     | 'gateway'
   >,
   audit: AuditRecorder,
@@ -83,12 +84,13 @@ export function startAccess(
   return { limiter, authentication }
 }
 
-function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers'>): StartGate {
+function wireStartGate(parts: Parts<'consensus' | 'catchUp' | 'access' | 'peers' | 'policies'>): StartGate {
   const { config, access, consensus, catchUp, peers, clock } = parts
   return new StartGate({
     start: consensus.hadState ? 'restart' : config.cluster.bootstrapExpect === null ? 'join' : 'bootstrap',
     isCaughtUp: () => catchUp.isDone,
-    isEnabled: () => access.isEnabled,
+    // Policies are rules too: a node must not serve calls before it has those of its peers.
+    isEnabled: () => access.isEnabled || parts.policies.declared.current.length > 0,
     isDialing: () => peers.isDialing(),
     peers: () => peers.linked(),
     leader: () => consensus.status().raft?.leader ?? null,

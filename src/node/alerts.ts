@@ -16,6 +16,7 @@ import { StuckRuns } from '../features/observability/alerts/core/stuck-runs.ts'
 import type { Condition } from '../features/observability/alerts/core/tracker.ts'
 import { SharedConditions } from '../features/observability/alerts/shared-conditions.ts'
 import type { Usage } from '../features/observability/history/process-usage.ts'
+import { pendingApprovals } from '../features/security/approvals/core/notifications.ts'
 import { serverViews } from '../features/servers/registry/views.ts'
 import { volumesFull } from '../features/observability/alerts/core/full-volumes.ts'
 import { volumesState } from '../features/servers/volumes/state.ts'
@@ -41,6 +42,7 @@ export function startAlerts(
     | 'peers'
     | 'calls'
     | 'history'
+    | 'policies'
   >,
 ): Alerts {
   const { recorder, processes } = parts.history
@@ -88,6 +90,10 @@ export function startAlerts(
         ...volumesFull(volumeViews(), rules.volume_full.thresholdPercent),
         ...stuckRuns.conditions(clock.now(), rules.run_stuck.thresholdMs),
         ...stuckRuns.failedCompensations(),
+        ...pendingApprovals(parts.policies.approvals.all).map((each) => ({
+          rule: 'approval_pending' as const,
+          ...each,
+        })),
         ...failedRuns.conditions(clock.now(), rules.run_failed),
         ...shared.exchange(own, others, intervalMs),
         ...own,

@@ -47,7 +47,8 @@ export function startAudit(
   // A signal or a file watch reloads without an operation.
   const recordReload = (target: string): void =>
     recorder.record(systemContext, { kind: 'change', action: 'config.apply', target, outcome: 'ok' })
-  for (const section of ['auth', 'mcpServers']) reloader.handle([section], () => () => recordReload(section))
+  for (const section of ['auth', 'policies', 'mcpServers'])
+    reloader.handle([section], () => () => recordReload(section))
   reloader.handle(['audit'], (next) => () => {
     recordReload('audit')
     settings = next.audit

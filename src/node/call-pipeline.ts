@@ -44,6 +44,7 @@ type PipelineParts = Parts<
   | 'operations'
   | 'peers'
   | 'reloader'
+  | 'policies'
   | 'servers'
   | 'sessionSettings'
   | 'tracer'
@@ -78,6 +79,9 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     guarding(sessionSettings.refuseUnmounted, waiting),
     // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims no key
+    // and a replayed answer is checked too.
+    parts.policies.enforce,
     // Before routing, so that all attempts share one claim of the idempotency key.
     keyed.deduplicate,
     // The node's own tools have no replicas. Each invokes an operation.

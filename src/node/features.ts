@@ -1,3 +1,4 @@
+import { wireInbox } from './inbox.ts'
 import { wireOperations } from './operations.ts'
 import type { NodeParts } from './parts.ts'
 import { startReload } from './reload.ts'
@@ -25,7 +26,7 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startUpgrades,
   startSecretRotation,
   wireOperations,
-  wireWorkflows,
+  (parts) => wireInbox(parts, wireWorkflows(parts)),
   wireModernMcp,
   wireQueries,
 ]

@@ -47,6 +47,7 @@ export function wireOperations(
     | 'calls'
     | 'toolCalls'
     | 'history'
+    | 'policies'
   >,
 ): void {
   const { operations, node, consensus, cluster, access, toolCalls, events, metrics, clock, log } = parts
@@ -88,6 +89,7 @@ function nodeStatus(
     | 'peers'
     | 'namings'
     | 'publisher'
+    | 'policies'
     | 'autopilot'
   >,
   alerts: Alerts,
@@ -111,6 +113,7 @@ function nodeStatus(
       ...alerts.warnings,
       ...auditWarnings(members(), stateOf),
       ...parts.access.policies.warnings(),
+      ...parts.policies.warnings(),
     ],
     reachable: (other) => peers.reachable(other),
     sandboxProblem: (other) => parts.servers.registry.sandboxProblemOf(other),

@@ -24,6 +24,7 @@ import type { NodeCommands } from '../features/cluster/membership/node-commands.
 import type { Publisher } from '../features/servers/registry/publisher.ts'
 import type { SelfReport } from '../features/cluster/membership/self-report.ts'
 import type { Reloader } from '../features/cluster/reload/reloader.ts'
+import type { Policies } from './policies.ts'
 import type { Stops } from './shutdown.ts'
 import type { ToolCalls } from '../features/clients/tools/tool-calls.ts'
 import type { Traffic } from '../features/cluster/drain/traffic.ts'
@@ -92,6 +93,7 @@ export type NodeParts = NodeNetwork &
   MembershipParts & {
     readonly calls: Dispatch
     readonly toolCalls: ToolCalls
+    readonly policies: Policies
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined
     readonly sessionSettings: SessionSettings

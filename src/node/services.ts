@@ -31,6 +31,7 @@ import type { NodeOptions, RunningNode } from './node.ts'
 import { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
 import { wireBuiltinServer } from './builtin-server.ts'
 import { wireVolumes } from './volumes.ts'
+import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
 import { makeNamedCredentials } from './stored-credentials.ts'
 import { startHistory } from './history.ts'
@@ -185,7 +186,18 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('gateway', () => gateway.stop())
   const sessionSettings = wireSessionSettings({ ...network, gateway })
   const history = startHistory(network)
-  const parts: NodeParts = { ...network, ...membership, calls, toolCalls, model, gateway, sessionSettings, history }
+  const policies = wirePolicies({ ...network, calls }, audit)
+  const parts: NodeParts = {
+    policies,
+    ...network,
+    ...membership,
+    calls,
+    toolCalls,
+    model,
+    gateway,
+    sessionSettings,
+    history,
+  }
   const { limiter, authentication } = startAccess(parts, audit, authenticate)
   const builtin = wireBuiltinServer(parts)
   const { serveBuiltinTools } = builtin

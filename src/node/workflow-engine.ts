@@ -29,6 +29,7 @@ export function startWorkflowEngine(
     | 'servers'
     | 'peers'
     | 'calls'
+    | 'policies'
   >,
   given: Pick<RuntimeOptions, 'state' | 'committed'>,
 ): { services: WorkflowServices; stop: () => void } {
@@ -71,6 +72,7 @@ export function startWorkflowEngine(
       given.committed(spec, update)
       spans.committed(spec, update)
     },
+    awaitsApproval: (run, task) => parts.policies.approvals.isStepPending(run, task),
     newRunId: uuidv7,
     defer: (work) => void setImmediate(work),
     traffic,

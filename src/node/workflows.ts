@@ -10,6 +10,7 @@ import { publishWorkflowEvents, workflowMetrics } from '../features/workflows/te
 import { OperatingError } from '../model/operating-error.ts'
 import type { Parts } from './parts.ts'
 
+/** Returns the function that loads the engine. */
 export function wireWorkflows(
   parts: Parts<
     | 'blobs'
@@ -29,8 +30,9 @@ export function wireWorkflows(
     | 'servers'
     | 'peers'
     | 'calls'
+    | 'policies'
   >,
-): void {
+): () => Promise<WorkflowServices> {
   const { cluster, operations, peers, metrics, events, stops, clock, log } = parts
   const state = cluster.module(workflowState)
   const committed = workflowMetrics(metrics, state.tables, clock)
@@ -57,4 +59,5 @@ export function wireWorkflows(
   stops.add('workflows', () => stopEngine?.())
   state.watch(loadIfUsed)
   loadIfUsed()
+  return load
 }

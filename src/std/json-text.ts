@@ -45,6 +45,15 @@ export function jsonMember(text: string, name: string, from = 0): JsonRange | un
   return found
 }
 
+/** Every member whose name passes the test, including repeated ones. */
+export function jsonMembersNamed(text: string, test: (name: string) => boolean): JsonRange[] {
+  const found: JsonRange[] = []
+  eachMember(text, 0, (raw, start, end) => {
+    if (test(nameOf(raw))) found.push({ start, end })
+  })
+  return found
+}
+
 /**
  * Whether every JSON parser resolves the path to the same value, or to none. Parsers differ in which duplicate name
  * they use, and some match names case-insensitively.

@@ -68,7 +68,7 @@ export function toolFailure(error: OperatingError): Outcome {
   if (retry === 'elsewhere') return { kind: 'rejected', error }
   if (said !== undefined) return { kind: 'error', error: said }
   if (retry === 'outcome-unknown') return { kind: 'unknown', error }
-  if (httpStatus[code] === 503 || code === 'rate-limited' || code === 'server-unavailable')
+  if (httpStatus[code] === 503 || ['rate-limited', 'server-unavailable', 'approval-pending'].includes(code))
     return { kind: 'rejected', error }
   const text = stringifyJson({ error: { code, message, retry, details } })
   return { kind: 'result', result: toJsonText({ content: [{ type: 'text', text }], isError: true }) }

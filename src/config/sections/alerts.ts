@@ -74,6 +74,7 @@ const rules = z.strictObject({
       }),
     })
     .prefault({}),
+  approval_pending: z.strictObject(commonKeys(0)).prefault({}),
   compensation_failed: z.strictObject(commonKeys(0)).prefault({}),
   run_failed: z
     .strictObject({

@@ -2,16 +2,19 @@
 import { z } from 'zod'
 import { structure } from '../keys.ts'
 
-export const rateLimitKey = structure(
-  z
-    .strictObject({
-      requests: z.int().min(1).max(1_000_000_000),
-      perMs: z.int().min(100).max(86_400_000).default(60_000),
-    })
+const rateLimit = z.strictObject({
+  requests: z.int().min(1).max(1_000_000_000),
+  perMs: z.int().min(100).max(86_400_000).default(60_000),
+})
+const about = 'cluster-wide rate limit'
+const expected = 'a limit such as {requests: 100, perMs: 60000}, with at least 1 request and perMs from 100 to 86400000'
+
+export const rateLimitKey = structure(rateLimit.nullable().default(null), { about, expected })
+
+export const serverRateLimitKey = structure(
+  rateLimit
+    .extend({ per: z.literal('principal').optional() })
     .nullable()
     .default(null),
-  {
-    about: 'cluster-wide rate limit',
-    expected: 'a limit such as {requests: 100, perMs: 60000}, with at least 1 request and perMs from 100 to 86400000',
-  },
+  { about, expected: `${expected}, and optionally per: principal` },
 )

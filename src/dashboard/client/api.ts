@@ -7,7 +7,7 @@ import { basePath } from './storage.ts'
 type ErrorFields = { code: string; message: string; traceId?: string; details?: JsonObject }
 
 /** Their results hold users' numbers, which must keep their digits. */
-const exactResults: readonly OperationName[] = ['tool.call', 'kv.list']
+const exactResults: readonly OperationName[] = ['approval.list', 'approval.show', 'tool.call', 'kv.list']
 
 export class ApiError extends Error {
   /** The API's error code, or `disconnected` if the node did not answer. */

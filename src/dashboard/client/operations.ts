@@ -5,6 +5,7 @@
 import type { z } from 'zod'
 import type * as access from '../../features/security/access/operations.ts'
 import type * as alerts from '../../features/observability/alerts/operations.ts'
+import type * as approvals from '../../features/security/approvals/operations.ts'
 import type * as audit from '../../features/security/audit/operations.ts'
 import type * as backup from '../../features/cluster/backup/operations.ts'
 import type * as files from '../../features/workflows/files/operations.ts'
@@ -44,6 +45,10 @@ const serverChange = { query: ['dryRun', 'ifRevision'] }
 
 export const operations = {
   'alert.list': route<typeof alerts.alertList>('GET', '/v1/alerts'),
+  'approval.approve': route<typeof approvals.approvalApprove>('POST', '/v1/approvals/{id}/approve'),
+  'approval.list': route<typeof approvals.approvalList>('GET', '/v1/approvals'),
+  'approval.reject': route<typeof approvals.approvalReject>('POST', '/v1/approvals/{id}/reject'),
+  'approval.show': route<typeof approvals.approvalShow>('GET', '/v1/approvals/{id}'),
   'audit.list': route<typeof audit.auditList>('GET', '/v1/audit'),
   'audit.verify': route<typeof audit.auditVerify>('GET', '/v1/audit/verify'),
   'auth.whoami': route<typeof access.authWhoami>('GET', '/v1/whoami'),

@@ -58,6 +58,7 @@ function subjectLink({ rule, subject }: Alert): string {
     server_down: link('servers', subject),
     high_latency: link('servers', subject),
     resource_exhaustion: link('nodes', subject.split('/')[0]),
+    approval_pending: link('approvals', subject),
     volume_full: link('servers', subject),
     compensation_failed: link('runs', subject),
     run_failed: link('runs', undefined, { workflow: subject }),

@@ -3,6 +3,7 @@ import type { SectionGroup } from '../components/navigation.tsx'
 import { KeysPage } from './access/keys.tsx'
 import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
+import { ApprovalPage, ApprovalsPage } from './approvals.tsx'
 import { AuditPage } from './audit.tsx'
 import { CapacityPage } from './capacity.tsx'
 import { KvPage } from './clients/kv.tsx'
@@ -35,6 +36,7 @@ export const sectionGroups: readonly SectionGroup[] = [
       { path: 'tools', icon: 'tools', needs: 'tool.list', Index: ToolsPage, Detail: ToolPage },
       { path: 'workflows', icon: 'workflows', needs: 'workflow.list', Index: WorkflowsPage, Detail: WorkflowPage },
       { path: 'runs', icon: 'runs', needs: 'run.list', Index: RunsPage, Detail: RunPage },
+      { path: 'approvals', icon: 'approvals', needs: 'approval.list', Index: ApprovalsPage, Detail: ApprovalPage },
     ],
   },
   {

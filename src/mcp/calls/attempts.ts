@@ -31,7 +31,9 @@ export class Attempts implements RouteRequest {
   #latest: Failure | null = null
 
   constructor(
-    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation'> & { readonly timeoutMs?: number | null },
+    call: Pick<Call, 'method' | 'params' | 'resources' | 'continuation' | 'approval'> & {
+      readonly timeoutMs?: number | null
+    },
     route: ServerRoute,
     only: NodeId | null,
     toolName: string | null = toolNameOf(call),
@@ -44,7 +46,7 @@ export class Attempts implements RouteRequest {
     const tool = toolPolicyOf(this.policy, this.tool)
     this.demand = demandOf(call, tool)
     this.configuredMs = tool?.timeoutMs ?? this.policy.timeoutMs
-    this.#isRepeatable = isRepeatable(tool)
+    this.#isRepeatable = isRepeatable(tool) && call.approval === undefined
     this.#startWaitMs = isWork(call.method) ? (call.timeoutMs ?? this.configuredMs) : 0
   }
 

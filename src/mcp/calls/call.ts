@@ -33,6 +33,10 @@ export type Call = {
   readonly isMediated?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true
+  /** The id of the approval that released the call. Such a call is never repeated after an unknown outcome. */
+  readonly approval?: string
+  /** An outer stage owns the outcome, so no node retains it for a client that resumes. */
+  readonly isUnresumable?: true
   /** Set by dispatch: refuse instead of queueing, because another replica may have a free slot. */
   readonly skipsQueue?: true
   /** Set if the client is stateless (MCP 2026-07-28). `params` do not contain the envelope. */

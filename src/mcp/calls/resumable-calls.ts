@@ -47,7 +47,7 @@ export class ResumableCalls implements Calls, Resumable {
   call(call: Call, caller: Caller, upstreams = this.#options.upstreams): Promise<Outcome> {
     const { clock } = this.#options
     const { id, origin } = call
-    if (origin === null) {
+    if (origin === null || call.isUnresumable) {
       let seq = 0
       const onEvent = (message: JsonText, flow: Flow): void => caller.onEvent({ seq: (seq += 1), message }, flow)
       return upstreams.call(call, { onEvent, hasCaller: true }, caller.cancelled)

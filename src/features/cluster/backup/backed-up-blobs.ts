@@ -17,6 +17,7 @@ export function backedUpBlobs(read: TableReader): BackedUpBlob[] {
     ...backedUpAnswers(read('call-keys.keys').map(([, value]) => value as KeyRecord)),
     ...sizes('volumes.blobs').map((blob) => ({ ...blob, isEssential: true }) as const),
     ...sizes('workflows.files'),
+    ...read('approvals.blobs').map(([key, value]) => ({ key, bytes: (value as { bytes: number }).bytes })),
   ]
 }
 

@@ -11,6 +11,7 @@ const rule = z.enum([
   'high_latency',
   'run_stuck',
   'volume_full',
+  'approval_pending',
   'compensation_failed',
   'run_failed',
 ])

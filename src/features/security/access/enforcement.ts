@@ -81,7 +81,8 @@ export function authorizeCalls(access: Authorizer, limiter: Limiter, policyOf: P
     if (freeMethods.has(method) || server === builtinServerName) return null
     const quotas = call.isMediated ? [] : quotasOf(access, context)
     const limit = policyOf(server)?.rateLimit
-    if (limit) quotas.push({ scope: 'server', subject: `server ${server}`, limit })
+    const user = limit?.per === 'principal' ? `${context?.principal?.id ?? 'anonymous'} on ` : ''
+    if (limit) quotas.push({ scope: 'server', subject: `${user}server ${server}`, limit })
     return quotas.length === 0 ? null : charge(limiter, quotas)
   }
 }

@@ -4,7 +4,7 @@ import { nodeId, timestamp } from '../../../operations/fields.ts'
 import { defineOperation, type View } from '../../../operations/operation.ts'
 import { pageInput, pageOutput } from '../../../operations/paging.ts'
 
-const kind = z.enum(['call', 'step', 'change', 'denial', 'gap'])
+const kind = z.enum(['call', 'step', 'change', 'denial', 'policy', 'gap'])
 const outcome = z.enum(['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown'])
 const optionalText = z.string().max(1024).optional()
 
@@ -23,6 +23,8 @@ const record = z.object({
   step: optionalText,
   outcome,
   code: optionalText,
+  policy: optionalText.describe('The policy that denied, held or changed the call.'),
+  approval: optionalText.describe('The approval of a held call.'),
   durationMs: z.number().optional(),
   traceId: optionalText,
   roles: z.array(z.string()).optional().describe('The roles of a new key.'),

@@ -1,5 +1,6 @@
 import type { AuditConfig } from '../../../config/sections/audit.ts'
 import { outcomeNameOf, outcomeNameOfCode } from '../../../mcp/calls/outcome-name.ts'
+import type { Call } from '../../../mcp/calls/call.ts'
 import type { CallEnd, CallGuard } from '../../../mcp/calls/stages.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -52,10 +53,28 @@ export class AuditRecorder {
       replica: node ?? undefined,
       outcome: outcomeNameOf(outcome),
       code: error?.code,
+      policy: ownDetail(error, 'policy'),
+      approval: call.approval ?? ownDetail(error, 'approval'),
       durationMs: Math.round(durationMs),
       traceId: call.id,
       arguments:
         this.#options.config().arguments && !this.#hidesArguments(server, tool) ? maskedArguments(params) : undefined,
+    })
+  }
+
+  /** `code` says what the policy did, or with `would-` what it only reported. */
+  policyApplied({ id, server, method, params, context }: Call, tool: string, policy: string, code: string): void {
+    const isShown = this.#options.config().arguments && !this.#hidesArguments(server, tool.slice(server.length + 2))
+    this.record(context, {
+      kind: 'policy',
+      action: method.slice(0, textMax),
+      target: tool.slice(0, textMax),
+      server,
+      outcome: code === 'withhold' ? 'denied' : 'ok',
+      code,
+      policy,
+      traceId: id,
+      arguments: isShown ? maskedArguments(params) : undefined,
     })
   }
 
@@ -68,7 +87,9 @@ export class AuditRecorder {
     const { kind, code = '' } = fields
     if (kind === 'denial') onDenial(code)
     const isCheap = kind === 'denial' && (code !== 'denied' || fields.action === 'authenticate')
-    if (!isEnabled() || (isCheap && this.#isFlood(code))) return
+    // Without these records, a policy in report mode would do nothing on a cluster without authentication.
+    const isWanted = isEnabled() || (fields.policy !== undefined && this.#options.config().enabled !== false)
+    if (!isWanted || (isCheap && this.#isFlood(code))) return
     auditLog.record({
       time: clock.now(),
       kind,
@@ -82,6 +103,8 @@ export class AuditRecorder {
       step: context?.workflow?.step,
       outcome: fields.outcome,
       code: fields.code,
+      policy: fields.policy,
+      approval: fields.approval,
       durationMs: fields.durationMs,
       traceId: context?.traceparent?.slice(3, 35) ?? fields.traceId,
       roles: fields.roles,
@@ -170,7 +193,7 @@ export class AuditRecorder {
 export type AuditRecorderOptions = {
   readonly auditLog: Pick<AuditLog, 'record' | 'flush' | 'check' | 'isChecked' | 'isFailing'>
   readonly operations: Pick<OperationRegistry, 'list'>
-  readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'>
+  readonly config: () => Pick<AuditConfig, 'arguments' | 'onFailure'> & { readonly enabled?: boolean | null }
   readonly isEnabled: () => boolean
   /** Whether operations can be recorded or denied. */
   readonly isWatching: () => boolean
@@ -184,6 +207,11 @@ const cheapDenialsPerMinute = 300
 const textMax = 512
 const argumentsMax = 4096
 const argumentsParsedMax = 65_536
+
+function ownDetail(error: OperatingError | undefined, name: string): string | undefined {
+  const value = error?.details?.[name]
+  return typeof value === 'string' ? value.slice(0, textMax) : undefined
+}
 
 function isAudited(method: string): boolean {
   return (

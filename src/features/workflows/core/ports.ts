@@ -32,6 +32,8 @@ export type EnginePorts = StoredValues & {
   cached(key: string, build: (values: StoredValues) => unknown): unknown
   route(action: ToolAction, preferred: NodeId | undefined): Route
   isIdempotent(tool: string): boolean
+  /** Whether a policy holds the task's call for a decision. */
+  awaitsApproval?(task: string): boolean
   /** Throws ValueError. */
   prepareChild(workflow: string, inputs: unknown): NewRun
   /** The request that makes a finished child go on. Throws ValueError. */

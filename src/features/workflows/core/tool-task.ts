@@ -16,6 +16,7 @@ const adoptionGraceMs = 30_000
 /** Attempts of an idempotent step without `retry` whose calls time out or crash their server. */
 const defaultUnknownAttempts = 3
 const lossesMax = 10
+const approvalPollMs = 500
 
 export function advanceTool(draft: Draft, ref: ToolRef): void {
   const { key } = ref
@@ -34,6 +35,9 @@ export function advanceTool(draft: Draft, ref: ToolRef): void {
 function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
   const { key, action } = ref
   const { tool, timeoutMs, resources } = action
+  const wasHeld = task.error?.code === 'approval-pending'
+  // Checking again costs no commit. The approval's own deadline ends the wait.
+  if (wasHeld && draft.ports.awaitsApproval?.(key)) return void draft.isDue(key, draft.now + approvalPollMs)
   // Polls return to the replica that knows the job.
   const route = draft.ports.route(action, task.polls === undefined ? undefined : task.node)
   if (route.kind === 'not-sent') return waitForServer(draft, ref, route)
@@ -46,7 +50,7 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
     node: attempt.node,
     server: route.server,
     wakeAt: undefined,
-    error: task.blockedSince === undefined ? task.error : undefined,
+    error: task.blockedSince === undefined && !wasHeld ? task.error : undefined,
   })
   const { round } = draft.get(taskKey(ref.step.name, ref.item))
   const idempotencyKey = `${draft.spec.id}/${key}${round ? `/round-${round}` : ''}${task.polls ? `/poll-${task.polls}` : ''}`
@@ -65,6 +69,11 @@ function sendAttempt(draft: Draft, ref: ToolRef, task: Task): void {
 
 function waitForServer(draft: Draft, ref: ToolRef, { error, cause }: NotSent): void {
   const task = draft.get(ref.key)
+  if (error.code === 'approval-pending') {
+    const wakeAt = draft.now + approvalPollMs
+    draft.update(ref, { status: 'delayed', blockedSince: undefined, blockedBy: undefined, error, wakeAt })
+    return void draft.isDue(ref.key, wakeAt)
+  }
   // The tool's task may still be at work, so a new call could duplicate its effect.
   const changes = task.toolTask && ({ isUnrepeatable: true } as const)
   if (cause === 'permanent') return draft.fail(ref, error, changes)

@@ -26,6 +26,8 @@ export type RuntimeOptions = {
   readonly stepDirectories: StepDirectories
   readonly turnMarks: TurnMarks
   readonly tools: Tools
+  /** Whether a policy holds the task's call for a decision. */
+  readonly awaitsApproval?: (run: string, task: string) => boolean
   readonly members: () => readonly Incarnation[]
   readonly voters: () => readonly NodeId[]
   readonly isReachable: (node: NodeId) => boolean

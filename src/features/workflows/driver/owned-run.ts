@@ -188,6 +188,7 @@ export class OwnedRun {
       takeWork: () => this.#values.takeWork(),
       cached: (key, build) => this.#values.cached(key, build),
       route: (action, preferred) => options.tools.route(action, preferred, affinity),
+      awaitsApproval: (task) => options.awaitsApproval?.(spec.id, task) === true,
       isIdempotent: (tool) => options.tools.isIdempotent(tool),
       prepareChild: (workflow, inputs) => this.#prepareChild(workflow, inputs),
       reopenChild: (child, kind) => this.#reopenChild(child, kind),

@@ -35,6 +35,8 @@ export function controlMessageOf(
       return { kind: 'progress', serverRequestId: token as ServerRequestId, params }
     }
     default:
+      // A JSON-RPC library may run a request that has no id, and this path passes neither roles nor policies.
+      if (/^\s*(?:tools|prompts|resources|tasks)\//i.test(method)) return undefined
       return { kind: 'notification', server: session.scope.server, method, params }
   }
 }

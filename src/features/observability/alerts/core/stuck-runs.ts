@@ -57,7 +57,7 @@ function stallOf(run: Run, tasks: ReadonlyMap<string, Task>): Stall {
   if (quarantine !== undefined && isQuarantined(run))
     return { since: -Infinity, reason: `it is quarantined: ${quarantineReason(quarantine.node)}` }
   const stalls: Stall[] = []
-  for (const [step, { status, blockedSince, wakeAt, items }] of tasks) {
+  for (const [step, { status, blockedSince, wakeAt, items, error }] of tasks) {
     if (status === 'unknown')
       return {
         since: -Infinity,
@@ -65,6 +65,7 @@ function stallOf(run: Run, tasks: ReadonlyMap<string, Task>): Stall {
       }
     if (items !== undefined || !['running', 'delayed', 'waiting'].includes(status)) continue
     if (status === 'running') stalls.push({ since: updatedAt, reason: `step ${step} has not returned` })
+    else if (error?.code === 'approval-pending') stalls.push(notStalled)
     else if (blockedSince !== undefined)
       stalls.push({ since: blockedSince, reason: `step ${step} is waiting for its server` })
     else stalls.push(wakeAt === undefined ? notStalled : { since: wakeAt, reason: `step ${step} is overdue` })

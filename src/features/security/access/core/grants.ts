@@ -40,6 +40,11 @@ const catalogOperations = [
   'prompt.get',
   'resource.list',
   'resource.read',
+  // Each shows or decides only what the caller may.
+  'approval.list',
+  'approval.show',
+  'approval.approve',
+  'approval.reject',
 ]
 
 /** The built-in roles and the declared ones. A later declaration replaces an earlier one of the same name. */

@@ -1,0 +1,141 @@
+/** `quorate approval`: the inbox of held calls and waiting workflow steps. */
+import { Option, type Command } from 'commander'
+import { approvalStatuses, type ApprovalStatus } from '../../features/security/approvals/core/approval.ts'
+import {
+  approvalApprove,
+  approvalList,
+  approvalReject,
+  approvalShow,
+} from '../../features/security/approvals/operations.ts'
+import { OperatingError } from '../../model/operating-error.ts'
+import type { Result } from '../../operations/operation.ts'
+import { parseExact, stringifyExact } from '../../std/exact-json.ts'
+import { isJson } from '../../std/json-syntax.ts'
+import { argumentText, onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
+import type { ExitCode } from '../exit-codes.ts'
+import { withExamples } from '../help/examples.ts'
+import { printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
+import { say } from '../printers/terminal.ts'
+
+type Approval = Result<typeof approvalShow.output>
+type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
+type DecideOptions = NodeOptions & { readonly comment?: string; readonly data?: string }
+
+export function addApproval(program: Command, context: CommandContext): void {
+  const approval = program.command('approval').description('decide held calls and waiting workflow steps')
+  const add = (usage: string, description: string, example: string): Command =>
+    withExamples(talksToNode(approval.command(usage).description(description)), `approval ${example}`)
+  add('list', 'list what waits for a decision', 'list')
+    .addOption(
+      new Option('--status <status>', 'approvals with this status')
+        .choices([...approvalStatuses, 'all'])
+        .default('pending'),
+    )
+    .action((options: ListOptions) => context.run(() => list(context, options)))
+  add('show <id>', 'show an approval with its arguments', 'show 3f9c2a71b04e').action(
+    (id: string, options: NodeOptions) => context.run(() => show(context, id, options)),
+  )
+  add('approve <id>', 'let the call or step proceed', 'approve 3f9c2a71b04e --comment checked')
+    .option('--comment <text>', 'a note for the record')
+    .option('--data <json>', 'the data that a workflow step asks for (- reads stdin)')
+    .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'approve', id, options)))
+  add('reject <id>', 'refuse the call or step, or withdraw your own call', 'reject 3f9c2a71b04e')
+    .option('--comment <text>', 'the reason, which the caller gets')
+    .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'reject', id, options)))
+}
+
+function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
+  const { terminal } = context
+  const { status } = options
+  return withClient(context, options, async (client) => {
+    const approvals: Approval[] = []
+    let after: string | undefined
+    do {
+      const page = await client.call(approvalList, { status, after })
+      approvals.push(...page.approvals)
+      after = page.next
+    } while (after !== undefined)
+    if (options.json === true) return printJson(terminal, { approvals })
+    if (approvals.length === 0) return say(terminal, status === 'all' ? 'no approvals' : `no ${status} approvals`)
+    printRows(terminal, approvals, [
+      { title: 'ID', text: (row) => row.id, max: 200 },
+      { title: 'STATUS', text: (row) => row.status },
+      { title: 'CREATED', text: (row) => timeText(row.createdAt) },
+      { title: 'PRINCIPAL', text: (row) => row.principal ?? '-' },
+      { title: 'POLICY', text: (row) => row.policy ?? '-' },
+      { title: 'SUBJECT', text: (row) => row.tool ?? `workflow ${row.workflow}` },
+      { title: 'DETAILS', text: (row) => row.message ?? argumentsText(row), max: 60 },
+    ])
+    say(terminal, `see all of one with: ${onward(terminal, options, 'approval show ID')}`)
+  })
+}
+
+function show(context: CommandContext, id: string, options: NodeOptions): Promise<ExitCode> {
+  const { terminal } = context
+  return withClient(context, options, async (client) => {
+    const approval = await client.call(approvalShow, { id })
+    if (options.json === true) return printJson(terminal, approval)
+    const { status, principal, tool, workflow, run, step, message, requirements, decisions, expiresAt } = approval
+    const fields: (readonly [string, string | null | undefined])[] = [
+      ['id', id],
+      ['status', status],
+      ['principal', principal],
+      ['tool', tool],
+      ['workflow', workflow],
+      ['run', run],
+      ['step', step],
+      ['message', message],
+      ...requirements.map(
+        (each) => ['policy', `${each.policy} (${approversOf(each)}${each.met ? ', met' : ''})`] as const,
+      ),
+      ['created', timeText(approval.createdAt)],
+      ['expires', expiresAt === null ? null : timeText(expiresAt)],
+      ...decisions.map(
+        ({ verdict, by, at, comment }) =>
+          [
+            verdict,
+            `${timeText(at)}${by === null ? '' : ` by ${by}`}${comment === null ? '' : `: ${comment}`}`,
+          ] as const,
+      ),
+    ]
+    printPairs(
+      terminal,
+      fields.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value] as const] : [])),
+    )
+    if (approval.arguments !== null) terminal.stdout.write(`arguments:\n${argumentsText(approval, 2)}\n`)
+  })
+}
+
+async function decide(
+  context: CommandContext,
+  verdict: 'approve' | 'reject',
+  id: string,
+  options: DecideOptions,
+): Promise<ExitCode> {
+  const { terminal } = context
+  const { comment } = options
+  const given = options.data === undefined ? undefined : await argumentText(terminal, options.data)
+  if (given !== undefined && !isJson(given)) throw new OperatingError('bad-request', '--data must be JSON')
+  const data = given === undefined ? undefined : parseExact(given)
+  return withClient(context, options, async (client) => {
+    const approval = await (verdict === 'approve'
+      ? client.call(approvalApprove, { id, comment, data })
+      : client.call(approvalReject, { id, comment }))
+    if (options.json === true) return printJson(terminal, approval)
+    const unmet = approval.requirements.filter(({ met }) => !met).map((each) => approversOf(each))
+    if (approval.status === 'pending') say(terminal, `approved ${id}; it still needs ${unmet.join(', and ')}`)
+    else say(terminal, `${verdict === 'approve' ? 'approved' : approval.status} ${id}`)
+  })
+}
+
+function approversOf({ roles }: Approval['requirements'][number]): string {
+  return roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`
+}
+
+/** Characters that are invisible or reorder a line are escaped, so that the reader sees what the server gets. */
+function argumentsText(approval: Approval, indent?: number): string {
+  if (approval.arguments === null) return '-'
+  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+  const invisible = /[\p{Cf}\p{Zl}\p{Zp}\u007F-\u009F]+/gu
+  return stringifyExact(approval.arguments, indent).replaceAll(invisible, (run) => run.replaceAll(/./gs, escape))
+}

@@ -1,0 +1,257 @@
+import { randomBytes } from 'node:crypto'
+import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import type { Call, Caller, Flow, Outcome } from '../../../mcp/calls/call.ts'
+import type { Delivery } from '../../../mcp/calls/stages.ts'
+import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
+import { notificationText, rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
+import { emptyObject, patched, textAt } from '../../../mcp/protocol/modern.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { pause } from '../../../std/pause.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import { unknown, type Answers } from './answers.ts'
+import { awaitsInput, callerStep, isOpen, retryDelayMs, type Approval } from './core/approval.ts'
+import { identityOf } from './identity.ts'
+import type { OpenApprovals } from './open-approvals.ts'
+import { isDeferred, type Runner } from './runner.ts'
+import type { Sender } from './sender.ts'
+import { approvalLimits, type approvalsState, type HoldRequest } from './state.ts'
+import { sealCall } from './stored-call.ts'
+import { approvalIdOf, createdTask, statusMessage, taskNotFound, taskResult, taskState, wantsTask } from './tasks.ts'
+
+export type HeldCallsOptions = {
+  readonly state: ModuleHandle<typeof approvalsState>
+  readonly open: OpenApprovals
+  readonly runner: Pick<Runner, 'run'>
+  readonly sender: Pick<Sender, 'sendFor'>
+  readonly answers: Pick<Answers, 'outcomeOf'>
+  readonly sealer: Pick<Sealer, 'seal'>
+  readonly waiting: WaitingCalls
+  readonly isDraining: () => boolean
+  readonly hasLeader: () => boolean
+  readonly clock: Clock
+}
+
+export type Hold = {
+  /** What the server will receive. */
+  readonly call: Call
+  /** The call before any redaction, by which a retry is recognized. */
+  readonly original: Call
+  readonly tool: string
+  /** Empty: the call is held only if it is a retry of a held call. */
+  readonly approvals: readonly PolicyConfig[]
+  /** Called if a new approval was opened. */
+  readonly onHeld: () => void
+}
+
+/** `only` is undefined for a caller that merely polls a task, and so never runs the call. */
+type Waiter = { readonly call: Call; readonly caller: Caller; readonly only?: NodeId | null }
+
+const tickMs = 1000
+const progressMs = 5000
+/** How long a caller waits on a node that could not learn of a decision. */
+const leaderlessMaxMs = 15_000
+const unpaced: Flow = { hold: () => undefined, release: () => undefined }
+
+/** The caller's side of an approval: it opens or finds the record, and waits for the outcome. Leaving does not end the approval. */
+export class HeldCalls {
+  readonly #options: HeldCallsOptions
+
+  constructor(options: HeldCallsOptions) {
+    this.#options = options
+  }
+
+  /** A retry must find its approval even if the policy is gone, or the call would run twice. */
+  hasUncollected(tool: string): boolean {
+    return this.#options.open.hasUncollected(tool)
+  }
+
+  /** Whether the approval of this call includes the policy. */
+  covers({ approval }: Call, name: string): boolean {
+    const requirements = this.#options.state.tables.approvals.get(approval ?? '')?.requirements ?? []
+    return requirements.some(({ policy }) => policy === name)
+  }
+
+  /** Resolves to null if the call needs no approval and has none. */
+  async hold(hold: Hold, caller: Caller, delivery: Pick<Delivery, 'only'>): Promise<Outcome | null> {
+    const { call } = hold
+    const approval = await this.#open(hold, delivery).catch((error: unknown) => refusalOf(error))
+    if (approval === null || 'kind' in approval) return approval
+    // The workflow engine does the waiting, so that a held step survives its node.
+    if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
+    if (approval.step === null && wantsTask(call) && !awaitsInput(approval)) return createdTask(call, approval)
+    return this.#wait(approval.id, { call, caller, only: delivery.only })
+  }
+
+  /** Returns null if the request is about a server's own task. */
+  serveTask(call: Call, caller: Caller): Promise<Outcome> | null {
+    const id = approvalIdOf(call)
+    return id === null ? null : this.#serveTask(id, call, caller).catch((error: unknown) => refusalOf(error))
+  }
+
+  async #open(hold: Hold, delivery: Pick<Delivery, 'only'>): Promise<Approval | null> {
+    const { state, sealer, open, clock } = this.#options
+    const { call, original, tool, approvals } = hold
+    const identity = identityOf(original, tool, delivery)
+    if (identity instanceof OperatingError) throw identity
+    const isNeeded = approvals.length > 0
+    if (!isNeeded && !open.hasRetry(identity, clock.now())) return null
+    if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
+    await state.requireLevel(3, 'holding a call for approval')
+    const id = randomBytes(6).toString('hex')
+    const request: HoldRequest = {
+      ...identity,
+      id,
+      tool: tool.slice(0, 512),
+      requirements: approvals.map(({ name, approval }) => ({ policy: name, roles: approval?.roles ?? [] })),
+      timeoutMs: isNeeded ? Math.min(...approvals.map(({ approval }) => approval?.timeoutMs ?? 0)) : 0,
+      round: call.continuation?.round ?? 0,
+      call: isNeeded ? await sealCall(sealer, id, call) : null,
+    }
+    const held = await state.propose('hold', request)
+    if (held === 'none') return null
+    if (typeof held === 'string') throw holdErrors[held]
+    if (held.id === id) hold.onHeld()
+    const approval = state.tables.approvals.get(held.id)
+    if (approval === undefined) throw gone(held.id)
+    return approval
+  }
+
+  async #wait(id: string, waiter: Waiter): Promise<Outcome> {
+    const { call, caller } = waiter
+    const ended = new LightSignal()
+    const end = (): void => ended.abort()
+    // There is nothing to resume: a client that was disconnected repeats the call.
+    caller.left?.addEventListener('abort', end)
+    if (caller.left?.aborted) end()
+    try {
+      return await this.#options.waiting.during(call, caller, (cancelled) => {
+        cancelled.addEventListener('abort', end)
+        if (cancelled.aborted) end()
+        return this.#follow(id, waiter, ended)
+      })
+    } finally {
+      caller.left?.removeEventListener('abort', end)
+      end()
+    }
+  }
+
+  async #follow(id: string, { call, caller, only }: Waiter, ended: Signal): Promise<Outcome> {
+    const { state, open, runner, sender, isDraining, hasLeader, clock } = this.#options
+    let seq = 0
+    const emit = (message: JsonText, flow = unpaced): void => {
+      if (!ended.aborted) caller.onEvent({ seq: (seq += 1), message }, flow)
+    }
+    const progressToken = textAt(call.params, '_meta', 'progressToken')
+    const startedMs = clock.monotonic()
+    let [reportedMs, ledMs] = [-Infinity, startedMs]
+    let running: Promise<Outcome | null> | null = null
+    while (!ended.aborted) {
+      const approval = state.tables.approvals.get(id)
+      if (approval === undefined) return refusalOf(gone(id))
+      const nowMs = clock.monotonic()
+      const leftMs = (approval.step === null ? (call.timeoutMs ?? Infinity) : Infinity) - (nowMs - startedMs)
+      const ms = Math.min(tickMs, leftMs)
+      if (running !== null && leftMs > 0) {
+        const outcome: Outcome | null | 'late' = await within(running, { clock, ms, cancelled: ended })
+        if (outcome === 'late') continue
+        running = null
+        // A step, and a client that continues a call, choose another node themselves.
+        if (outcome !== null && (!isDeferred(outcome) || approval.step !== null || call.continuation)) return outcome
+        await pause(Math.min(leftMs, retryDelayMs(approval)), { clock, signal: ended })
+        continue
+      }
+      const step = callerStep(approval, call.continuation?.round ?? 0)
+      if (step === 'reply' && (only !== undefined || !isOpen(approval))) return this.#collect(approval)
+      if (hasLeader()) ledMs = nowMs
+      if (leftMs <= 0) return stillHeld(approval, 'repeat the call to get its outcome')
+      if (isDraining() || nowMs - ledMs > leaderlessMaxMs)
+        return stillHeld(approval, 'repeat the call through another node to get its outcome')
+      if (step === 'run' && only !== undefined) {
+        const onEvent: Caller['onEvent'] = ({ message }, flow) => emit(message, flow)
+        const send = (): Promise<Outcome> => sender.sendFor(approval, { call, onEvent, cancelled: ended, only })
+        running = runner.run(approval, { send, hasCaller: () => !ended.aborted })
+        continue
+      }
+      if (progressToken !== undefined && nowMs - reportedMs >= progressMs) {
+        reportedMs = nowMs
+        // Progress must increase, also when the server's own count follows.
+        const params = toJsonText({ progress: seq / 1e6, message: statusMessage(approval) })
+        emit(notificationText('notifications/progress', patched(params, { progressToken })))
+      }
+      await within(open.changed(id), { clock, ms, cancelled: ended })
+    }
+    return { kind: caller.left?.aborted ? 'left' : 'cancelled' }
+  }
+
+  /** Recorded before the caller has the outcome, so that its next call with the same arguments is a new one. */
+  async #collect(approval: Approval): Promise<Outcome> {
+    const { state, answers } = this.#options
+    const { id } = approval
+    const outcome = await answers.outcomeOf(approval).catch(() => null)
+    if (outcome === null) return unknown(`the call of approval ${id} has ended, but no reachable node holds its answer`)
+    if (!isOpen(approval) && !approval.isCollected) await state.propose('collect', id).catch(() => false)
+    return outcome
+  }
+
+  async #serveTask(id: string, call: Call, caller: Caller): Promise<Outcome> {
+    const { state } = this.#options
+    const { method, server, context } = call
+    const by = context?.principal?.id ?? null
+    await state.barrier()
+    const found = state.tables.approvals.get(id)
+    if (found?.principal !== by || !found.tool.startsWith(`${server}__`)) return taskNotFound
+    if (method === 'tasks/result') return taskResult(found, await this.#wait(id, { call, caller }))
+    if (method === 'tasks/cancel') {
+      const isCancelled = await state.propose('decide', { id, verdict: 'cancel', by, comment: null, policies: [] })
+      if (!isCancelled && call.client === undefined)
+        return { kind: 'error', error: rpcError(rpcCodes.invalidParams, 'the call has already started or ended') }
+    }
+    // Modern updates and cancellations have no result, and no approval is ever asked of the caller.
+    if (method !== 'tasks/get' && call.client !== undefined) return { kind: 'result', result: emptyObject }
+    const approval = state.tables.approvals.get(id) ?? found
+    return taskState(call, approval, isOpen(approval) ? null : await this.#collect(approval))
+  }
+}
+
+/** The call has not ended, and may still run. */
+function stillHeld(approval: Approval, advice: string): Outcome {
+  const { id, status } = approval
+  const error = new OperatingError('approval-pending', `${statusMessage(approval)}; ${advice}`, {
+    retry: 'after',
+    retryAfterMs: progressMs,
+    details: { approval: id, status },
+  })
+  return { kind: 'rejected', error }
+}
+
+function refusalOf(error: unknown): Outcome {
+  if (!(error instanceof OperatingError)) throw error
+  if (error.code !== 'outcome-unknown') return { kind: 'rejected', error }
+  const message = 'cannot tell whether the call is held for approval; repeat it to find out'
+  return { kind: 'rejected', error: new OperatingError('approval-pending', message, { retry: 'after', cause: error }) }
+}
+
+const gone = (id: string): OperatingError => new OperatingError('not-found', `approval ${id} is no longer kept`)
+const tooLarge = new OperatingError(
+  'too-large',
+  `a call that needs approval is limited to ${approvalLimits.argumentBytes} bytes`,
+)
+const later = { retry: 'after', retryAfterMs: 60_000 } as const
+const holdErrors = {
+  'key-reused': new OperatingError(
+    'bad-request',
+    'the idempotency key was already used with a different tool or arguments; use a new key',
+  ),
+  'principal-full': new OperatingError(
+    'overloaded',
+    `a principal may have ${approvalLimits.openPerPrincipal} calls, or ${approvalLimits.bytesPerPrincipal} bytes, waiting for approval; wait for decisions, or withdraw some with "approval reject"`,
+    later,
+  ),
+  full: new OperatingError('overloaded', 'too many calls in the cluster wait for approval; decide some first', later),
+}

@@ -1,0 +1,180 @@
+/** Serves the inbox, and decides who may see and decide a held call. */
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+import type { OperationContext } from '../../../operations/operation.ts'
+import { pageOf } from '../../../operations/paging.ts'
+import { RawJson } from '../../../operations/raw-json.ts'
+import type { OperationRegistry } from '../../../operations/registry.ts'
+import { quoted } from '../../../operations/validation.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import { parseExact, printExact } from '../../../std/exact-json.ts'
+import { asJsonText, jsonMember, sliceJson, type JsonText } from '../../../std/json-text.ts'
+import { redact } from '../../../std/log/redactor.ts'
+import type { Authorizer } from '../access/authorizer.ts'
+import { concealed } from '../access/enforcement.ts'
+import { awaitsInput, unmetRequirements, type Approval, type Requirement } from './core/approval.ts'
+import { approvalApprove, approvalList, approvalReject, approvalShow, type ApprovalView } from './operations.ts'
+import type { approvalsState } from './state.ts'
+import { openCall } from './stored-call.ts'
+
+export type Verdict = { readonly id: string; readonly comment?: string | undefined; readonly data?: unknown }
+
+/** An entry of the inbox. Its view is built only if it is on the page. */
+export type InboxEntry = Pick<ApprovalView, 'id' | 'createdAt'> & { view(): ApprovalView | Promise<ApprovalView> }
+
+/** The approval steps of workflows. They keep the rights of `run approve`. */
+export type StepApprovals = {
+  /** Those that the caller may see. */
+  waiting(request: RequestContext): Promise<InboxEntry[]>
+  decide(verdict: 'approve' | 'reject', input: Verdict, context: OperationContext): Promise<void>
+}
+
+export type InboxOptions = {
+  readonly state: ModuleHandle<typeof approvalsState>
+  readonly steps: StepApprovals
+  readonly access: Pick<Authorizer, 'isEnabled' | 'allows'>
+  readonly sealer: Pick<Sealer, 'open'>
+}
+
+const listedLengthMax = 64 * 1024
+
+export function handleInbox(operations: OperationRegistry, options: InboxOptions): void {
+  const { state, steps } = options
+  const { approvals } = state.tables
+
+  async function find(id: string, { request, timeoutMs }: OperationContext): Promise<Approval | ApprovalView> {
+    await state.barrier(timeoutMs)
+    const approval = approvals.get(id)
+    if (approval !== undefined && rightsOf(options, approval, request).maySee) return approval
+    const step = (await steps.waiting(request)).find((each) => each.id === id)
+    if (step !== undefined) return step.view()
+    const error = new OperatingError('not-found', `approval ${quoted(id)} not found; see "approval list"`)
+    throw approval === undefined ? error : concealed(error)
+  }
+
+  async function decide(
+    verdict: 'approve' | 'reject',
+    input: Verdict,
+    context: OperationContext,
+  ): Promise<ApprovalView> {
+    const { id, comment = null } = input
+    const { request, timeoutMs } = context
+    const by = request.principal?.id ?? null
+    const found = await find(id, context)
+    if ('kind' in found) {
+      await steps.decide(verdict, input, context)
+      const status = verdict === 'approve' ? 'approved' : 'rejected'
+      return { ...found, status, mayApprove: false, mayReject: false }
+    }
+    if (input.data !== undefined) throw new OperatingError('bad-request', 'only a workflow step takes data')
+    const { isOwn, decidable, mayApprove, mayReject } = rightsOf(options, found, request)
+    if (found.status === 'pending' && !(verdict === 'approve' ? mayApprove : mayReject))
+      throw refusal(found, isOwn, `${by} may not ${verdict} it`)
+    const isAllowed = verdict === 'approve' ? mayApprove : mayReject
+    const policies = verdict === 'approve' ? decidable.map(({ policy }) => policy) : []
+    const kind = verdict === 'reject' && (isOwn || found.status === 'approved') ? 'cancel' : verdict
+    const counted =
+      isAllowed && (await state.propose('decide', { id, verdict: kind, by, comment, policies }, { timeoutMs }))
+    const after = approvals.get(id) ?? found
+    if (!counted)
+      throw new OperatingError('conflict', `approval ${id} was already decided; its status is ${after.status}`)
+    return viewOf(options, after, request)
+  }
+
+  operations.register(approvalList, async ({ status, ...page }, { request, timeoutMs }) => {
+    await state.barrier(timeoutMs)
+    const calls = approvals
+      .values()
+      .filter((each) => (status === 'all' || each.status === status) && rightsOf(options, each, request).maySee)
+      .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, request, listedLengthMax) }))
+    const waiting = status === 'all' || status === 'pending' ? await steps.waiting(request) : []
+    const key = ({ createdAt, id }: InboxEntry): string => `${String(createdAt).padStart(15, '0')}-${id}`
+    const { items, next } = pageOf([...calls, ...waiting], page, { key, descending: true })
+    return { approvals: await Promise.all(items.map(async (item) => item.view())), next }
+  })
+  operations.register(approvalShow, async ({ id }, context) => {
+    const found = await find(id, context)
+    return 'kind' in found ? found : viewOf(options, found, context.request)
+  })
+  operations.register(approvalApprove, (input, context) => decide('approve', input, context))
+  operations.register(approvalReject, (input, context) => decide('reject', input, context))
+}
+
+type Rights = Record<'isOwn' | 'isInvolved' | 'maySee' | 'mayApprove' | 'mayReject', boolean> & {
+  /** The unmet requirements that the caller can meet. */
+  readonly decidable: readonly Requirement[]
+}
+
+function rightsOf({ access }: InboxOptions, approval: Approval, request: RequestContext): Rights {
+  const { principal } = request
+  const isOperator = access.allows(request, 'operate')
+  const qualifies = ({ roles }: Requirement): boolean =>
+    !access.isEnabled || (roles.length === 0 ? isOperator : roles.some((role) => principal?.roles.includes(role)))
+  const isOwn = access.isEnabled && principal !== null && approval.principal === principal.id
+  const decidable = unmetRequirements(approval).filter((each) => qualifies(each))
+  const isInvolved = isOwn || isOperator || approval.requirements.some((each) => qualifies(each))
+  const isUnstarted = approval.status === 'pending' || (approval.status === 'approved' && !awaitsInput(approval))
+  return {
+    isOwn,
+    isInvolved,
+    decidable,
+    maySee: isInvolved || access.allows(request, 'read'),
+    mayApprove: approval.status === 'pending' && !isOwn && decidable.length > 0,
+    mayReject: isUnstarted && isInvolved,
+  }
+}
+
+function refusal(approval: Approval, isOwn: boolean, what: string): OperatingError {
+  const needs = unmetRequirements(approval).map(
+    ({ policy, roles }) =>
+      `policy "${policy}" needs ${roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`}`,
+  )
+  const why = isOwn ? 'nobody may approve their own call' : needs.join(', and ')
+  return new OperatingError('denied', `approval ${approval.id}: ${what}, because ${why}`)
+}
+
+function viewOf(
+  options: InboxOptions,
+  approval: Approval,
+  request: RequestContext,
+  lengthMax = Infinity,
+): ApprovalView {
+  const { id, status, principal, tool, step, requirements, decisions, createdAt, expiresAt, finishedAt } = approval
+  const { isInvolved, mayApprove, mayReject } = rightsOf(options, approval, request)
+  const unmet = unmetRequirements(approval)
+  // Sealing adds a third, and the rest of the call a little more.
+  const text = (approval.call?.length ?? 0) > 1.5 * lengthMax ? null : argumentsOf(options, approval)
+  // Whoever decides must see exactly what will run. Other readers get secrets masked.
+  const shown = text === null || isInvolved ? text : printExact(() => JSON.stringify(redact(parseExact(text))))
+  return {
+    id,
+    kind: 'call',
+    status,
+    policy: requirements[0]?.policy ?? null,
+    principal,
+    tool,
+    arguments: new RawJson(asJsonText(shown ?? 'null')),
+    ...step,
+    requirements: requirements.map((each) => ({ ...each, met: !unmet.includes(each) })),
+    decisions: decisions.map(({ verdict, by, comment, at }) => ({ verdict, by, comment, at })),
+    createdAt,
+    expiresAt: status === 'pending' || status === 'approved' ? expiresAt : null,
+    finishedAt,
+    mayApprove,
+    mayReject,
+  }
+}
+
+function argumentsOf({ sealer }: InboxOptions, approval: Approval): JsonText | null {
+  try {
+    const params = openCall(sealer, approval)?.params
+    if (params === undefined) return null
+    const range = jsonMember(params, 'arguments')
+    return range === undefined ? asJsonText('{}') : sliceJson(params, range)
+  } catch (error) {
+    // The state was restored without its secrets.
+    if (error instanceof OperatingError) return null
+    throw error
+  }
+}

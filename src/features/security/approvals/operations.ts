@@ -1,0 +1,91 @@
+/** The inbox of held calls and waiting workflow steps. None of these is a built-in tool, so an agent cannot decide. */
+import { z } from 'zod'
+import { timestamp } from '../../../operations/fields.ts'
+import { defineOperation, type View } from '../../../operations/operation.ts'
+import { pageInput, pageOutput } from '../../../operations/paging.ts'
+import { rawJson } from '../../../operations/raw-json.ts'
+import { approvalStatuses } from './core/approval.ts'
+
+const status = z.enum(approvalStatuses)
+const id = z.string().max(1024)
+const comment = z.string().max(1000).optional()
+
+const approval = z.object({
+  id,
+  kind: z.enum(['call', 'step']).describe('A call that a policy holds, or an approval step of a workflow.'),
+  status,
+  policy: z.string().nullable().describe('The first of `requirements`.'),
+  principal: z.string().nullable(),
+  tool: z.string().nullable(),
+  arguments: rawJson.describe('Null in a list if they exceed 64 KiB, and after the end if they exceed about 2 KiB.'),
+  workflow: z.string().optional(),
+  run: z.string().optional(),
+  step: z.string().optional(),
+  message: z.string().optional().describe('The question of an approval step.'),
+  requirements: z.array(z.object({ policy: z.string(), roles: z.array(z.string()), met: z.boolean() })),
+  decisions: z.array(
+    z.object({
+      verdict: z.enum(['approve', 'reject', 'cancel']),
+      by: z.string().nullable(),
+      comment: z.string().nullable(),
+      at: timestamp,
+    }),
+  ),
+  createdAt: timestamp,
+  expiresAt: timestamp.nullable(),
+  finishedAt: timestamp.nullable(),
+  mayApprove: z.boolean().describe('Whether the caller may approve it now.'),
+  mayReject: z.boolean(),
+})
+export type ApprovalView = View<typeof approval>
+
+export const approvalList = defineOperation({
+  name: 'approval.list',
+  summary: 'List held calls and waiting workflow steps, newest first',
+  description: 'Without the `read` permission, a principal sees its own and those that it may decide.',
+  method: 'GET',
+  path: '/v1/approvals',
+  input: z.strictObject({ status: z.enum([...approvalStatuses, 'all']).default('all'), ...pageInput }),
+  output: z.object({ approvals: z.array(approval), ...pageOutput }),
+  permission: 'discover',
+  mutates: false,
+  exactNumbers: true,
+})
+
+export const approvalShow = defineOperation({
+  name: 'approval.show',
+  summary: 'Show an approval with its arguments',
+  method: 'GET',
+  path: '/v1/approvals/{id}',
+  input: z.strictObject({ id }),
+  output: approval,
+  permission: 'discover',
+  mutates: false,
+  exactNumbers: true,
+})
+
+export const approvalApprove = defineOperation({
+  name: 'approval.approve',
+  summary: 'Approve a held call or a waiting step',
+  description: "It takes one of the policy's roles, or else `operate`. Nobody may approve their own call.",
+  method: 'POST',
+  path: '/v1/approvals/{id}/approve',
+  input: z.strictObject({ id, comment, data: z.unknown().optional().describe('For a step that asks for data.') }),
+  output: approval,
+  permission: 'use',
+  mutates: true,
+  exactNumbers: true,
+})
+
+export const approvalReject = defineOperation({
+  name: 'approval.reject',
+  summary: 'Reject a held call or a waiting step',
+  description: 'A principal that rejects its own call withdraws it.',
+  method: 'POST',
+  path: '/v1/approvals/{id}/reject',
+  input: z.strictObject({ id, comment }),
+  output: approval,
+  permission: 'use',
+  mutates: true,
+  exactNumbers: true,
+})

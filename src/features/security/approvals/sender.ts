@@ -1,0 +1,101 @@
+import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
+import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
+import { emptyObject, objectText, objectAt, patched, textAt, withMeta } from '../../../mcp/protocol/modern.ts'
+import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import { toJsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Approval } from './core/approval.ts'
+import { openCall, type StoredCall } from './stored-call.ts'
+
+/** Sends a request about the task that a call has created. */
+export type TaskRequest = (
+  request: Pick<Call, 'method' | 'params' | 'timeoutMs' | 'continuation'>,
+  signal: Signal,
+) => Promise<Outcome>
+
+export type SenderOptions = {
+  readonly calls: Pick<Dispatch, 'call' | 'callOn'>
+  readonly sealer: Pick<Sealer, 'open'>
+  readonly hasSession: (session: SessionId) => boolean
+  readonly timeoutOf: (server: ServerName) => number
+  /** If the outcome announces a task, waits for that task's outcome. */
+  readonly finishTask: (outcome: Outcome, request: TaskRequest) => Promise<Outcome>
+  readonly nextCallId: () => CallId
+  readonly stopped: Signal
+}
+
+/** A caller that waits for the approved call. */
+export type Attached = {
+  readonly call: Call
+  readonly onEvent: Caller['onEvent']
+  readonly cancelled: Signal
+  readonly only: NodeId | null
+}
+
+/** Sends an approved call through the whole pipeline, so that roles and policies judge it again and the audit log has it. */
+export class Sender {
+  readonly #options: SenderOptions
+
+  constructor(options: SenderOptions) {
+    this.#options = options
+  }
+
+  /** In the caller's session, so that it gets the server's progress and requests. The call outlives a client that leaves. */
+  sendFor(approval: Approval, { call, onEvent, cancelled, only }: Attached): Promise<Outcome> {
+    const { calls, stopped } = this.#options
+    // The key of a step stands for its arguments, except for `step.dir` and `step.url`, which differ between attempts.
+    if (approval.step !== null) {
+      const sent = { ...this.#approved(approval, call), timeoutMs: call.timeoutMs }
+      const caller = { onEvent, cancelled, left: null }
+      return only === null ? calls.call(sent, caller) : calls.callOn(only, sent, caller)
+    }
+    // A guard may redact a retry differently, but what was approved is what runs.
+    const params = patched(call.params, { arguments: textAt(this.#stored(approval).params, 'arguments') })
+    const sent = this.#approved(approval, { ...call, params, paramHeaders: undefined })
+    return calls.call(sent, { onEvent, cancelled: stopped, left: null })
+  }
+
+  /** Nobody could give input, so a stateless client's capabilities for that are withheld. */
+  async sendUnattended(approval: Approval): Promise<Outcome> {
+    const { calls, hasSession, finishTask, nextCallId, stopped } = this.#options
+    const { client, origin, params, ...stored } = this.#stored(approval)
+    const capabilities = objectText([['extensions', objectAt(client?.capabilities ?? emptyObject, 'extensions')]])
+    const call = this.#approved(approval, {
+      ...stored,
+      params: withMeta(params, { progressToken: undefined }),
+      origin: origin !== null && hasSession(origin.session) ? origin : null,
+      ...(client && { client: { ...client, capabilities } }),
+    })
+    let node: NodeId | undefined
+    const caller: Caller = { onEvent: () => undefined, cancelled: stopped, left: null }
+    const outcome = await calls.call(call, { ...caller, routed: (chosen) => (node = chosen) })
+    return finishTask(outcome, (request, cancelled) => {
+      const continuation = { ...request.continuation, node }
+      return calls.call({ ...call, ...request, id: nextCallId(), continuation }, { ...caller, cancelled })
+    })
+  }
+
+  #stored(approval: Approval): StoredCall {
+    const call = openCall(this.#options.sealer, approval)
+    if (call === null) throw new Error(`approval ${approval.id} has no call`)
+    return call
+  }
+
+  #approved({ id }: Approval, call: StoredCall): Call {
+    const { nextCallId, timeoutOf } = this.#options
+    const { server, origin, timeoutMs } = call
+    return {
+      ...call,
+      id: nextCallId(),
+      // A caller that chose a short timeout to stop waiting must not have the call cut short by it.
+      timeoutMs: timeoutMs !== null && timeoutMs > timeoutOf(server) ? timeoutMs : null,
+      // Under its own request id, the client's cancellation does not reach the call.
+      origin: origin && { ...origin, requestId: toJsonText(`approval:${id}`), isKept: false },
+      approval: id,
+      isUnresumable: true,
+      // The caller's rate limit was charged when the call was held.
+      isMediated: true,
+    }
+  }
+}

@@ -1,0 +1,96 @@
+/** Applies the policies of a tool to one call. */
+import type { PolicyConfig } from '../../../../config/sections/policies.ts'
+import { Budget, ValueError } from '../../../../expressions/budget.ts'
+import type { Variables } from '../../../../expressions/expression.ts'
+import { principalVariable } from '../../../../expressions/principal.ts'
+import type { Principal } from '../../../../model/principal.ts'
+import { parseExact } from '../../../../std/exact-json.ts'
+import { isObject } from '../../../../std/is-object.ts'
+import { exactNumberLimit, JsonLimitError, measureJson } from '../../../../std/json-budget.ts'
+import type { JsonText } from '../../../../std/json-text.ts'
+import { caseAmbiguity, numberReadings, readAmbiguity, textAmbiguity } from './ambiguity.ts'
+import type { Rule, ToolRules } from './policy-set.ts'
+
+/** What one policy makes of a call. `none`: its condition is false. */
+export type Finding = { readonly policy: PolicyConfig } & (
+  | { readonly effect: 'none' | 'approval' | 'check' }
+  | { readonly effect: 'deny'; readonly reason: string }
+)
+
+/** One finding per policy. A policy that cannot judge the call denies it, whatever its action. */
+export function judge(rules: ToolRules, params: JsonText, principal: Principal | null | undefined): Finding[] {
+  const readings =
+    rules.resembles === undefined ? readingsOf(params) : ambiguous(`the tool's name only resembles ${rules.resembles}`)
+  if (typeof readings === 'string')
+    return rules.rules.map(({ policy }) => ({ policy, effect: 'deny', reason: readings }))
+  const known = { tool: rules.tool, annotations: rules.annotations, principal: principalVariable(principal) }
+  const variables = readings.map((each) => ({ ...known, arguments: each }))
+  // A policy that only reports must not use up the budget of those that enforce.
+  const budgets = { enforce: new Budget(), report: new Budget() }
+  return rules.rules.map((rule): Finding => {
+    const { policy } = rule
+    const holds = conditionHolds(rule, variables, rules.inputSchema, budgets[policy.mode])
+    if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
+    if (!holds) return { policy, effect: 'none' }
+    if (policy.deny !== null) return { policy, effect: 'deny', reason: policy.deny }
+    return { policy, effect: policy.approval === null ? 'check' : 'approval' }
+  })
+}
+
+/** The enforced policies with this effect. */
+export function enforced(findings: readonly Finding[], effect: Finding['effect']): PolicyConfig[] {
+  return findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce').map(({ policy }) => policy)
+}
+
+export function denialAmong(findings: readonly Finding[]): Extract<Finding, { effect: 'deny' }> | undefined {
+  return findings.filter((each) => each.effect === 'deny').find(({ policy }) => policy.mode === 'enforce')
+}
+
+const ambiguous = (why: string): string => `the call could be read in two ways: ${why}`
+
+/** The arguments as written, followed by what a server with other numbers would see. A string says why there are none. */
+function readingsOf(params: JsonText): unknown[] | string {
+  try {
+    measureJson(params)
+    const problem = textAmbiguity(params)
+    if (problem !== null) return ambiguous(problem)
+    let hasExactNumbers = false
+    const countExact = exactNumberLimit()
+    const parsed = parseExact(params, () => {
+      hasExactNumbers = true
+      countExact()
+    }) as Record<string, unknown>
+    const misnamed = caseAmbiguity(parsed, ['name', 'arguments', 'task'])
+    if (misnamed !== null) return ambiguous(misnamed)
+    const given = parsed['arguments'] ?? {}
+    if (!isObject(given) || Object.getPrototypeOf(given) !== Object.prototype) return 'arguments must be a JSON object'
+    return hasExactNumbers ? [given, ...numberReadings(given)] : [given]
+  } catch (error) {
+    if (error instanceof JsonLimitError) return `the call cannot be judged, because it ${error.message}`
+    throw error
+  }
+}
+
+/** A string says why the condition has no single value. */
+function conditionHolds(
+  { condition, reads }: Rule,
+  readings: readonly Variables[],
+  inputSchema: unknown,
+  budget: Budget,
+): boolean | string {
+  if (condition === null) return true
+  if (condition instanceof ValueError) return condition.message
+  for (const path of reads) {
+    const problem = readAmbiguity(readings[0]?.['arguments'], path, inputSchema)
+    if (problem !== null) return ambiguous(problem)
+  }
+  try {
+    const [value, ...others] = readings.map((variables) => condition.evaluate(variables, budget))
+    if (typeof value !== 'boolean') return 'its condition did not return true or false'
+    if (others.every((other) => other === value)) return value
+    return ambiguous('the decision depends on digits that a 64-bit float cannot hold')
+  } catch (error) {
+    if (error instanceof ValueError) return error.message
+    throw error
+  }
+}

@@ -1,0 +1,112 @@
+import type { PolicyConfig } from '../../../../config/sections/policies.ts'
+import { ValueError } from '../../../../expressions/budget.ts'
+import { compileExpression, type Expression } from '../../../../expressions/expression.ts'
+import { parseObject } from '../../../../mcp/protocol/json-rpc.ts'
+import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
+import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
+import type { ServerName } from '../../../../model/ids.ts'
+import { isObject } from '../../../../std/is-object.ts'
+import { wildcardMatcher } from '../../../../std/wildcard.ts'
+import { namesServer } from '../../access/core/patterns.ts'
+import { foldCase } from './ambiguity.ts'
+
+export type Rule = {
+  readonly policy: PolicyConfig
+  /** An error if another version of Quorate accepted an expression that this one cannot compile. */
+  readonly condition: Expression | ValueError | null
+  /** The paths within `arguments` that the condition reads. */
+  readonly reads: readonly (readonly string[])[]
+  readonly matches: (name: string) => boolean
+}
+
+/** The policies that name one tool, and what their conditions know about it. */
+export type ToolRules = {
+  /** `server__name`, however the client named the tool. */
+  readonly tool: string
+  readonly rules: readonly Rule[]
+  readonly annotations: Readonly<Record<string, unknown>>
+  readonly inputSchema: unknown
+  /** Set if the name is not listed, but resembles this listed one. */
+  readonly resembles?: string
+}
+
+/** Compiled policies. Patterns are matched once per listed tool, so a call costs the same however many policies there are. */
+export class PolicySet {
+  readonly rules: readonly Rule[]
+  readonly #byEntry = new WeakMap<ListingEntry, ToolRules>()
+  readonly #looseNames = new WeakMap<Listing, Map<string, ToolRules>>()
+
+  constructor(policies: readonly PolicyConfig[]) {
+    this.rules = policies.map((policy) => compile(policy))
+  }
+
+  /** `listing` holds the server's tools under their own names. */
+  forTool(server: ServerName, own: string, listing: Listing | undefined): ToolRules {
+    const entry = listing?.find(own)
+    if (entry !== undefined) return this.#forEntry(entry)
+    // A server's own endpoint passes on any name, and a lenient server may take it for a listed one.
+    const similar = listing && this.#byLooseName(listing).get(looseName(own))
+    if (similar !== undefined) return { ...similar, resembles: similar.tool }
+    return { tool: `${server}__${own}`, rules: this.#naming(server, own), annotations: {}, inputSchema: undefined }
+  }
+
+  /** The result checks that could apply to some tool of the server. */
+  resultChecksOf(server: ServerName, listing: Listing | undefined): PolicyConfig[] {
+    return this.rules
+      .filter(
+        (rule) =>
+          rule.policy.check?.on === 'result' &&
+          (rule.policy.tools.some((pattern) => !pattern.includes('__') || namesServer(pattern, server)) ||
+            listing?.entries.some((entry) => this.#forEntry(entry).rules.includes(rule))),
+      )
+      .map(({ policy }) => policy)
+  }
+
+  #forEntry(entry: ListingEntry): ToolRules {
+    let found = this.#byEntry.get(entry)
+    if (found === undefined) {
+      const { server, own, text } = entry
+      const rules = this.#naming(server, own)
+      const { annotations, inputSchema } = (rules.length > 0 && parseObject(text)) || {}
+      found = { tool: `${server}__${own}`, rules, annotations: isObject(annotations) ? annotations : {}, inputSchema }
+      this.#byEntry.set(entry, found)
+    }
+    return found
+  }
+
+  /** A pattern may match any name under which some endpoint could list the tool. */
+  #naming(server: ServerName, own: string): Rule[] {
+    const names = [...new Set([`${server}__${own}`, own, publicName(server, own), literalName(server, own)])]
+    return this.rules.filter(({ matches }) => names.some((name) => matches(name)))
+  }
+
+  #byLooseName(listing: Listing): Map<string, ToolRules> {
+    let names = this.#looseNames.get(listing)
+    if (names === undefined) {
+      const named = listing.entries.filter((entry) => this.#forEntry(entry).rules.length > 0)
+      names = new Map(named.map((entry) => [looseName(entry.own), this.#forEntry(entry)]))
+      this.#looseNames.set(listing, names)
+    }
+    return names
+  }
+}
+
+function looseName(name: string): string {
+  return foldCase(name.split('\0', 1)[0] ?? '').replaceAll(/[^\p{L}\p{N}]/gu, '')
+}
+
+function compile(policy: PolicyConfig): Rule {
+  const matchers = policy.tools.map((pattern) => wildcardMatcher(pattern))
+  const reads = new Map<string, readonly string[]>()
+  const noteRead = (variable: string, keys: readonly string[]): void => {
+    if (variable === 'arguments') reads.set(JSON.stringify(keys), keys)
+  }
+  let condition: Rule['condition']
+  try {
+    condition = policy.when === null ? null : compileExpression(policy.when, noteRead)
+  } catch (error) {
+    if (!(error instanceof ValueError)) throw error
+    condition = error
+  }
+  return { policy, condition, reads: [...reads.values()], matches: (name) => matchers.some((each) => each(name)) }
+}

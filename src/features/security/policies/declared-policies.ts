@@ -1,0 +1,84 @@
+import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import { sameValue } from '../../../std/same-value.ts'
+import type { policiesState } from './state.ts'
+
+/** A policy in force, with the nodes whose files have its name. The last node's version applies. */
+export type DeclaredPolicy = PolicyConfig & { readonly nodes: readonly string[] }
+
+/**
+ * The policies in force on this node. Those of all nodes' files add up, and for one name the file that changed last wins.
+ * This node's own file applies even before it is replicated.
+ */
+export class DeclaredPolicies {
+  readonly state: ModuleHandle<typeof policiesState>
+  readonly #node: string
+  #own: readonly PolicyConfig[] | null
+  #current: readonly DeclaredPolicy[] | null = null
+
+  constructor(node: string, own: readonly PolicyConfig[] | null, state: ModuleHandle<typeof policiesState>) {
+    this.#node = node
+    this.#own = own
+    this.state = state
+    state.watch(() => (this.#current = null))
+  }
+
+  /** The same array until a policy changes. */
+  get current(): readonly DeclaredPolicy[] {
+    return (this.#current ??= this.#merge())
+  }
+
+  get isPublished(): boolean {
+    return this.#own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, this.#own)
+  }
+
+  reload(policies: readonly PolicyConfig[] | null): void {
+    this.#own = policies ?? []
+    this.#current = null
+  }
+
+  async publish(members: readonly string[]): Promise<void> {
+    const node = this.#node
+    if (this.#own === null || this.isPublished || !this.state.isEnabled || !members.includes(node)) return
+    await this.state.propose('declare', { node, policies: this.#own, members })
+  }
+
+  warnings(members: readonly string[]): string[] {
+    const { current, state } = this
+    if (current.length > 0 && !state.isEnabled)
+      return [
+        'until the cluster reaches feature level 3, policies bind only upgraded nodes whose file has them, and calls that need approval are refused',
+      ]
+    const warnings = current
+      .filter(({ nodes }) => !nodes.some((node) => members.includes(node)))
+      .map(
+        ({ name, nodes }) =>
+          `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of policies; copy it into a member's file to keep it`,
+      )
+    if (this.#own === null && state.tables.declarations.get(this.#node)?.policies.length)
+      warnings.push('this node has no policies section, but its earlier policies still apply; set "policies: []"')
+    return warnings
+  }
+
+  #merge(): DeclaredPolicy[] {
+    const files = new Map(
+      this.state.tables.declarations
+        .entries()
+        .sort(([, a], [, b]) => a.index - b.index)
+        .map(([node, { policies }]) => [node, policies]),
+    )
+    if (this.#own !== null && !this.isPublished) {
+      files.delete(this.#node)
+      files.set(this.#node, this.#own)
+    }
+    const merged = new Map<string, DeclaredPolicy>()
+    for (const [node, policies] of files)
+      for (const policy of policies) {
+        const nodes = [...(merged.get(policy.name)?.nodes ?? []), node]
+        // The newest file also decides the order.
+        merged.delete(policy.name)
+        merged.set(policy.name, { ...policy, nodes })
+      }
+    return [...merged.values()]
+  }
+}

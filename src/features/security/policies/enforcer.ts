@@ -1,0 +1,206 @@
+import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
+import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
+import type { Delivery, Receive } from '../../../mcp/calls/stages.ts'
+import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
+import { patched } from '../../../mcp/protocol/modern.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import type { NodeId } from '../../../model/ids.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import { jsonMembersNamed, jsonScalar } from '../../../std/json-text.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import type { HeldCalls } from '../approvals/held-calls.ts'
+import { foldCase } from './core/ambiguity.ts'
+import { denialAmong, enforced, judge, type Finding } from './core/judge.ts'
+import type { PolicySet, ToolRules } from './core/policy-set.ts'
+import { isGuardCall, type Checked, type Guards, type GuardVerdict } from './guards.ts'
+import { checkOutcome } from './result-checks.ts'
+
+export type PolicyDecision = {
+  readonly call: Call
+  readonly tool: string
+  readonly policy: PolicyConfig
+  readonly decision: 'deny' | 'approval' | 'allow' | 'redact' | 'withhold'
+}
+
+export type EnforcerOptions = {
+  readonly node: NodeId
+  readonly policies: () => PolicySet
+  readonly catalog: () => Catalog
+  readonly guards: Pick<Guards, 'ask'>
+  readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask'>
+  readonly resumableCalls: Pick<ResumableCalls, 'call'>
+  readonly waiting: WaitingCalls
+  readonly onDecision: (decision: PolicyDecision) => void
+}
+
+/** A call on its way through the policies of its tool. */
+type Judged = { readonly call: Call; readonly rules: ToolRules; readonly findings: readonly Finding[] }
+
+const neverCancelled = new LightSignal()
+const isNameMember = (name: string): boolean => name.length === 4 && foldCase(name) === 'name'
+
+/** The policy stage. In order: denials, checks of the arguments, approval, the call, checks of the result. */
+export class Enforcer {
+  readonly #options: EnforcerOptions
+
+  constructor(options: EnforcerOptions) {
+    this.#options = options
+  }
+
+  receive(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    if (isGuardCall(call.context)) return next(call, caller, delivery)
+    if (call.method !== 'tools/call') return this.#receiveOther(next, call, caller, delivery)
+    const { held } = this.#options
+    const rules = this.#rulesOf(call)
+    if (rules instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: rules })
+    const mayAttach = call.approval === undefined && held.hasUncollected(rules.tool)
+    if (rules.rules.length === 0 && !mayAttach) return next(call, caller, delivery)
+    const judged = judgedCall(call, rules)
+    if (call.approval === undefined) this.#report(judged)
+    const denial = this.#denial(judged)
+    if (denial !== null) return Promise.resolve(denial)
+    if (call.approval !== undefined) {
+      const added = enforced(judged.findings, 'approval').find(({ name }) => !held.covers(call, name))
+      if (added === undefined) return next(call, caller, delivery)
+      return Promise.resolve(denied(added, rules.tool, 'it began to apply after the call was held; call again'))
+    }
+    if (!mayAttach && judged.findings.every(({ effect }) => effect === 'none')) return next(call, caller, delivery)
+    return this.#proceed(next, judged, caller, delivery)
+  }
+
+  /** If the params name several tools, a server may choose any. One that has policies then refuses the repeated key. */
+  #rulesOf({ server, params }: Call): ToolRules | OperatingError {
+    const { policies, catalog } = this.#options
+    const listing = catalog().servers.get(server)?.tools
+    let rules: ToolRules | undefined
+    for (const range of jsonMembersNamed(params, isNameMember)) {
+      const name = jsonScalar(params, range)
+      if (typeof name !== 'string') return nameError
+      rules = policies().forTool(server, name, listing)
+      if (rules.rules.some(({ policy }) => policy.mode === 'enforce')) break
+    }
+    return rules ?? nameError
+  }
+
+  async #proceed(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const { held, waiting, onDecision } = this.#options
+    const judged = await waiting.during(first.call, caller, (signal) => this.#checkArguments(first, signal))
+    if ('kind' in judged) return judged
+    const { call, rules, findings } = judged
+    const { tool } = rules
+    const approvals = enforced(findings, 'approval')
+    const checks = findings
+      .filter(({ effect, policy }) => effect === 'check' && policy.check?.on === 'result')
+      .map(({ policy }) => policy)
+    if (approvals.length > 0 || held.hasUncollected(tool)) {
+      const onHeld = (): void => approvals.forEach((policy) => onDecision({ call, tool, policy, decision: 'approval' }))
+      const outcome = await held.hold({ call, original: first.call, tool, approvals, onHeld }, caller, delivery)
+      if (outcome !== null) return this.#checkResult({ call, tool }, outcome, checks, caller.cancelled)
+    }
+    if (checks.length === 0) return next(call, caller, delivery)
+    return this.#callAndCheck({ call, tool }, checks, caller, (...inner) => next(...inner, delivery))
+  }
+
+  /** A redaction changes what the server will receive, so every policy judges the call again. */
+  async #checkArguments(first: Judged, signal: Signal): Promise<Judged | Outcome> {
+    const asked = new Set<PolicyConfig>()
+    for (let judged = first; ;) {
+      const { call, rules, findings } = judged
+      const policy = findings.find(
+        (each) => each.effect === 'check' && each.policy.check?.on === 'arguments' && !asked.has(each.policy),
+      )?.policy
+      if (policy === undefined) return judged
+      asked.add(policy)
+      const verdict = await this.#ask(policy, { call, tool: rules.tool }, signal)
+      if (signal.aborted) return { kind: 'cancelled' }
+      if (verdict.decision === 'deny') return denied(policy, rules.tool, verdict.reason)
+      if (verdict.decision === 'allow') continue
+      // The headers mirror the old arguments. The executing node derives them anew.
+      const params = patched(call.params, { arguments: verdict.replacement })
+      judged = judgedCall({ ...call, params, paramHeaders: undefined }, rules)
+      const denial = this.#denial(judged)
+      if (denial !== null) return denial
+    }
+  }
+
+  #receiveOther(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const { policies, catalog, held } = this.#options
+    const { server, method } = call
+    const folded = foldCase(method).trim()
+    if (folded !== method && (folded === 'tools/call' || folded.startsWith('tasks/'))) {
+      const error = new OperatingError('bad-request', `the method must be written as ${folded.slice(0, 100)}`)
+      return Promise.resolve({ kind: 'rejected', error })
+    }
+    if (!method.startsWith('tasks/') || call.approval !== undefined) return next(call, caller, delivery)
+    const serve = (inner: Call, listener: Caller): Promise<Outcome> =>
+      held.serveTask(inner, listener) ?? next(inner, listener, delivery)
+    // A task does not say which tool it belongs to, so every check of the server applies.
+    const checks = policies().resultChecksOf(server, catalog().servers.get(server)?.tools)
+    return checks.length === 0 ? serve(call, caller) : this.#callAndCheck({ call, tool: null }, checks, caller, serve)
+  }
+
+  /** A client that reconnects resumes here, after the checks. No node retains the unchecked answer for it. */
+  #callAndCheck(
+    checked: Checked,
+    checks: readonly PolicyConfig[],
+    caller: Caller,
+    send: (call: Call, caller: Caller) => Promise<Outcome>,
+  ): Promise<Outcome> {
+    const { node, resumableCalls } = this.#options
+    caller.routed?.(node)
+    return resumableCalls.call(checked.call, caller, {
+      call: async (call, listener, cancelled) => {
+        const outcome = await send(
+          { ...call, isUnresumable: true },
+          { onEvent: ({ message }, flow) => listener.onEvent(message, flow), cancelled, left: null },
+        )
+        return this.#checkResult(checked, outcome, checks, cancelled)
+      },
+    })
+  }
+
+  #checkResult(checked: Checked, outcome: Outcome, checks: readonly PolicyConfig[], signal: Signal): Promise<Outcome> {
+    if (checks.length === 0) return Promise.resolve(outcome)
+    return checkOutcome(checked.call, outcome, checks, (policy, result) =>
+      this.#ask(policy, { ...checked, result }, signal),
+    )
+  }
+
+  /** The call does not wait for a guard that only reports. */
+  #ask(policy: PolicyConfig, checked: Checked, signal: Signal): Promise<GuardVerdict> {
+    const { guards, onDecision } = this.#options
+    const { call, tool, result } = checked
+    const isEnforced = policy.mode === 'enforce'
+    const asked = guards.ask(policy, checked, isEnforced ? signal : neverCancelled).then((verdict) => {
+      const decision = verdict.decision === 'deny' && result !== undefined ? 'withhold' : verdict.decision
+      if (!isEnforced || !signal.aborted) onDecision({ call, tool: tool ?? `${call.server}__*`, policy, decision })
+      return verdict
+    })
+    return isEnforced ? asked : Promise.resolve({ decision: 'allow' })
+  }
+
+  #report({ call, rules: { tool }, findings }: Judged): void {
+    for (const { policy, effect } of findings)
+      if (policy.mode === 'report' && (effect === 'deny' || effect === 'approval'))
+        this.#options.onDecision({ call, tool, policy, decision: effect })
+  }
+
+  #denial({ call, rules: { tool }, findings }: Judged): Outcome | null {
+    const denial = denialAmong(findings)
+    if (denial === undefined) return null
+    this.#options.onDecision({ call, tool, policy: denial.policy, decision: 'deny' })
+    return denied(denial.policy, tool, denial.reason)
+  }
+}
+
+const nameError = new OperatingError('bad-request', 'params.name must be a string')
+
+function judgedCall(call: Call, rules: ToolRules): Judged {
+  return { call, rules, findings: rules.rules.length === 0 ? [] : judge(rules, call.params, call.context?.principal) }
+}
+
+function denied({ name }: PolicyConfig, tool: string, reason: string): Outcome {
+  const message = `policy "${name}" denies this call of ${tool.slice(0, 200)}: ${reason}`
+  return { kind: 'rejected', error: new OperatingError('denied', message, { details: { policy: name } }) }
+}

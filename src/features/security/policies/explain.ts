@@ -1,0 +1,87 @@
+/** The answers of `policy list` and `policy test`. */
+import type { z } from 'zod'
+import { principalVariable } from '../../../expressions/principal.ts'
+import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { OperatingError } from '../../../model/operating-error.ts'
+import type { Principal } from '../../../model/principal.ts'
+import type { View } from '../../../operations/operation.ts'
+import { quoted } from '../../../operations/validation.ts'
+import { asJsonText } from '../../../std/json-text.ts'
+import type { KnownKey } from '../access/core/policy.ts'
+import { judge, type Finding } from './core/judge.ts'
+import type { PolicySet } from './core/policy-set.ts'
+import { findTool } from './guards.ts'
+import type { policyTest } from './operations.ts'
+
+type TestInput = z.output<typeof policyTest.input>
+
+/** How many listed tools each policy names. */
+export function toolCounts(policies: PolicySet, catalog: Catalog): Map<string, number> {
+  const counts = new Map(policies.rules.map(({ policy }) => [policy.name, 0]))
+  for (const { server, tools } of catalog.servers.values())
+    for (const { own } of tools.entries)
+      for (const { policy } of policies.forTool(server, own, tools).rules)
+        counts.set(policy.name, (counts.get(policy.name) ?? 0) + 1)
+  return counts
+}
+
+/** A mistyped pattern protects nothing, and a mistyped guard denies everything. */
+export function policyWarnings(policies: PolicySet, catalog: Catalog): string[] {
+  const counts = toolCounts(policies, catalog)
+  const names = (isAffected: (policy: PolicySet['rules'][number]['policy']) => boolean): string =>
+    policies.rules
+      .filter(({ policy }) => isAffected(policy))
+      .slice(0, 10)
+      .map(({ policy }) => `"${policy.name}"`)
+      .join(', ')
+  const unused = names(({ name }) => counts.get(name) === 0)
+  const unguarded = names(({ check }) => check !== null && findTool(catalog, check.tool) === undefined)
+  return [
+    ...(unused === '' ? [] : [`no listed tool matches the policies ${unused}; check their patterns`]),
+    ...(unguarded === '' ? [] : [`no server lists the guard of the policies ${unguarded}, so their checks deny`]),
+  ]
+}
+
+/** A key's roles are looked up unless they are given. */
+export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys: readonly KnownKey[]): Principal {
+  const { id, roles, data = {} } = typeof given === 'string' ? { id: given, roles: undefined } : given
+  if (roles !== undefined) return { id, roles, data }
+  const key = keys.find(({ name, status }) => status === 'active' && (id === name || id === `key:${name}`))
+  if (key !== undefined) return { id: `key:${key.name}`, roles: key.roles, data }
+  if (id.startsWith('key:')) throw new OperatingError('not-found', `no active key is ${quoted(id)}; see "key list"`)
+  return { id, roles: [], data }
+}
+
+export function explain(
+  policies: PolicySet,
+  catalog: Catalog,
+  input: Pick<TestInput, 'tool' | 'arguments'>,
+  principal: Principal | null,
+): View<typeof policyTest.output> {
+  const entry = findTool(catalog, input.tool)
+  if (entry === undefined) throw new OperatingError('not-found', `unknown tool ${quoted(input.tool)}; see "tool list"`)
+  const rules = policies.forTool(entry.server, entry.own, catalog.servers.get(entry.server)?.tools)
+  const findings = judge(rules, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
+  const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>
+    findings.filter((each) => each.effect === effect && each.policy.mode === 'enforce'),
+  )
+  const { id, roles } = principalVariable(principal)
+  return {
+    tool: rules.tool,
+    principal: { id, roles },
+    decision: decisive === undefined || decisive.effect === 'none' ? 'allow' : decisive.effect,
+    policy: decisive?.policy.name ?? null,
+    reason: decisive === undefined ? null : reasonOf(decisive),
+    policies: findings.map((finding) => {
+      const { name, mode, when } = finding.policy
+      return { name, mode, when, effect: finding.effect, reason: reasonOf(finding) }
+    }),
+  }
+}
+
+function reasonOf(finding: Finding): string | null {
+  const { approval, check } = finding.policy
+  if (finding.effect === 'deny') return finding.reason
+  if (finding.effect === 'approval') return `needs approval by ${approval?.roles.join(' or ') || 'an operator'}`
+  return finding.effect === 'check' ? `${check?.tool} checks the ${check?.on}` : null
+}

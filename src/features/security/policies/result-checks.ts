@@ -1,0 +1,62 @@
+/** Passes what a server answered through guards. The call has run, so a denial is a tool error and never a refusal. */
+import type { PolicyConfig } from '../../../config/sections/policies.ts'
+import type { Call, Outcome } from '../../../mcp/calls/call.ts'
+import { objectAt, patched, resultTypeOf, textAt } from '../../../mcp/protocol/modern.ts'
+import { jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import type { GuardVerdict } from './guards.ts'
+
+/** Asks one policy's guard about a tool result. */
+export type AskGuard = (policy: PolicyConfig, result: JsonText) => Promise<GuardVerdict>
+
+export async function checkOutcome(
+  call: Call,
+  outcome: Outcome,
+  policies: readonly PolicyConfig[],
+  ask: AskGuard,
+): Promise<Outcome> {
+  const check = async (original: JsonText): Promise<JsonText | null> => {
+    let result = original
+    for (const policy of policies) {
+      const verdict = await ask(policy, result)
+      if (verdict.decision === 'deny')
+        return toolError(`The call ran, but policy "${policy.name}" withheld its result: ${verdict.reason}`)
+      if (verdict.decision === 'redact') result = verdict.replacement
+    }
+    return result === original ? null : result
+  }
+  if (outcome.kind !== 'result' && outcome.kind !== 'error') return outcome
+  if (outcome.kind === 'error') {
+    // The errors of other task requests are about the request, and clients rely on their codes.
+    const isAnswer = call.method === 'tools/call' || call.method === 'tasks/result'
+    const replaced = isAnswer ? await check(toolError(outcome.error)) : null
+    return replaced === null ? outcome : { kind: 'result', result: replaced }
+  }
+  const { result } = outcome
+  if (call.method === 'tools/call' || call.method === 'tasks/result')
+    return isUnfinished(call, result) ? outcome : { kind: 'result', result: (await check(result)) ?? result }
+  // A modern task carries its result or error in its state.
+  const error = textAt(result, 'error')
+  const final = objectAt(result, 'result') ?? (error && toolError(error))
+  const replaced = final === undefined ? null : await check(final)
+  if (replaced === null) return outcome
+  const changes = {
+    status: toJsonText('completed'),
+    statusMessage: undefined,
+    error: undefined,
+    result: patched(replaced, { resultType: toJsonText('complete') }),
+  }
+  return { kind: 'result', result: patched(result, changes) }
+}
+
+const contentMembers = new Set(['content', 'structuredContent'])
+
+/** A new task or a request for input. A server cannot skip the check by labelling content as one of those. */
+function isUnfinished(call: Call, result: JsonText): boolean {
+  if (jsonMembers(result, contentMembers).size > 0) return false
+  if (call.client !== undefined && resultTypeOf(result) !== 'complete') return true
+  return objectAt(call.params, 'task') !== undefined && jsonScalarAt(result, 'task', 'taskId') !== undefined
+}
+
+function toolError(text: string): JsonText {
+  return toJsonText({ content: [{ type: 'text', text }], isError: true })
+}

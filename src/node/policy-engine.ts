@@ -1,0 +1,127 @@
+/** Starts what enforces policies and runs approved calls, on a node's parts. */
+import type { z } from 'zod'
+import { Answers } from '../features/security/approvals/answers.ts'
+import { HeldCalls } from '../features/security/approvals/held-calls.ts'
+import type { OpenApprovals } from '../features/security/approvals/open-approvals.ts'
+import type { DeclaredPolicies } from '../features/security/policies/declared-policies.ts'
+import { Runner } from '../features/security/approvals/runner.ts'
+import { Sender, type SenderOptions } from '../features/security/approvals/sender.ts'
+import type { approvalsState } from '../features/security/approvals/state.ts'
+import { holdsClaim, Sweeper } from '../features/security/approvals/sweeper.ts'
+import { PolicySet } from '../features/security/policies/core/policy-set.ts'
+import { Enforcer, type EnforcerOptions } from '../features/security/policies/enforcer.ts'
+import { explain, policyWarnings, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
+import { Guards } from '../features/security/policies/guards.ts'
+import type { policyList, policyTest } from '../features/security/policies/operations.ts'
+import { createdTask, followTask } from '../features/workflows/driver/tool-tasks.ts'
+import { workflowState } from '../features/workflows/state/module.ts'
+import type { Catalog } from '../mcp/routing/catalog.ts'
+import type { RequestContext } from '../model/principal.ts'
+import type { View } from '../operations/operation.ts'
+import type { ModuleHandle } from '../state/module-handle.ts'
+import type { Clock } from '../std/clock.ts'
+import { toJsonText } from '../std/json-text.ts'
+import { LightSignal, type Signal } from '../std/signal.ts'
+import type { Parts } from './parts.ts'
+
+export type PolicyEngineParts = Parts<
+  | 'access'
+  | 'blobs'
+  | 'calls'
+  | 'catalog'
+  | 'cluster'
+  | 'consensus'
+  | 'draining'
+  | 'isLeader'
+  | 'nextCallId'
+  | 'peers'
+  | 'servers'
+  | 'sessions'
+  | 'traffic'
+  | 'waiting'
+>
+
+export type PolicyEnginePorts = Pick<EnforcerOptions, 'onDecision'> & {
+  readonly state: ModuleHandle<typeof approvalsState>
+  readonly approvals: OpenApprovals
+  readonly declared: DeclaredPolicies
+}
+
+export type PolicyEngine = {
+  readonly enforcer: Enforcer
+  list(): View<typeof policyList.output>['policies']
+  test(input: z.output<typeof policyTest.input>, request: RequestContext): View<typeof policyTest.output>
+  warnings(): string[]
+}
+
+export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEnginePorts): PolicyEngine {
+  const { onDecision } = ports
+  const { node, access, calls, servers, waiting, nextCallId, clock, log } = parts
+  const catalog = (): Catalog => parts.catalog.current()
+  let declared = ports.declared.current
+  let compiled = new PolicySet(declared)
+  const policies = (): PolicySet => {
+    if (declared !== ports.declared.current) compiled = new PolicySet((declared = ports.declared.current))
+    return compiled
+  }
+  const guards = new Guards({ calls, catalog, nextCallId, clock, log })
+  const held = startApprovals(parts, ports)
+  const { resumableCalls } = servers
+  return {
+    enforcer: new Enforcer({ node, policies, catalog, guards, held, resumableCalls, waiting, onDecision }),
+    list() {
+      const counts = toolCounts(policies(), catalog())
+      return declared.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))
+    },
+    test({ principal, ...input }, request) {
+      const { keys } = access.policies.current
+      return explain(policies(), catalog(), input, principal ? testedPrincipal(principal, keys) : request.principal)
+    },
+    warnings: () => policyWarnings(policies(), catalog()),
+  }
+}
+
+function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: PolicyEnginePorts): HeldCalls {
+  const { node, blobs, calls, consensus, draining, sessions, traffic, waiting } = parts
+  const { isLeader, nextCallId, stops, clock, log } = parts
+  const { sealer } = consensus
+  const { rpc } = parts.peers
+  const stopped = new LightSignal()
+  if (stops.isRunning) stopped.abort()
+  else stops.add('approvals', () => stopped.abort())
+  const isDraining = (): boolean => stopped.aborted || draining.phase !== 'serving'
+  const answers = new Answers({ sealer, blobs, log })
+  const runner = new Runner({ node, state, answers, during: (work) => traffic.during(work), stopped, clock, log })
+  rpc.handle(holdsClaim, ({ id, token }) => runner.holds(id, token))
+  const sender = new Sender({
+    calls,
+    sealer,
+    hasSession: (session) => sessions.find(session) !== undefined,
+    timeoutOf: (server) => calls.router.of(server).policy.timeoutMs,
+    finishTask: taskFinisher(stopped, clock),
+    nextCallId,
+    stopped,
+  })
+  const { unfinished } = parts.cluster.module(workflowState).tables
+  const hasRunEnded = (run: string): boolean => !unfinished.has(run)
+  const mayRun = (): boolean => !isDraining() && !sealer.isLocked
+  void new Sweeper({ state, open, runner, sender, rpc, isLeader, mayRun, hasRunEnded, stopped, clock, log }).run()
+  const hasLeader = (): boolean => (consensus.status().raft?.leader ?? null) !== null
+  return new HeldCalls({ state, open, runner, sender, answers, sealer, waiting, isDraining, hasLeader, clock })
+}
+
+/** Follows a server's task as a workflow step does. */
+function taskFinisher(cancelled: Signal, clock: Clock): SenderOptions['finishTask'] {
+  const observer = { progress: () => undefined, taskStarted: () => undefined, isFollowedElsewhere: () => false }
+  return (outcome, send) => {
+    const task = createdTask(outcome)
+    if (task === null) return Promise.resolve(outcome)
+    const about = { params: toJsonText({ taskId: task.id }), continuation: { endpoint: task.endpoint } }
+    return followTask(task, null, {
+      request: (method, timeoutMs, signal) => send({ ...about, method, timeoutMs }, signal),
+      observer,
+      cancelled,
+      clock,
+    })
+  }
+}

@@ -1,0 +1,59 @@
+import { expect, it } from 'vitest'
+import { DeclaredPolicies } from '../../../../src/features/security/policies/declared-policies.ts'
+import { policiesState } from '../../../../src/features/security/policies/state.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
+
+const members = ['n1', 'n2']
+const summary = ({ current }) => current.map(({ name, deny, nodes }) => `${name} ${deny} ${nodes}`)
+
+async function setUp() {
+  const { handle } = memoryState(policiesState)
+  const n1 = new DeclaredPolicies(
+    'n1',
+    [
+      { name: 'a', deny: 'old' },
+      { name: 'b', deny: 'old' },
+    ],
+    handle,
+  )
+  const n2 = new DeclaredPolicies('n2', null, handle)
+  await n1.publish(members)
+  return { handle, n1, n2 }
+}
+
+it('adds up the files, and prefers the one that changed last', async () => {
+  const { n1, n2 } = await setUp()
+  n2.reload([{ name: 'a', deny: 'new' }])
+  expect(summary(n2)).toEqual(['b old n1', 'a new n1,n2'])
+  await n2.publish(members)
+  expect(summary(n1)).toEqual(summary(n2))
+  n1.reload(null)
+  await n1.publish(members)
+  expect(summary(n2)).toEqual(['a new n2'])
+})
+
+it('keeps the policies of a node that restarts without the section', async () => {
+  const restarted = new DeclaredPolicies('n1', null, (await setUp()).handle)
+  await restarted.publish(members)
+  expect([restarted.current.length, restarted.warnings(members)]).toEqual([
+    2,
+    [expect.stringContaining('policies: []')],
+  ])
+})
+
+it("keeps a former member's policies until the next change", async () => {
+  const { n2 } = await setUp()
+  await n2.publish(['n2'])
+  expect(n2.warnings(['n2'])).toHaveLength(2)
+  n2.reload([])
+  await n2.publish(['n2'])
+  expect(n2.current).toEqual([])
+})
+
+it('enforces its own file, warns and proposes nothing while older nodes are members', async () => {
+  const { handle } = memoryState(policiesState)
+  const own = new DeclaredPolicies('n1', [{ name: 'a', deny: 'own' }], { ...handle, isEnabled: false })
+  await own.publish(members)
+  expect([summary(own), handle.tables.declarations.size]).toEqual([['a own n1'], 0])
+  expect(own.warnings(members)).toEqual([expect.stringContaining('feature level 3')])
+})
