@@ -8,6 +8,8 @@ import type * as alerts from '../../features/observability/alerts/operations.ts'
 import type * as approvals from '../../features/security/approvals/operations.ts'
 import type * as audit from '../../features/security/audit/operations.ts'
 import type * as backup from '../../features/cluster/backup/operations.ts'
+import type * as calls from '../../features/observability/calls/operations.ts'
+import type * as logs from '../../features/observability/logs/operations.ts'
 import type * as files from '../../features/workflows/files/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
 import type * as kv from '../../features/kv/operations.ts'
@@ -52,6 +54,8 @@ export const operations = {
   'audit.list': route<typeof audit.auditList>('GET', '/v1/audit'),
   'audit.verify': route<typeof audit.auditVerify>('GET', '/v1/audit/verify'),
   'auth.whoami': route<typeof access.authWhoami>('GET', '/v1/whoami'),
+  'call.list': route<typeof calls.callList>('GET', '/v1/calls'),
+  'call.show': route<typeof calls.callShow>('GET', '/v1/calls/{id}'),
   'cluster.events': route<typeof monitoring.clusterEvents>('GET', '/v1/events'),
   'cluster.status': route<typeof monitoring.clusterStatus>('GET', '/v1/status'),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
@@ -69,6 +73,7 @@ export const operations = {
   'node.drain': route<typeof membership.nodeDrain>('POST', '/v1/nodes/{id}/drain'),
   'node.leave': route<typeof membership.nodeLeave>('POST', '/v1/nodes/{id}/leave'),
   'node.remove': route<typeof membership.nodeRemove>('DELETE', '/v1/nodes/{id}'),
+  'node.logs': route<typeof logs.nodeLogs>('GET', '/v1/nodes/{id}/logs'),
   'node.undrain': route<typeof membership.nodeUndrain>('DELETE', '/v1/nodes/{id}/drain'),
   'prompt.get': route<typeof resources.promptGet>('POST', '/v1/prompts/{name}/get'),
   'prompt.list': route<typeof tools.promptList>('GET', '/v1/prompts'),

@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { ApiError, call } from './api.ts'
 import { announceChange, isVisible, onChange } from './live.ts'
 import type { Input, OperationName, Output } from './operations.ts'
+import { route } from './router.ts'
 import { identity, may } from './session.ts'
 
 /** Loading while both are undefined. If both are set, `data` is the last good result. */
@@ -109,4 +110,10 @@ export function useDebounced(value: string, delayMs = 200): string {
     return () => clearTimeout(timer)
   }, [value])
   return settled
+}
+
+/** A pattern for text that contains the route's parameter. */
+export function useContains(name: string): string | undefined {
+  const text = useDebounced(route.value.parameters[name]?.trim() ?? '')
+  return text === '' ? undefined : `*${text}*`
 }

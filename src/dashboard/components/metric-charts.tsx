@@ -5,6 +5,8 @@ import { summarize } from '../core/series.ts'
 import { useHistory } from '../client/history.ts'
 import type { History, Input, Series } from '../client/operations.ts'
 import type { Query } from '../client/query.ts'
+import { link } from '../client/router.ts'
+import { may } from '../client/session.ts'
 import { Chart, lineColors, type Line } from './chart.tsx'
 import { Loaded, Unreachable } from './status.tsx'
 
@@ -56,7 +58,7 @@ export function MetricCharts({
   range?: string
 }): VNode {
   const query = useHistory(range, { ...scope, metric: metricsOf(charts, scope.by) })
-  return <ChartGrid charts={charts} query={query} by={scope.by} />
+  return <ChartGrid charts={charts} query={query} {...scope} />
 }
 
 /** Gives a name the same colour in every chart, unless another line of this chart has already taken it. */
@@ -74,11 +76,17 @@ export function ChartGrid({
   charts,
   query,
   by = 'cluster',
-}: {
+  node,
+  server,
+}: Scope & {
   charts: readonly ChartName[]
   query: Query<History>
-  by?: Scope['by']
 }): VNode {
+  const failedCalls = may('call.list') && (
+    <a href={link('calls', '', { outcome: 'failed', node, server })}>
+      <small>Failed calls</small>
+    </a>
+  )
   const chartOf = (name: ChartName, { times, series }: History): VNode => {
     const { title, format, labels, compared } = definitions[name]
     const all = series
@@ -96,6 +104,7 @@ export function ChartGrid({
         key={name}
         title={by !== 'cluster' && compared ? `${title} ${labels[compared]}` : title}
         note={note}
+        actions={name === 'errors' && failedCalls}
         times={times}
         lines={
           by === 'cluster'

@@ -7,16 +7,11 @@ import { CursorPager, pageSize, SearchFilter, SelectFilter, Table } from '../com
 import { formatDuration, formatTime, missing, optional, plural } from '../core/format.ts'
 import { call } from '../client/api.ts'
 import type { Input, Output } from '../client/operations.ts'
-import { useAction, useDebounced, useQuery } from '../client/query.ts'
+import { useAction, useContains, useQuery } from '../client/query.ts'
 import { route } from '../client/router.ts'
 import { may } from '../client/session.ts'
 
 type AuditRecord = Output<'audit.list'>['records'][number]
-
-function useContains(name: string): string | undefined {
-  const text = useDebounced(route.value.parameters[name]?.trim() ?? '')
-  return text === '' ? undefined : `*${text}*`
-}
 
 export function AuditPage(): VNode {
   const { kind, outcome, after } = route.value.parameters as Input<'audit.list'>

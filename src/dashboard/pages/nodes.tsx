@@ -13,6 +13,7 @@ import { link } from '../client/router.ts'
 import { may } from '../client/session.ts'
 import { DownloadBackup, NodeActions } from './node-actions.tsx'
 import { ServerTable } from './servers/list.tsx'
+import { NodeLogs } from './calls/node-logs.tsx'
 
 const labelsOf = ({ labels }: Member): string[] => Object.entries(labels).map((label) => label.join('='))
 const gaugesOf = ({ status, metrics }: Member): Member['metrics'] => (status === 'alive' ? metrics : {})
@@ -106,6 +107,7 @@ export function NodePage({ id }: { id: string }): VNode {
           )}
         </Loaded>
       </Card>
+      <NodeLogs id={id} />
     </Page>
   )
 }

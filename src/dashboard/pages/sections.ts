@@ -5,6 +5,8 @@ import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
 import { ApprovalPage, ApprovalsPage } from './approvals.tsx'
 import { AuditPage } from './audit.tsx'
+import { CallPage } from './calls/call.tsx'
+import { CallsPage } from './calls/list.tsx'
 import { CapacityPage } from './capacity.tsx'
 import { KvPage } from './clients/kv.tsx'
 import { PromptPage, PromptsPage } from './clients/prompts.tsx'
@@ -42,6 +44,7 @@ export const sectionGroups: readonly SectionGroup[] = [
   {
     title: 'Monitor',
     sections: [
+      { path: 'calls', icon: 'calls', needs: 'call.list', Index: CallsPage, Detail: CallPage },
       { path: 'alerts', icon: 'warn', needs: 'alert.list', Index: AlertsPage },
       { path: 'history', icon: 'history', needs: 'history.show', Index: HistoryPage },
       { path: 'capacity', icon: 'capacity', needs: 'server.headroom', Index: CapacityPage },

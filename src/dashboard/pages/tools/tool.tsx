@@ -1,6 +1,7 @@
 /** The page of one tool, with a form to call it. */
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
+import { ContentBlock } from '../../components/content.tsx'
 import { Card, Code, Page, Tags } from '../../components/layout.tsx'
 import { SchemaForm } from '../../components/schema-form.tsx'
 import { Badge, Empty, Loaded } from '../../components/status.tsx'
@@ -8,7 +9,9 @@ import { formatDuration } from '../../core/format.ts'
 import { listOf, objectOf, stringOf, type JsonObject } from '../../core/json.ts'
 import { call } from '../../client/api.ts'
 import { useQuery } from '../../client/query.ts'
+import { link } from '../../client/router.ts'
 import { may } from '../../client/session.ts'
+import { useReplay } from '../calls/replay.tsx'
 
 type Outcome = { readonly result: JsonObject; readonly durationMs: number }
 
@@ -23,7 +26,9 @@ export function ToolPage({ id: name }: { id: string }): VNode {
   const definition = objectOf(query.data?.definition)
   const [outcome, setOutcome] = useState<Outcome | null>(null)
   const request = useRef<AbortController>(null)
+  const replay = useReplay(name)
   const submit = async (value: unknown): Promise<void> => {
+    replay.check?.(value)
     setOutcome(null)
     request.current = new AbortController()
     const { signal } = request.current
@@ -38,14 +43,27 @@ export function ToolPage({ id: name }: { id: string }): VNode {
       Cancel call
     </button>
   )
+  const recent = may('call.list') && (
+    <a class="button" href={link('calls', '', { tool: name })}>
+      Recent calls
+    </a>
+  )
   return (
-    <Page title={name} badge={<Tags tags={hintsOf(definition)} />} summary={stringOf(definition.description)}>
+    <Page
+      title={name}
+      badge={<Tags tags={hintsOf(definition)} />}
+      summary={stringOf(definition.description)}
+      actions={recent}
+    >
+      {replay.notice}
       <Loaded query={query}>
         {() => (
           <div class="halves">
             <Card title="Arguments">
               {may('tool.call') ? (
                 <SchemaForm
+                  key={replay.key}
+                  initialJson={replay.json}
                   schema={definition.inputSchema}
                   submitLabel="Call tool"
                   onSubmit={submit}
@@ -100,13 +118,4 @@ function ToolResult({ result }: { result: JsonObject }): VNode {
       </details>
     </div>
   )
-}
-
-function ContentBlock({ block }: { block: JsonObject }): VNode {
-  const mimeType = stringOf(block.mimeType)
-  const source = `data:${mimeType};base64,${stringOf(block.data)}`
-  if (block.type === 'image' && /^image\/(?:png|jpeg|gif|webp)$/.test(mimeType))
-    return <img src={source} alt="Returned by the tool" />
-  if (block.type === 'audio' && /^audio\/[\w-]+$/.test(mimeType)) return <audio src={source} controls />
-  return <Code value={block.type === 'text' ? block.text : block} />
 }
