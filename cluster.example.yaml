@@ -316,6 +316,15 @@ gather:
   # Total size of one gather.
   bytesMax: 33554432 # default: 33554432; unit: bytes
 
+# Curated servers at /mcp/group/{name}; see docs/groups.md. For example:
+#   support:
+#     instructions: Use these for customer tickets.
+#     include: ['files__read_*']
+#     tools:
+#       find_ticket: { tool: sql__query, description: Finds a ticket, arguments: { database: support } }
+#     discovery: list
+groups: {} # default: {}
+
 # The model for `quorate query`. Questions, resources and tool results are sent to it.
 llm:
   # An OpenAI-compatible API, for example http://127.0.0.1:11434/v1

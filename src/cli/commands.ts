@@ -8,6 +8,7 @@ import { addClusterViews } from './commands/cluster-views.ts'
 import { addConfig } from './commands/config.ts'
 import { addCredential } from './commands/credential.ts'
 import { addDev } from './commands/dev.ts'
+import { addGroup } from './commands/group.ts'
 import { addHistory } from './commands/history.ts'
 import { addInit } from './commands/init.ts'
 import { addKey } from './commands/key.ts'
@@ -53,6 +54,7 @@ export function addCommands(program: Command, context: CommandContext, startNode
   addAudit(program, context)
   addRaft(program, context)
   addTool(program, context)
+  addGroup(program, context)
   addResource(program, context)
   addPrompt(program, context)
   addQuery(program, context)

@@ -9,6 +9,7 @@ import type { Config } from './schema.ts'
 import type { Source } from './source.ts'
 import { checkAuth, hasAuthentication } from './sections/auth.ts'
 import { checkPolicies } from './sections/policies.ts'
+import { checkGroups } from './sections/groups.ts'
 import { warnOfEqualPriorities } from './check-priorities.ts'
 
 /** The secret in cluster.example.yaml. It is public, so `start` refuses it. */
@@ -31,6 +32,7 @@ export function checkConfig(config: Config, source: Source): void {
   checkCapacity(config, source)
   warnOfEqualPriorities(config, source)
   checkAuth(config.auth, source)
+  checkGroups(config.groups, source)
   checkPolicies(config.policies ?? [], config.auth, source)
   const { heartbeatMs, electionTimeoutMs } = config.consensus
   if (electionTimeoutMs < 5 * heartbeatMs)

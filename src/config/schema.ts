@@ -11,6 +11,7 @@ import { callsSection } from './sections/calls.ts'
 import { clusterSection } from './sections/cluster.ts'
 import { consensusSection } from './sections/consensus.ts'
 import { gossipSection } from './sections/gossip.ts'
+import { groupsSection } from './sections/groups.ts'
 import { httpSection } from './sections/http.ts'
 import { advertiseSection, listenSection } from './sections/listen.ts'
 import { logSection } from './sections/log.ts'
@@ -49,6 +50,7 @@ export const configSchema = z.strictObject({
   calls: callsSection.prefault({}),
   alerts: alertsSection.prefault({}),
   tracing: tracingSection.prefault({}),
+  groups: groupsSection,
   mcpServers: z.record(z.string(), serverSchema).default({}),
   log: logSection.prefault({}),
 })

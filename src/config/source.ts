@@ -114,7 +114,7 @@ export class Source {
 
   /** Files that started the first release must still load. It had no `auth` section and took no objects, so those are strict. */
   #isLenientAt([section]: Path): boolean {
-    return this.#origin.kind === 'file' && section !== 'auth' && section !== 'policies'
+    return this.#origin.kind === 'file' && section !== 'auth' && section !== 'groups' && section !== 'policies'
   }
 
   #atLine(line: number): Place {
@@ -147,7 +147,11 @@ export class Source {
   #expand(template: string, path: Path): unknown {
     const warning = literalWarning(template, path)
     if (warning !== undefined) this.warn(path, warning)
-    const { text, names, errors } = expand(template, { ...this.#scope, allowsVolume: mayReferToVolume(path) }, path)
+    const { text, names, errors } = expand(
+      withExpressionsKept(template, path),
+      { ...this.#scope, allowsVolume: mayReferToVolume(path) },
+      path,
+    )
     for (const error of errors) this.rejectUnresolved(path, error)
     if (names.length === 0) return text
     this.variables.set(keyText(path), names)
@@ -169,6 +173,11 @@ function dropEmptyForeignKeys(root: MapEditor): void {
   drop(root, [])
   const servers = root.child('mcpServers')
   for (const name of servers?.names() ?? []) drop(servers?.child(name), ['mcpServers', name])
+}
+
+/** In a group, `${{` starts an expression, not a variable. */
+function withExpressionsKept(template: string, [section]: Path): string {
+  return section === 'groups' ? template.replaceAll('${{', () => '$${{') : template
 }
 
 /** Maps in which skipping an entry cannot widen access or placement. */

@@ -20,6 +20,11 @@ export function validateServers(source: Source): Config['mcpServers'] | null {
   return validateWith((serversSchema ??= configSchema.pick({ mcpServers: true })), source)?.mcpServers ?? null
 }
 
+/** For a source that has only `groups`. */
+export function validateGroups(source: Source): Config['groups'] | null {
+  return validateWith(configSchema.pick({ groups: true }), source)?.groups ?? null
+}
+
 let serversSchema: z.ZodType<Pick<Config, 'mcpServers'>> | undefined
 
 function validateWith<Parsed>(schema: z.ZodType<Parsed>, source: Source): Parsed | null {

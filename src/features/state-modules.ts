@@ -3,6 +3,7 @@ import { placementState } from './servers/placement/state.ts'
 import { affinityState } from './servers/routing/state.ts'
 import { registryState } from './servers/registry/state/registry.ts'
 import { callKeysState } from './clients/idempotency/state.ts'
+import { groupsState } from './clients/groups/state.ts'
 import { workflowState } from './workflows/state/module.ts'
 import { accessState } from './security/access/state.ts'
 import { sessionSettingsState } from './clients/sessions/state/settings.ts'
@@ -27,6 +28,7 @@ export const stateModules: readonly StateModule[] = [
   callKeysState,
   credentialsState,
   namedCredentialsState,
+  groupsState,
   pinningState,
   registryState,
   sessionSettingsState,

@@ -10,6 +10,7 @@ import { wireQueries } from './queries.ts'
 import { wireCredentials } from './credentials.ts'
 import { wireStoredCredentials } from './stored-credentials.ts'
 import { wirePinning } from './pinning.ts'
+import { wireGroups } from './groups.ts'
 import { wireModernMcp } from './modern-mcp.ts'
 
 /** Starts the features in order, before the node serves HTTP. Each registers its own stop with `parts.stops`. */
@@ -27,6 +28,7 @@ const features: readonly ((parts: NodeParts) => unknown)[] = [
   startSecretRotation,
   wireOperations,
   (parts) => wireInbox(parts, wireWorkflows(parts)),
+  wireGroups,
   wireModernMcp,
   wireQueries,
 ]
