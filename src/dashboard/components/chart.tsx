@@ -21,8 +21,11 @@ export const lineColors = ['#7470f2', '#14a79a', '#dd8a0b', '#e0569b', '#3b94e8'
 const height = 170
 /** Close enough together that a narrow chart still has several labels. */
 const timeSteps = [
-  1, 2, 3, 5, 10, 15, 20, 30, 60, 120, 180, 240, 360, 480, 720, 1440, 2880, 4320, 7200, 10_080, 14_400,
-].map((minutes) => minutes * 60_000)
+  [1, 2, 5, 10, 15, 20, 30].map((seconds) => seconds * 1000),
+  [1, 2, 3, 5, 10, 15, 20, 30].map((minutes) => minutes * 60_000),
+  [1, 2, 3, 4, 6, 8, 12].map((hours) => hours * 3_600_000),
+  [1, 2, 3, 5, 7, 10].map((days) => days * 86_400_000),
+].flat()
 const binarySteps = Array.from({ length: 50 }, (_, power) => 2 ** power)
 
 export function Chart({
@@ -123,7 +126,7 @@ function optionsOf(lines: readonly Line[], format: Format, width: number): uPlot
       {
         ...axis,
         size: 24,
-        space: 50,
+        space: 58,
         incrs: timeSteps,
         grid: { show: false },
         values: (_, ticks, __, ___, stepMs) => ticks.map((time) => tickLabel(time, stepMs)),
@@ -147,7 +150,7 @@ function isolatedPoints(plot: uPlot, line: number): number[] {
 
 function tickLabel(time: number, stepMs: number): string {
   const date = new Date(time)
-  const clock = date.toTimeString().slice(0, 5)
+  const clock = date.toTimeString().slice(0, stepMs < 60_000 ? 8 : 5)
   return stepMs >= 86_400_000 || clock === '00:00'
     ? date.toLocaleDateString('en', { month: 'short', day: 'numeric' })
     : clock

@@ -14,6 +14,8 @@ type TableProps<Row> = {
   /** Headings of right-aligned columns. */
   numeric?: readonly string[]
   empty?: VNode
+  /** On a phone, wraps each row instead of scrolling sideways. Default: if the table has actions. */
+  wraps?: boolean
 }
 
 export const pageSize = 50
@@ -34,13 +36,20 @@ export function matchesSearch(...texts: string[]): boolean {
   return texts.some((text) => text.toLowerCase().includes(wanted))
 }
 
-export function Table<Row>({ rows, keyOf, columns, numeric = [], empty }: TableProps<Row>): VNode {
+export function Table<Row>({
+  rows,
+  keyOf,
+  columns,
+  numeric = [],
+  empty,
+  wraps = actionsHeading in columns,
+}: TableProps<Row>): VNode {
   if (rows.length === 0 && empty) return empty
   const classOf = (heading: string): string | undefined =>
     [...numeric, actionsHeading].includes(heading) ? 'numeric' : undefined
   const cells = Object.entries(columns)
   return (
-    <div class="scroll" tabIndex={0}>
+    <div class={wraps ? 'scroll wraps' : 'scroll'} tabIndex={0}>
       <table>
         <thead>
           <tr>
@@ -55,7 +64,7 @@ export function Table<Row>({ rows, keyOf, columns, numeric = [], empty }: TableP
           {rows.map((row) => (
             <tr key={keyOf(row)}>
               {cells.map(([heading, cell]) => (
-                <td key={heading} class={classOf(heading)}>
+                <td key={heading} class={classOf(heading)} data-heading={heading}>
                   {cell(row)}
                 </td>
               ))}

@@ -31,6 +31,7 @@ export function AlertTable({ alerts }: { alerts: readonly Alert[] }): VNode {
       rows={alerts}
       keyOf={({ rule, subject, since }) => `${rule} ${subject} ${since}`}
       empty={empty}
+      wraps
       numeric={['Since', 'Duration']}
       columns={{
         State: ({ state, severity }) => (

@@ -36,6 +36,7 @@ export function Attention({ servers = [] }: { servers?: readonly Server[] }): VN
           <Table
             rows={isWhole ? concerns : concerns.slice(0, rowsShown)}
             keyOf={({ target }) => link(...target)}
+            wraps
             numeric={['Since']}
             columns={{
               State: ({ state }) => <Badge state={state} />,

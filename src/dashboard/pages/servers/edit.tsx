@@ -166,6 +166,7 @@ function Plan({ plan, warnings }: Planned): VNode | null {
     <>
       <section class="card" aria-label="Preview">
         <Table
+          wraps
           rows={changes}
           keyOf={({ key }) => key}
           empty={<p class="padded">The definition stays the same.</p>}
