@@ -1,3 +1,4 @@
+/** Turns node URLs into the URLs of an MCP endpoint. */
 import { OperatingError } from '../model/operating-error.ts'
 import { defaultUrl } from './client.ts'
 

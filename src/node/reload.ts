@@ -1,3 +1,4 @@
+/** Wires reloads of the configuration file. */
 import { configReload } from '../features/cluster/reload/operations.ts'
 import { watchFile } from '../features/cluster/reload/watch-file.ts'
 import { OperatingError } from '../model/operating-error.ts'

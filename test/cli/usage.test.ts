@@ -40,6 +40,16 @@ describe('server add', () => {
     expect(node.seen).toEqual([])
   })
 
+  it.each([
+    ['docker run -e A=1 image', true],
+    ['-e A=1 -- docker run -e B=1 image', false],
+    ['node server.js -e A=1', false],
+  ])('warns if it takes an option from the middle of a command: %s', async (line, warns) => {
+    node.answers.set('POST /v1/servers', { body: { warnings: [] } })
+    const { code, stderr } = await run(`server add m --no-wait ${line}`)
+    expect([code, stderr.includes('warning: Quorate takes -e; to pass it to docker')]).toEqual([0, warns])
+  })
+
   it.each(['server.py', 'bin/mcp', './a.org/mcp', '/opt/My Tools/server', 'httpd', 'python3.12'])(
     'takes %s for a command',
     async (command) => {

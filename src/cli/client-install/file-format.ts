@@ -1,3 +1,4 @@
+/** What `client install` needs from a file format. */
 import type { Entry } from './clients.ts'
 
 export type EntryEdit = { readonly section: string; readonly name: string; readonly entry: Entry; readonly eol: string }

@@ -1,3 +1,4 @@
+/** Lets the `run` commands take the beginning of an id. */
 import type { ApiClient } from '../../api/client/client.ts'
 import { runList } from '../../features/workflows/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'

@@ -4,9 +4,9 @@ import type { Command } from 'commander'
 import { isLoopbackHost } from '../../model/addresses.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 
-/** Explains an unknown option that follows a command, as in `server add m npx -y pkg`. */
+/** Explains options that were meant for the server's command, as in `server add m npx -y pkg`. */
 export function explainsCommandOptions(command: Command): Command {
-  return command.configureOutput({
+  return command.hook('preAction', warnOfTakenOptions).configureOutput({
     outputError(text, write) {
       const option = /^error: unknown option '([^'=]+)/.exec(text)?.[1]
       const [name, program = '-'] = command.args
@@ -15,6 +15,21 @@ export function explainsCommandOptions(command: Command): Command {
       write(`error: unknown option '${option}'; to pass it to ${program}, put -- before the command: ${corrected}\n`)
     },
   })
+}
+
+/** In `server add m docker run -e A=1 image`, this program takes `-e`, and the command would silently run without it. */
+function warnOfTakenOptions(command: Command): void {
+  const [name = '', ...target] = command.args
+  // Commander keeps the words on the root command, but does not declare that.
+  const words = (command.parent?.parent as { readonly rawArgs?: readonly string[] } | undefined)?.rawArgs ?? []
+  if (target.length < 2 || words.includes('--')) return
+  const start = words.indexOf(target[0] ?? '', words.indexOf(name) + 1)
+  const taken = words.slice(start, start + target.length).find((word, index) => word !== target[index])
+  if (!taken?.startsWith('-')) return
+  const option = taken.split('=')[0]
+  command
+    .configureOutput()
+    .writeErr?.(`warning: Quorate takes ${option}; to pass it to ${target[0]}, put -- before the command\n`)
 }
 
 /** Throws if the name is really the target. */

@@ -4,6 +4,7 @@ import type { ApiClient, CallOptions } from '../../api/client/client.ts'
 import { promptList, toolList } from '../../features/clients/tools/operations.ts'
 import { nodeList } from '../../features/cluster/membership/operations.ts'
 import { keyList } from '../../features/security/access/operations.ts'
+import { credentialList } from '../../features/security/credentials/named/operations.ts'
 import { serverList } from '../../features/servers/registry/operations.ts'
 import { runList, workflowList } from '../../features/workflows/operations.ts'
 import { makeClient } from '../client.ts'
@@ -23,12 +24,13 @@ const sources = {
   run: async (client, options) => ids((await client.call(runList, { limit: 20 }, options)).runs),
   node: async (client, options) => ids((await client.call(nodeList, {}, options)).members),
   key: async (client, options) => names((await client.call(keyList, page, options)).keys),
+  credential: async (client, options) => names((await client.call(credentialList, page, options)).credentials),
 } satisfies Record<string, Source>
 
 export type NameKind = keyof typeof sources
 
 /** These commands take a name that does not exist yet. */
-const creating = new Set(['add', 'create', 'add-learner'])
+const creating = new Set(['add', 'create', 'set', 'add-learner'])
 const waitMs = 1500
 
 /** `<server>` and `--server` name a server. `<name>` and `<id>` name what their top-level command manages. */

@@ -3,6 +3,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { probeSandbox } from '../../../src/mcp/upstream/sandbox/support.ts'
+import { runAgainst } from '../../cli/fake-node.ts'
 import { waitFor } from '../../wait.ts'
 import { roomyAddresses } from '../roomy-addresses.ts'
 
@@ -198,6 +200,12 @@ describe('quorate dev', () => {
     })
     await ready(dev)
     expect(dev.stdout()).toContain('tool call files__list')
+
+    // Without a sandbox the command is refused, and with one its script is.
+    writeFileSync(path.join(folder, 'own.js'), '')
+    const { stderr } = await runAgainst(urls(dev)[0], ['server', 'add', 'own', '--', 'node', 'own.js'])
+    expect(stderr).toContain('restart the cluster with "quorate dev --allow-commands"')
+    expect(stderr.includes('is registered')).toBe(probeSandbox().problem === null)
   })
 
   it('suggests commands under the name by which it was invoked', () => {

@@ -15,7 +15,7 @@ import { ineligibleNodes } from './eligibility.ts'
 import type { serverList, serverLogs, serverMatrix, serverShow, ServerView } from './operations.ts'
 import { acceptsCalls } from './operations.ts'
 import { serverView, serverViews, type ServerViewParts } from './views.ts'
-import { serverWarnings } from './warnings.ts'
+import { refusedProgram, serverWarnings } from './warnings.ts'
 
 /** Answers questions about servers from this node's state, with diagnostics from the nodes that run them. */
 export class ServerQueries {
@@ -66,7 +66,9 @@ export class ServerQueries {
     ])
     const faults = view.replicas.length === 0 ? [] : catalog().faults.filter(({ server }) => server === name)
     const entryProblems = faults.map(({ node, list, reason }) => ({ node, message: `${list}: ${reason}` }))
-    const warnings = entry === undefined ? [] : serverWarnings(entry, [...(replicas().get(name)?.values() ?? [])])
+    const published = [...(replicas().get(name)?.values() ?? [])]
+    const warnings =
+      entry === undefined ? [] : [...serverWarnings(entry, published), ...refusedProgram(published, registry.remedyFor)]
     const [record, settings] = [this.#parts.volumes.get(name), entry?.policy.volume]
     const rollout = withReplacements(entry, replacements)
     const isReplacing = [...replacements.values()].some(({ state }) => state === 'starting')

@@ -1,7 +1,7 @@
 import { writingTools } from '../../../mcp/routing/writing-tools.ts'
 import type { Replica } from '../../../model/replica.ts'
 import { effectiveAffinity } from '../../../model/routing-policy.ts'
-import type { RegistryEntry } from './registry.ts'
+import type { Registry, RegistryEntry } from './registry.ts'
 
 /** What an operator should know about a server whose definition is valid. */
 export function serverWarnings(entry: RegistryEntry, replicas: readonly Replica[]): string[] {
@@ -16,6 +16,14 @@ function exitInSandbox({ source }: RegistryEntry, replicas: readonly Replica[]):
       ? 'use --read or --write (within registry.allowPaths) or --allow-host of "quorate server update"'
       : 'add it to sandbox.read, sandbox.write or sandbox.allowHosts'
   return `a sandbox hides the files and hosts that its entry does not name; if the server needs one, ${remedy}`
+}
+
+/** A user's own script is outside `allowPaths` by default. `remedyFor` says how to change a guard on this node. */
+export function refusedProgram(replicas: readonly Replica[], remedyFor: Registry['remedyFor']): string[] {
+  if (!replicas.some(({ reason }) => reason?.includes("neither in the node's PATH nor under registry.allowPaths")))
+    return []
+  const needs = 'the program needs its directory in registry.allowPaths, or registry.allowCommands: true'
+  return [needs + (remedyFor?.(needs) ?? '')]
 }
 
 const toolsNamedMax = 3
