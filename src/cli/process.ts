@@ -1,0 +1,112 @@
+/** Runs the CLI in this process: real streams, signals and the exit code. Everything else is in program.ts. */
+import { readFileSync } from 'node:fs'
+import path from 'node:path'
+import { setFlagsFromString } from 'node:v8'
+import { exitCodes } from './exit-codes.ts'
+import { runProgram } from './program.ts'
+import type { Terminal } from './printers/terminal.ts'
+
+/** A launcher forwards the signal that the terminal already sent, so a repeat within this time is ignored. */
+const sameSignalMs = 500
+/** How long to wait at exit for stderr to be read. */
+const unreadLogMs = 1000
+
+/** `onNodeStarted` is called before any V8 flag changes. */
+export async function runProcess(onNodeStarted?: () => void): Promise<void> {
+const interrupt = new AbortController()
+const insistence = new AbortController()
+let firstSignalMs = Infinity
+let hangup: (() => void) | null = null
+// Keep the listener, so that a later signal does not kill the process during shutdown.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  process.on(signal, () => {
+    if (signal === 'SIGHUP' && hangup !== null) return hangup()
+    const nowMs = performance.now()
+    firstSignalMs = Math.min(firstSignalMs, nowMs)
+    interrupt.abort()
+    if (nowMs - firstSignalMs >= sameSignalMs) insistence.abort()
+  })
+
+// A reader that closes early (`| head`) is not a failure.
+const unread = new AbortController()
+let unreadIsUsed = false
+process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+  unread.abort()
+  if (!unreadIsUsed) process.exit(error.code === 'EPIPE' ? 0 : exitCodes.failed)
+})
+// The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must not
+// be reported as failed.
+process.stderr.on('error', () => undefined)
+
+let stdinIsUsed = false
+const terminal: Terminal = {
+  stdout: process.stdout,
+  stderr: process.stderr,
+  get stdin() {
+    stdinIsUsed = true
+    return process.stdin
+  },
+  env: process.env,
+  get unread() {
+    unreadIsUsed = true
+    return unread.signal
+  },
+  self: ownName(process.argv[1]),
+  interrupted: interrupt.signal,
+  insisted: insistence.signal,
+  onHangup: (listener) => void (hangup = listener),
+}
+
+process.exitCode = await runProgram({
+  args: process.argv.slice(2),
+  terminal,
+  version: ownVersion(),
+  async startNode(config, options) {
+    makeTerminalNonBlocking()
+    // Only `start` loads the node, so that other commands start faster.
+    const { startNode } = await import('../node/node.ts')
+    const node = await startNode(config, options)
+    onNodeStarted?.()
+    // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
+    tuneHeapGrowth()
+    return node
+  },
+})
+if (stdinIsUsed) process.stdin.destroy()
+// Unread log output would keep the process alive forever.
+setInterval(() => {
+  if (process.stderr.writableLength > 0 && process.stdout.writableLength === 0) process.exit()
+}, unreadLogMs).unref()
+}
+
+/**
+ * Delays marking until a heap is four times its live size. By default V8 lets small heaps grow by only half. The
+ * consensus thread's heap, with 15 MB live, was then marked twice a second under load, with a pause of about 10 ms each
+ * time.
+ */
+function tuneHeapGrowth(): void {
+  setFlagsFromString('--heap-growing-percent=300')
+}
+
+/** Makes terminal writes asynchronous, as for a pipe. A stalled terminal (Ctrl-S, a lost ssh) would block the node. */
+function makeTerminalNonBlocking(): void {
+  const { isTTY, _handle: handle } = process.stderr as { isTTY?: boolean; _handle?: TerminalHandle }
+  if (isTTY === true) handle?.setBlocking?.(false)
+}
+
+/** An internal of node:tty, which has no public API for this. */
+type TerminalHandle = { setBlocking?(isBlocking: boolean): void }
+
+function ownVersion(): string {
+  const file = path.resolve(import.meta.dirname, '../../package.json')
+  const { version } = JSON.parse(readFileSync(file, 'utf8')) as { version: string }
+  return version
+}
+
+/** The command by which the user runs this program: a file path or an npx command in a clone, else its name. */
+function ownName(script: string | undefined): string {
+  if (script === undefined || !script.endsWith('.js'))
+    return process.env['npm_command'] === 'exec' ? 'npx quorate' : 'quorate'
+  const short = path.relative(process.cwd(), script)
+  return `node ${short.startsWith('..') ? script : short}`
+}
