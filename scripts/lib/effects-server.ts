@@ -10,6 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 export type Effect = { event: 'start' | 'end' | 'cancelled'; key: string }
 
 type Arguments = {
+  /** Names a call that has no idempotency key. */
+  key?: string
   sleepMs?: number
   /** Waits until a file of this name exists in the folder. */
   gate?: string
@@ -30,7 +32,7 @@ async function act(id: unknown, { arguments: given = {}, _meta: meta }: Params):
     if (folder !== undefined)
       appendFileSync(
         path.join(folder, 'effects'),
-        `${JSON.stringify({ event, key: meta?.['quorate/idempotencyKey'] })}\n`,
+        `${JSON.stringify({ event, key: meta?.['quorate/idempotencyKey'] ?? given.key })}\n`,
       )
   }
   record('start')

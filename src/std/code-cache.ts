@@ -4,7 +4,7 @@
  */
 import { createHash, type Hash } from 'node:crypto'
 import { accessSync, constants, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
+import Module from 'node:module'
 import path from 'node:path'
 import { cachedDataVersionTag } from 'node:v8'
 import { Script } from 'node:vm'
@@ -34,7 +34,7 @@ export function loadWithCodeCache(file: string): CachedModule {
     isIntact ? { filename: file, cachedData: data } : { filename: file },
   )
   const module = { exports: {} }
-  ;(script.runInThisContext() as Wrapper)(module, createRequire(file), file, path.dirname(file))
+  ;(script.runInThisContext() as Wrapper)(module, Module.createRequire(file), file, path.dirname(file))
   const isCached = script.cachedDataRejected === false
   return {
     exports: module.exports,

@@ -1,0 +1,152 @@
+/**
+ * The share of calls that succeed while one of five nodes after another is killed, frozen or drained, or the servers are updated.
+ * `availability.ts [--minutes 10] [--every 30]`
+ *
+ * The clients are the official SDK behind `quorate stdio`, which knows all nodes. They send at a fixed rate, whether or not
+ * earlier calls have ended, and never retry. The command fails if an unmarked call ran twice or an answer was wrong.
+ */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseArgs } from 'node:util'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
+import { waitFor } from '../test/wait.ts'
+import { scriptCommand } from './lib/child-script.ts'
+import type { Effect } from './lib/effects-server.ts'
+import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
+import { builtCli } from './lib/node-process.ts'
+import { printTable, quantile } from './lib/table.ts'
+import { untilHealthy } from './lib/unreliable-servers.ts'
+import { api } from './lib/workflow-api.ts'
+
+type Kind = 'read-only' | 'unmarked'
+type Result = { readonly kind: Kind; readonly key: string; readonly fault: string; readonly ms: number; readonly error?: string }
+
+const { values: flags } = parseArgs({
+  options: { minutes: { type: 'string', default: '10' }, every: { type: 'string', default: '30' } },
+})
+const periodMs = Number(flags.every) * 1000
+const periods = Math.round((Number(flags.minutes) * 60_000) / periodMs)
+/** Each of the five clients sends one call of each kind in this time. */
+const paceMs = 100
+const folder = mkdtempSync(path.join(tmpdir(), 'quorate-availability-'))
+const everything = createRequire(import.meta.url).resolve('@modelcontextprotocol/server-everything/dist/index.js')
+// Neither server keeps state, so a session may move between replicas.
+const stateless = { affinity: 'none', isolation: 'shared', placement: { replicas: 2 } }
+const servers = {
+  everything: { command: process.execPath, args: [everything], tools: { echo: { readOnly: true } }, ...stateless },
+  effects: { ...scriptCommand('effects-server', folder), ...stateless },
+}
+const cluster = await startLocalCluster({ nodes: 5, config: { registry: { allowCommands: true } } })
+const nodeAt = (index: number): LocalNode => cluster.nodes[index % 5] as LocalNode
+
+/** Each takes half a period, and leaves the other half for recovery. */
+const faults: Record<string, (victim: LocalNode, other: LocalNode) => Promise<unknown>> = {
+  async kill(victim) {
+    await victim.kill('SIGKILL')
+    await sleep(periodMs / 2)
+    await victim.restart()
+  },
+  async freeze(victim) {
+    await victim.kill('SIGSTOP')
+    await sleep(periodMs / 2)
+    await victim.kill('SIGCONT')
+  },
+  async drain(victim, other) {
+    await api(other, `POST /v1/nodes/${victim.id}/drain`, {})
+    await sleep(periodMs / 2)
+    await api(other, `DELETE /v1/nodes/${victim.id}/drain`)
+  },
+  update: (_, other) =>
+    Promise.all(Object.keys(servers).map((name) => api(other, `PATCH /v1/servers/${name}`, { env: { AT: `${Date.now()}` } }))),
+}
+
+const results: Result[] = []
+const wrongAnswers: string[] = []
+let fault = 'none'
+
+async function call(client: Client, kind: Kind, key: string): Promise<void> {
+  const [during, startedAt] = [fault, performance.now()]
+  const params =
+    kind === 'read-only'
+      ? { name: 'everything__echo', arguments: { message: key } }
+      : { name: 'effects__act', arguments: { key, sleepMs: 20 } }
+  const error = await client.callTool(params).then(
+    (result) => {
+      if (result.isError === true) return JSON.stringify(result.content)
+      if (!JSON.stringify(result.content).includes(key)) wrongAnswers.push(key)
+      return undefined
+    },
+    (thrown: Error) => thrown.message,
+  )
+  results.push({ kind, key, fault: during, ms: performance.now() - startedAt, ...(error !== undefined && { error }) })
+}
+
+async function connect(first: number): Promise<Client> {
+  const urls = cluster.nodes.map((_, at) => nodeAt(first + at).url).join(',')
+  const client = new Client({ name: 'availability', version: '1' })
+  const args = [builtCli, 'stdio', '--url', urls]
+  await client.connect(new StdioClientTransport({ command: process.execPath, args, stderr: 'ignore' }))
+  return client
+}
+
+/** Returns whether the safety properties held. */
+function report(): boolean {
+  const runs = new Map<string, number>()
+  for (const line of readFileSync(path.join(folder, 'effects'), 'utf8').trimEnd().split('\n')) {
+    const { event, key } = JSON.parse(line) as Effect
+    if (event === 'start') runs.set(key, (runs.get(key) ?? 0) + 1)
+  }
+  const rows = (['read-only', 'unmarked'] as const).flatMap((kind) =>
+    ['all', ...Object.keys(faults)].map((name) => {
+      const made = results.filter((each) => each.kind === kind && (name === 'all' || each.fault === name))
+      const failed = made.filter(({ error }) => error !== undefined).length
+      const durations = made.map(({ ms }) => ms)
+      const share = (100 * (1 - failed / made.length)).toFixed(3)
+      return [kind, name, `${made.length}`, `${failed}`, share, ...[0.99, 1].map((q) => quantile(durations, q).toFixed(0))]
+    }),
+  )
+  printTable(['kind', 'fault', 'calls', 'failed', 'succeeded, %', 'p99, ms', 'slowest, ms'], rows)
+  const errors = new Map<string, number>()
+  for (const each of results.filter(({ error }) => error !== undefined)) {
+    const text = `${each.kind}, ${each.fault}: ${each.error?.replaceAll(/\bn\d\b/g, 'NODE').slice(0, 160)}`
+    errors.set(text, (errors.get(text) ?? 0) + 1)
+  }
+  for (const [text, count] of errors) console.log(`${count} × ${text}`)
+  const twice = [...runs.values()].filter((count) => count > 1).length
+  const unrun = results.filter(({ kind, key, error }) => kind === 'unmarked' && !error && !runs.has(key)).length
+  console.log(`unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}; wrong answers: ${wrongAnswers.length}`)
+  return twice + unrun + wrongAnswers.length === 0
+}
+
+const clients: Client[] = []
+let pacer: NodeJS.Timeout | undefined
+try {
+  for (const [name, entry] of Object.entries(servers)) {
+    await api(nodeAt(0), 'POST /v1/servers', { name, ...entry })
+    for (const node of cluster.nodes) await untilHealthy(node, name, 2)
+  }
+  clients.push(...(await Promise.all(cluster.nodes.map((_, at) => connect(at)))))
+  let sent = 0
+  pacer = setInterval(() => {
+    for (const client of clients) for (const kind of ['read-only', 'unmarked'] as const) void call(client, kind, `<${++sent}>`)
+  }, paceMs)
+  // Four faults and five nodes have no common factor, so twenty periods give every node every fault.
+  for (let period = 0; period < periods; period += 1) {
+    const [name, inject] = Object.entries(faults)[period % 4] as [string, (typeof faults)[string]]
+    fault = name
+    console.error(`${period + 1} of ${periods}: ${name}${name === 'update' ? '' : ` ${nodeAt(period).id}`}`)
+    await Promise.all([inject(nodeAt(period), nodeAt(period + 1)), sleep(periodMs)])
+  }
+  clearInterval(pacer)
+  await waitFor('the last calls', () => results.length === sent, 120_000)
+  if (!report()) process.exitCode = 1
+} finally {
+  clearInterval(pacer)
+  await Promise.all(clients.map((client) => client.close()))
+  await cluster.stop()
+  rmSync(folder, { recursive: true })
+}
