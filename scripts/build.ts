@@ -7,6 +7,7 @@ import path from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { buildDashboard } from './build-dashboard.ts'
 import { writeInventory } from './build-inventory.ts'
+import { buildNode } from './build-node.ts'
 import { callOnFirstUse, loadOnFirstUse } from './build-plugins.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
@@ -59,6 +60,7 @@ const [dashboard, ...bundles] = await Promise.all([
   buildDashboard(root),
   // Chunks are as deep as the programs, so that the same relative paths work in both.
   build({ ...modules, entryPoints, splitting: true, chunkNames: 'shared/[name]-[hash]' }),
+  buildNode(modules),
   // Threads share no loaded code, so shared chunks would only bring the worker code that it does not use.
   build({ ...modules, entryPoints: { 'consensus/worker': 'src/cluster/consensus/worker.ts' } }),
   build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
