@@ -23,7 +23,13 @@ import { untilHealthy } from './lib/unreliable-servers.ts'
 import { api } from './lib/workflow-api.ts'
 
 type Kind = 'read-only' | 'unmarked'
-type Result = { readonly kind: Kind; readonly key: string; readonly fault: string; readonly ms: number; readonly error?: string }
+type Result = {
+  readonly kind: Kind
+  readonly key: string
+  readonly fault: string
+  readonly ms: number
+  readonly error?: string
+}
 
 const { values: flags } = parseArgs({
   options: { minutes: { type: 'string', default: '10' }, every: { type: 'string', default: '30' } },
@@ -61,7 +67,9 @@ const faults: Record<string, (victim: LocalNode, other: LocalNode) => Promise<un
     await api(other, `DELETE /v1/nodes/${victim.id}/drain`)
   },
   update: (_, other) =>
-    Promise.all(Object.keys(servers).map((name) => api(other, `PATCH /v1/servers/${name}`, { env: { AT: `${Date.now()}` } }))),
+    Promise.all(
+      Object.keys(servers).map((name) => api(other, `PATCH /v1/servers/${name}`, { env: { AT: `${Date.now()}` } })),
+    ),
 }
 
 const results: Result[] = []
@@ -106,7 +114,14 @@ function report(): boolean {
       const failed = made.filter(({ error }) => error !== undefined).length
       const durations = made.map(({ ms }) => ms)
       const share = (100 * (1 - failed / made.length)).toFixed(3)
-      return [kind, name, `${made.length}`, `${failed}`, share, ...[0.99, 1].map((q) => quantile(durations, q).toFixed(0))]
+      return [
+        kind,
+        name,
+        `${made.length}`,
+        `${failed}`,
+        share,
+        ...[0.99, 1].map((q) => quantile(durations, q).toFixed(0)),
+      ]
     }),
   )
   printTable(['kind', 'fault', 'calls', 'failed', 'succeeded, %', 'p99, ms', 'slowest, ms'], rows)
@@ -118,7 +133,9 @@ function report(): boolean {
   for (const [text, count] of errors) console.log(`${count} × ${text}`)
   const twice = [...runs.values()].filter((count) => count > 1).length
   const unrun = results.filter(({ kind, key, error }) => kind === 'unmarked' && !error && !runs.has(key)).length
-  console.log(`unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}; wrong answers: ${wrongAnswers.length}`)
+  console.log(
+    `unmarked calls run twice: ${twice}; succeeded but never run: ${unrun}; wrong answers: ${wrongAnswers.length}`,
+  )
   return twice + unrun + wrongAnswers.length === 0
 }
 
@@ -132,7 +149,8 @@ try {
   clients.push(...(await Promise.all(cluster.nodes.map((_, at) => connect(at)))))
   let sent = 0
   pacer = setInterval(() => {
-    for (const client of clients) for (const kind of ['read-only', 'unmarked'] as const) void call(client, kind, `<${++sent}>`)
+    for (const client of clients)
+      for (const kind of ['read-only', 'unmarked'] as const) void call(client, kind, `<${++sent}>`)
   }, paceMs)
   // Four faults and five nodes have no common factor, so twenty periods give every node every fault.
   for (let period = 0; period < periods; period += 1) {

@@ -13,70 +13,70 @@ const unreadLogMs = 1000
 
 /** `onNodeStarted` is called before any V8 flag changes. */
 export async function runProcess(onNodeStarted?: () => void): Promise<void> {
-const interrupt = new AbortController()
-const insistence = new AbortController()
-let firstSignalMs = Infinity
-let hangup: (() => void) | null = null
-// Keep the listener, so that a later signal does not kill the process during shutdown.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
-  process.on(signal, () => {
-    if (signal === 'SIGHUP' && hangup !== null) return hangup()
-    const nowMs = performance.now()
-    firstSignalMs = Math.min(firstSignalMs, nowMs)
-    interrupt.abort()
-    if (nowMs - firstSignalMs >= sameSignalMs) insistence.abort()
+  const interrupt = new AbortController()
+  const insistence = new AbortController()
+  let firstSignalMs = Infinity
+  let hangup: (() => void) | null = null
+  // Keep the listener, so that a later signal does not kill the process during shutdown.
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+    process.on(signal, () => {
+      if (signal === 'SIGHUP' && hangup !== null) return hangup()
+      const nowMs = performance.now()
+      firstSignalMs = Math.min(firstSignalMs, nowMs)
+      interrupt.abort()
+      if (nowMs - firstSignalMs >= sameSignalMs) insistence.abort()
+    })
+
+  // A reader that closes early (`| head`) is not a failure.
+  const unread = new AbortController()
+  let unreadIsUsed = false
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    unread.abort()
+    if (!unreadIsUsed) process.exit(error.code === 'EPIPE' ? 0 : exitCodes.failed)
   })
+  // The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must not
+  // be reported as failed.
+  process.stderr.on('error', () => undefined)
 
-// A reader that closes early (`| head`) is not a failure.
-const unread = new AbortController()
-let unreadIsUsed = false
-process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  unread.abort()
-  if (!unreadIsUsed) process.exit(error.code === 'EPIPE' ? 0 : exitCodes.failed)
-})
-// The reader of stderr may exit first (`2>&1 | tee` at Ctrl-C). A node must still drain, and a completed write must not
-// be reported as failed.
-process.stderr.on('error', () => undefined)
+  let stdinIsUsed = false
+  const terminal: Terminal = {
+    stdout: process.stdout,
+    stderr: process.stderr,
+    get stdin() {
+      stdinIsUsed = true
+      return process.stdin
+    },
+    env: process.env,
+    get unread() {
+      unreadIsUsed = true
+      return unread.signal
+    },
+    self: ownName(process.argv[1]),
+    interrupted: interrupt.signal,
+    insisted: insistence.signal,
+    onHangup: (listener) => void (hangup = listener),
+  }
 
-let stdinIsUsed = false
-const terminal: Terminal = {
-  stdout: process.stdout,
-  stderr: process.stderr,
-  get stdin() {
-    stdinIsUsed = true
-    return process.stdin
-  },
-  env: process.env,
-  get unread() {
-    unreadIsUsed = true
-    return unread.signal
-  },
-  self: ownName(process.argv[1]),
-  interrupted: interrupt.signal,
-  insisted: insistence.signal,
-  onHangup: (listener) => void (hangup = listener),
-}
-
-process.exitCode = await runProgram({
-  args: process.argv.slice(2),
-  terminal,
-  version: ownVersion(),
-  async startNode(config, options) {
-    makeTerminalNonBlocking()
-    // Only `start` loads the node, so that other commands start faster.
-    const { startNode } = await import('../node/node.ts')
-    const node = await startNode(config, options)
-    onNodeStarted?.()
-    // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
-    tuneHeapGrowth()
-    return node
-  },
-})
-if (stdinIsUsed) process.stdin.destroy()
-// Unread log output would keep the process alive forever.
-setInterval(() => {
-  if (process.stderr.writableLength > 0 && process.stdout.writableLength === 0) process.exit()
-}, unreadLogMs).unref()
+  process.exitCode = await runProgram({
+    args: process.argv.slice(2),
+    terminal,
+    version: ownVersion(),
+    async startNode(config, options) {
+      makeTerminalNonBlocking()
+      // Only `start` loads the node, so that other commands start faster.
+      const { startNode } = await import('../node/node.ts')
+      const node = await startNode(config, options)
+      onNodeStarted?.()
+      // Only now: changing a V8 flag invalidates the code cache of Node's built-in modules, in every thread.
+      tuneHeapGrowth()
+      return node
+    },
+  })
+  if (stdinIsUsed) process.stdin.destroy()
+  // Unread log output would keep the process alive forever.
+  setInterval(() => {
+    if (process.stderr.writableLength > 0 && process.stdout.writableLength === 0) process.exit()
+  }, unreadLogMs).unref()
 }
 
 /**

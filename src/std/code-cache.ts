@@ -28,7 +28,8 @@ export function loadWithCodeCache(file: string): CachedModule {
   const cacheFile = `${file}.${cachedDataVersionTag()}.cache`
   const stored = attempt(() => readFileSync(cacheFile))
   const data = stored?.subarray(checksumBytes)
-  const isIntact = data !== undefined && stored?.subarray(0, checksumBytes).equals(checksumOf(sourceHash, data)) === true
+  const isIntact =
+    data !== undefined && stored?.subarray(0, checksumBytes).equals(checksumOf(sourceHash, data)) === true
   const script = new Script(
     `(function (module, require, __filename, __dirname) {${source.toString('latin1')}\n})`,
     isIntact ? { filename: file, cachedData: data } : { filename: file },

@@ -591,3 +591,24 @@ describe('shutdown', () => {
     expect([under.lines, named(node, 'HTTP DELETE').length]).toEqual([[], 1])
   })
 })
+
+describe('a call that is lost with its node', () => {
+  it.each([
+    ['/mcp', { server: 's', readOnly: true }, '/v1/tools/x', 1],
+    ['/gw/mcp/s', { server: 's', readOnly: true }, '/gw/v1/tools/s__x', 1],
+    ['/mcp/s', { server: 'other', readOnly: true }, '/v1/tools/s__x', 0],
+    ['/mcp', { server: 's', readOnly: false }, '/v1/tools/x', 0],
+    ['/mcp', { server: 's' }, '/v1/tools/x', 0],
+    ['/mcp/group/g', { server: 's', readOnly: true }, undefined, 0],
+  ])('on %s is repeated only if the next node marks the tool: %j', async (endpoint, shown, asks, repeats) => {
+    const dying = await startNode(({ name, response }) => name === 'tools/call' && Boolean(response.destroy()))
+    const next = await startNode(({ path, response }) => path.includes('/v1/') && (answerJson(response, shown), true))
+    const under = await open([dying, next].map((node) => ({ ...node, url: new URL(endpoint, node.url) })))
+    await under.bridge.take(call('1'))
+    expect(await answered(under)).toMatchObject([
+      repeats ? { result: {} } : { error: { code: rpcCodes.outcomeUnknown } },
+    ])
+    expect(named(next, 'tools/call')).toHaveLength(repeats)
+    expect(next.asked.find(({ path }) => path.includes('/v1/'))?.path).toBe(asks)
+  })
+})

@@ -18,7 +18,10 @@ it('uses the cache of an earlier process, unless the cache is damaged or the bun
   expect([run(), run()]).toEqual(['1 false', '1 true'])
   writeFileSync(bundle, 'module.exports = 2')
   expect([run(), run()]).toEqual(['2 false', '2 true'])
-  const cache = path.join(dir, readdirSync(dir).find((name) => name.endsWith('.cache')))
+  const cache = path.join(
+    dir,
+    readdirSync(dir).find((name) => name.endsWith('.cache')),
+  )
   writeFileSync(cache, readFileSync(cache).fill(7, 80))
   expect([run(), run()]).toEqual(['2 false', '2 true'])
 })

@@ -11,6 +11,7 @@ import {
   readClientLine,
   readNodeLine,
   withId,
+  calledTool,
   type ClientMessage,
   type ClientRequest,
   type OneWayMessage,
@@ -228,6 +229,7 @@ export class StdioBridge {
     const delivered = await this.#deliver({
       text: line.text,
       isRepeatable: repeatable.includes(line.method),
+      tool: calledTool(line),
       isRequest: true,
       isWanted: () => !request.isCancelled,
       tries: (exchange) => (request.exchange = exchange),

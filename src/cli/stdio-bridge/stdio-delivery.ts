@@ -1,23 +1,26 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { Backoff } from '../../std/backoff.ts'
-import { toJsonText, type JsonText } from '../../std/json-text.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
 import { pause } from '../../std/pause.ts'
 import type { Random } from '../../std/random.ts'
 import type { ExchangeEnd } from '../../mcp/upstream/http/http-exchange.ts'
 import { rpcCodes } from '../../mcp/protocol/json-rpc.ts'
+import { isReadOnlyTool } from './read-only-tools.ts'
 import { errorIn, readNodeLine, type NodeLine } from './stdio-lines.ts'
 import type { BridgedNodes, NodeAnswer, NodeExchange } from './stdio-nodes.ts'
 
 /**
  * Delivers one message and receives its response. It tries other nodes while the message was provably not accepted, and
- * resumes a broken stream where possible. A message that may have been executed is repeated only if it is idempotent;
- * otherwise its outcome is unknown.
+ * resumes a broken stream where possible. A message that may have been executed is repeated only if it is idempotent, or
+ * calls a tool that the cluster marks as read-only; otherwise its outcome is unknown.
  */
 export type OutgoingMessage = {
   readonly text: string
   readonly headers: Readonly<Record<string, string>>
   /** Whether sending it twice is harmless. */
   readonly isRepeatable: boolean
+  /** For `tools/call`: the tool's name on this endpoint. */
+  readonly tool?: string | undefined
   /** If false, delivery is complete once the message is accepted. */
   readonly isRequest: boolean
   /** False ends the delivery as `given-up`. */
@@ -34,8 +37,8 @@ export type Delivered =
   | { readonly kind: 'delivered' | 'given-up' }
   /** The session is unknown, so nothing was executed. */
   | { readonly kind: 'session-lost' }
-  /** A JSON-RPC error object from a node or from the bridge. */
-  | { readonly kind: 'failed'; readonly error: JsonText }
+  /** A JSON-RPC error object from a node or from the bridge. `isFinal`: no other node would do better. */
+  | { readonly kind: 'failed'; readonly error: JsonText; readonly isFinal?: true }
 
 /** The decision after one attempt. `again` retries, or fails with its error once the timeout has passed. */
 type Judgement = Delivered | { readonly kind: 'again'; readonly error: JsonText; readonly turns: boolean }
@@ -68,6 +71,15 @@ export class Deliveries {
   }
 
   async deliver(parcel: OutgoingMessage): Promise<Delivered> {
+    const delivered = await this.#deliver(parcel)
+    const isLost = delivered.kind === 'failed' && jsonScalarAt(delivered.error, 'code') === rpcCodes.outcomeUnknown
+    if (!isLost || delivered.isFinal === true || parcel.tool === undefined) return delivered
+    return (await isReadOnlyTool(this.#nodes, parcel.tool))
+      ? this.#deliver({ ...parcel, isRepeatable: true })
+      : delivered
+  }
+
+  async #deliver(parcel: OutgoingMessage): Promise<Delivered> {
     const backoff = this.backoff()
     let resumeFrom: string | null = null
     let failingSince: number | null = null
@@ -98,6 +110,8 @@ export class Deliveries {
       // An event id proves that a node has the message. Without one, the responder could be any web server.
       if (answer.lastEventId !== null) failingSince = null
       const judgement = this.#judge(answer.end, { parcel, resumeFrom })
+      // The next message, or the repeat of this one, should not wait for the same node.
+      if (judgement.kind === 'failed' && answer.end.kind === 'broken') this.turn(answer)
       if (judgement.kind !== 'again') return judgement
       if (judgement.turns) this.turn(answer)
       failingSince ??= performance.now()
@@ -135,7 +149,7 @@ export class Deliveries {
         return this.#unfinished('the node ended its response without a result', { mayBeRepeated, turns: false })
       // A retry would fail in the same way.
       case 'too-large':
-        return { kind: 'failed', error: unknown(end.reason) }
+        return { kind: 'failed', error: unknown(end.reason), isFinal: true }
       case 'broken':
         return this.#unfinished(`the connection broke (${end.reason})`, { mayBeRepeated, turns: true })
       case 'not-sent':
@@ -159,7 +173,7 @@ export class Deliveries {
     // The error concerns the resumption, and says nothing about what the original request did.
     if (at.isResumption && status < 500) return { kind: 'failed', error: unknown('the call can no longer be resumed') }
     if (status === 404 && at.parcel.headers[sessionHeader] !== undefined) return { kind: 'session-lost' }
-    if (theirs !== undefined && !at.isResumption) return { kind: 'failed', error: theirs }
+    if (theirs !== undefined && !at.isResumption) return { kind: 'failed', error: theirs, isFinal: true }
     if (status < 500) return { kind: 'failed', error: unavailable(`HTTP status ${status}: ${isItOne}`) }
     return this.#unfinished(`the node returned HTTP status ${status}`, {
       mayBeRepeated: at.mayBeRepeated,

@@ -102,3 +102,8 @@ function objectMember(envelope: Envelope, name: string): JsonText | undefined {
   const value = memberText(envelope, name)
   return value !== undefined && jsonKind(value) === 'object' ? value : undefined
 }
+
+export function calledTool({ method, text }: Pick<ClientRequest, 'method' | 'text'>): string | undefined {
+  const name = method === 'tools/call' ? jsonScalarAt(text, 'params', 'name') : undefined
+  return typeof name === 'string' ? name : undefined
+}

@@ -15,7 +15,7 @@ import { errorCodeOf } from '../../mcp/protocol/server-messages.ts'
 import { jsonElements, jsonScalarAt, sliceJson, type JsonText } from '../../std/json-text.ts'
 import { pause } from '../../std/pause.ts'
 import type { Delivered, Deliveries, OutgoingMessage } from './stdio-delivery.ts'
-import type { ClientRequest } from './stdio-lines.ts'
+import { calledTool, type ClientRequest } from './stdio-lines.ts'
 import type { NodeExchange } from './stdio-nodes.ts'
 
 /** Carries the stateless requests of `quorate stdio`: adds their HTTP headers and moves listen streams between nodes. */
@@ -117,6 +117,7 @@ export class ModernRequests {
       text,
       headers: { ...standardHeaders(method, params, revision?.toString()), ...paramHeaders(declared ?? [], params) },
       isRepeatable: repeatable.test(method),
+      tool: calledTool(request),
       isRequest: true,
       isWanted: () => !request.isCancelled,
       tries: (exchange) => (request.exchange = exchange),

@@ -14,6 +14,8 @@ import { trusting } from '../../net/http-client/trust.ts'
  */
 export type NodeRequest = {
   readonly method: 'POST' | 'GET' | 'DELETE'
+  /** Default: the path and query of the node's MCP endpoint. */
+  readonly path?: (endpoint: URL) => string
   readonly body: string | null
   readonly headers: Readonly<Record<string, string>>
   /** The total timeout. With 0, the exchange lasts as long as the node keeps sending. */
@@ -124,7 +126,7 @@ export class BridgedNodes {
     const headers = { ...this.#headers, ...request.headers }
     const exchange = new HttpExchange(
       {
-        target: { pool, origin: url.origin, path: `${url.pathname}${url.search}` },
+        target: { pool, origin: url.origin, path: request.path?.(url) ?? `${url.pathname}${url.search}` },
         method,
         body,
         headers,
