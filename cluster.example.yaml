@@ -462,7 +462,7 @@ mcpServers:
     endpoints: [] # default: []
     # Headers sent with every request: {Authorization: "Bearer ${REMOTE_TOKEN}"}
     headers: {} # default: {}
-    # OAuth client: {grant, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/credentials.md.
+    # OAuth client: {grant, owner, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/credentials.md.
     oauth: null # default: none
     # off, report or withhold: what happens to a new or changed tool until it is approved. See docs/pinning.md.
     pinning: off # default: off

@@ -58,6 +58,7 @@ export const exitCodeOf: Readonly<Record<ErrorCode, ExitCode>> = {
   internal: exitCodes.failed,
   unauthenticated: exitCodes.denied,
   conflict: exitCodes.failed,
+  'credential-required': exitCodes.failed,
   'approval-pending': exitCodes.unavailable,
   'rate-limited': exitCodes.unavailable,
   'not-configured': exitCodes.failed,

@@ -2,6 +2,7 @@
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import { groupsMax } from '../model/group-limits.ts'
 import { isServerName, reservedServerNames } from '../model/ids.ts'
+import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkVolume } from './sections/volume.ts'
@@ -28,6 +29,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
     server.priority = lastPriority
   checkTransport(path, server, source)
   checkVolume(path, server, source)
+  checkPersonalServer(path, server, source)
 }
 
 function checkTransport(path: readonly string[], server: ServerConfig, source: Source): void {

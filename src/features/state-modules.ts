@@ -12,6 +12,7 @@ import { credentialsState } from './security/credentials/state.ts'
 import { namedCredentialsState } from './security/credentials/named/state.ts'
 import { approvalsState } from './security/approvals/state.ts'
 import { policiesState } from './security/policies/state.ts'
+import { personalCredentialsState } from './security/credentials/personal/state.ts'
 import { pinningState } from './servers/pinning/state.ts'
 import { volumesState } from './servers/volumes/state.ts'
 
@@ -28,6 +29,7 @@ export const stateModules: readonly StateModule[] = [
   callKeysState,
   credentialsState,
   namedCredentialsState,
+  personalCredentialsState,
   groupsState,
   pinningState,
   registryState,

@@ -23,7 +23,7 @@ export type ConfiguredServer = {
   readonly affinity?: Affinity | null
   /** The entry sets `loadBalancing` itself, which turns `affinity: auto` off. */
   readonly hasOwnBalancing?: true
-  /** Maximum number of per-session connections. */
+  /** Maximum number of per-session and per-principal connections. */
   readonly isolatedMax: number
   /** Filters what clients see, by name or `*` pattern. An empty `allow` list allows everything; `deny` wins. */
   readonly allow: OfferedNames
@@ -38,6 +38,10 @@ export type ConfiguredServer = {
   readonly credentials?: CredentialUse
   /** The values of its `${credential:NAME}` references, on a node that is about to run it. */
   readonly secrets?: Readonly<Record<string, string>>
+  /** For a registered server with credentials: the digest of its definition, by which they are bound to it. */
+  readonly recipient?: string
+  /** Set in one principal's copy of a personal server. */
+  readonly account?: string
   readonly startTimeoutMs: number
   readonly concurrencyMax: number
   readonly queueMax: number

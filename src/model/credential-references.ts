@@ -8,7 +8,16 @@ import { OperatingError } from './operating-error.ts'
 export type CredentialKind = 'credential' | 'personal'
 
 /** The credentials that a definition refers to, by kind. Names are sorted. */
-export type CredentialUse = Readonly<Record<CredentialKind, readonly string[]>>
+export type CredentialUse = Readonly<Record<CredentialKind, readonly string[]>> & {
+  /** `oauth.owner` is `principal`. */
+  readonly hasPersonalLogin?: true
+}
+
+/** Whether each principal gets its own connection to the server. */
+export function isPersonal(server: Pick<ConfiguredServer, 'credentials'> | undefined): boolean {
+  const use = server?.credentials
+  return use !== undefined && (use.personal.length > 0 || use.hasPersonalLogin === true)
+}
 
 export const credentialNamePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
 export const credentialNameRule = '1 to 64 letters, digits or . _ -, starting with a letter or digit'
@@ -18,21 +27,23 @@ type Place = 'args' | 'env' | 'headers' | 'url' | 'oauth'
 
 const referencePattern = /(\$?)\$\{(credential|personal):([\w.-]+)\}/g
 
-export function referencesIn(text: string): { kind: CredentialKind; name: string; index: number }[] {
-  return [...text.matchAll(referencePattern)].flatMap(({ 1: escape, 2: kind, 3: name = '', index }) =>
-    escape === '' ? [{ kind: kind as CredentialKind, name, index }] : [],
+export function referencesIn(text: string): { kind: CredentialKind; name: string }[] {
+  return [...text.matchAll(referencePattern)].flatMap(({ 1: escape, 2: kind, 3: name = '' }) =>
+    escape === '' ? [{ kind: kind as CredentialKind, name }] : [],
   )
 }
 
-/** Adds `credentials` to a definition that has references. Any other definition only loses its escapes. */
+/** Adds `credentials` to a definition that has references or a personal login. Any other definition only loses its escapes. */
 export function withCredentialUse(server: ConfiguredServer): ConfiguredServer {
   const found = { credential: new Set<string>(), personal: new Set<string>() }
   const plain = mapTexts(server, (text) => {
     for (const { kind, name } of referencesIn(text)) found[kind].add(name)
     return text.replaceAll(referencePattern, (reference) => reference.slice(1))
   })
-  if (found.credential.size + found.personal.size === 0) return { ...server, ...plain }
-  return { ...server, credentials: { credential: [...found.credential].sort(), personal: [...found.personal].sort() } }
+  const hasPersonalLogin = server.link.kind === 'http' && server.link.oauth?.owner === 'principal'
+  if (found.credential.size + found.personal.size === 0 && !hasPersonalLogin) return { ...server, ...plain }
+  const names = { credential: [...found.credential].sort(), personal: [...found.personal].sort() }
+  return { ...server, credentials: { ...names, ...(hasPersonalLogin && { hasPersonalLogin }) } }
 }
 
 /**

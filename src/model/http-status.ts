@@ -47,6 +47,7 @@ export const httpStatus: Readonly<Record<ErrorCode, HttpErrorStatus>> = {
   internal: 500,
   unauthenticated: 401,
   conflict: 409,
+  'credential-required': 409,
   'approval-pending': 409,
   'rate-limited': 429,
   'not-configured': 409,

@@ -14,6 +14,7 @@ const level3Keys: readonly string[] = [
   'affinity',
   'placement.idleMs',
   // OAuth. Older nodes accept `redirectUri` and `registrationUrl`, which only affect a login.
+  'link.oauth.owner',
   'link.oauth.resource',
   'link.oauth.authorizationParameters',
   'link.oauth.revocationUrl',

@@ -3,6 +3,8 @@ import { isLoopbackHost } from './addresses.ts'
 /** How Quorate obtains tokens for an HTTP server. Each setting replaces one discovered value. */
 export type OAuthSettings = {
   readonly grant: (typeof oauthGrants)[number]
+  /** Whose login it is. Null means `cluster`. */
+  readonly owner: (typeof oauthOwners)[number] | null
   readonly scopes: readonly string[]
   /** False sends no resource indicator. */
   readonly resource: string | false | null
@@ -14,6 +16,7 @@ export type OAuthSettings = {
 >
 
 export const oauthGrants = ['authorization_code', 'client_credentials'] as const
+export const oauthOwners = ['cluster', 'principal'] as const
 export const clientAuthMethods = ['client_secret_basic', 'client_secret_post'] as const
 export const issuerUrlKeys = ['issuer', 'tokenUrl', 'authorizationUrl', 'registrationUrl', 'revocationUrl'] as const
 

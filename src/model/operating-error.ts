@@ -54,6 +54,7 @@ export const errorCodes = [
   'connection-failed', // a required server is down or unreachable; details.failures names each
   'fetch-failed', // a server did not deliver its resources; details.failures names each
   'approval-pending', // the call is held and may still run; repeat it to get its outcome; details.approval is the id
+  'credential-required', // the server needs the caller's own credential or login; details.url is where to connect
   'generation-failed', // the model failed or gave no usable answer
 ] as const
 

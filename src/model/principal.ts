@@ -5,6 +5,8 @@
 export type Principal = {
   /** Stable and unique across identity sources, for example `key:ci`. Ownership checks compare this field. */
   readonly id: string
+  /** Tells an API key from earlier and later keys of the same name. */
+  readonly keyId?: string
   readonly roles: readonly string[]
   /** When the caller's token expires. Subscriptions end then; calls in flight and runs continue. */
   readonly expiresAt?: number

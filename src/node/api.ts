@@ -15,7 +15,8 @@ export function wireApi(
   const admin = makeAdmin({
     operations,
     contextOf,
-    mayInvoke: (request, operation) => !parts.access.isEnabled || parts.access.mayInvoke(request, operation),
+    mayInvoke: (request, operation, known) =>
+      !parts.access.isEnabled || parts.access.mayInvoke(request, operation, known),
     holdDrain: (outgoing) => traffic.beginUntilClosed(outgoing),
     clock,
     log,

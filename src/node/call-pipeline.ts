@@ -14,11 +14,13 @@ import type { RateLimiter } from '../features/security/access/rate-limiter.ts'
 import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
 import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
+import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
 import type { Invoke } from '../operations/registry.ts'
 import type { Stage } from '../std/stage.ts'
 import type { Parts } from './parts.ts'
+import { connectLinkPorts, loadListingsFirst } from './stored-credentials.ts'
 import { startRecentCalls } from './recent-calls.ts'
 import { addCallMetrics } from '../features/observability/metrics/call-metrics.ts'
 
@@ -40,12 +42,16 @@ type PipelineParts = Parts<
   | 'consensus'
   | 'draining'
   | 'history'
+  | 'listingLoader'
   | 'metrics'
   | 'operations'
   | 'peers'
   | 'reloader'
   | 'policies'
+  | 'peers'
   | 'servers'
+  | 'sessions'
+  | 'storedCredentials'
   | 'sessionSettings'
   | 'tracer'
   | 'traffic'
@@ -68,6 +74,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
   const receiving: Stage<Receive>[] = [
     // First, so that every later record has the trace id.
     traceCalls(parts),
+    // Before every record, so that it shows a refusal even if the client gets a URL elicitation.
+    addConnectLinks(connectLinkPorts(parts)),
     // Metrics, recent calls and audit precede every refusal, so that they see it.
     observing(recordMetrics, parts),
     observing((end) => audit.callEnded(end), parts),
@@ -120,6 +128,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     checkOwnership(access, operations),
     // Last, so that only an authorized request learns of a drain or delays it.
     drainOperations(node, draining, traffic),
+    // Only an authorized request may open a connection to a personal server.
+    loadListingsFirst(parts),
   ]
   // The operation's handler follows.
   operations.handleAfter(invoking)

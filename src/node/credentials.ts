@@ -4,18 +4,23 @@ import { targetOf, type Target } from '../features/security/credentials/grant.ts
 import { handleCredentials } from '../features/security/credentials/handlers.ts'
 import { Logins } from '../features/security/credentials/logins.ts'
 import { OAuthHttp } from '../features/security/credentials/oauth-http.ts'
+import { ServerAccounts } from '../features/security/credentials/personal/server-accounts.ts'
 import { ServerTokens } from '../features/security/credentials/server-tokens.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
+import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
 import { within } from '../std/within.ts'
 import type { Parts } from './parts.ts'
+import { serveStoredCredentials, type StoredCredentialParts } from './stored-credentials.ts'
 
-/** Gives HTTP servers their OAuth tokens. It must run before servers start. */
+/** Gives servers their OAuth tokens and their users' accounts. It must run before servers start. */
 export function wireCredentials(
-  parts: Parts<'consensus' | 'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'>,
+  parts: Parts<'consensus' | 'cluster' | 'events' | 'metrics' | 'operations' | 'servers' | 'peers'> &
+    StoredCredentialParts,
 ): void {
-  const { node, peers, events, clock, log } = parts
+  const { node, peers, events, access, clock, log } = parts
+  const { personal, listings } = parts.storedCredentials
   const { registry, upstreams, replicas } = parts.servers
   const state = parts.cluster.module(credentialsState)
   const stop = new AbortController()
@@ -31,10 +36,10 @@ export function wireCredentials(
   const hostsOf = (server: string): NodeId[] => [...(replicas().get(server)?.values() ?? [])].map((each) => each.node)
   const challenges = new Challenges(peers.rpc, (server) => [...new Set(hostsOf(server))].filter((id) => id !== node))
 
-  upstreams.provideTokens((definition) => {
-    const { name: server } = definition
-    const target = targetOf(definition, registry.entries.get(server)?.source === 'api')
-    if (target === undefined) return undefined
+  const targetFor = (server: ConfiguredServer): Target | undefined =>
+    targetOf(server, registry.entries.get(server.name)?.source === 'api')
+  const tokensOf = (target: Target): ServerTokens => {
+    const { name: server, account } = target
     return new ServerTokens(target, {
       ...ports,
       renew: async (previous) =>
@@ -42,7 +47,8 @@ export function wireCredentials(
       report(result, error) {
         refreshes.inc({ server, result })
         if (result !== 'refreshed') log.warn('oauth-refresh-failed', { server, error })
-        if (result === 'login-required') events.publish('server-login-required', { server, node })
+        if (result === 'login-required' && account === undefined)
+          events.publish('server-login-required', { server, node })
       },
       challenged: (header) => challenges.record(target.key, header),
       track(work) {
@@ -50,11 +56,23 @@ export function wireCredentials(
         return work.finally(() => pending.delete(work))
       },
     })
+  }
+  upstreams.provideTokens((server) => {
+    const target = targetFor(server)
+    return target && tokensOf(target)
   })
+  const onAccessChanged = (listener: () => void): (() => void) => access.policies.onChanged(listener)
+  upstreams.provideAccounts(
+    new ServerAccounts({ ...ports, personal, listings, grants: state, targetOf: targetFor, tokensOf, onAccessChanged }),
+  )
 
-  const logins = new Logins({ ...ports, registry, httpOf, challenges })
-  handleCredentials(parts.operations, {
+  const logins = new Logins({ ...ports, registry, personal: personal.state, httpOf, challenges })
+  const loginStatus = handleCredentials(parts.operations, {
     logins,
+    access,
+    owners: personal.owners,
+    hasPersonalLogin: (server) => registry.entries.get(server)?.policy.credentials?.hasPersonalLogin === true,
+    loggedIn: (request) => void parts.listingLoader.load(request),
     rpc: peers.rpc,
     barrier: () => state.barrier(),
     hostOf(server) {
@@ -62,6 +80,7 @@ export function wireCredentials(
       return hosts.includes(node) ? node : (hosts.find((other) => peers.reachable(other)) ?? node)
     },
   })
+  serveStoredCredentials(parts, loginStatus)
   const cleanup = new ReconcileLoop(() => logins.removeOrphans(), parts)
   registry.state.watch(({ keys }) => keys.registered.size > 0 && cleanup.trigger())
 

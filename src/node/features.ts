@@ -8,7 +8,6 @@ import { wireWorkflows } from './workflows.ts'
 import { startSecretRotation } from './secret-rotation.ts'
 import { wireQueries } from './queries.ts'
 import { wireCredentials } from './credentials.ts'
-import { wireStoredCredentials } from './stored-credentials.ts'
 import { wirePinning } from './pinning.ts'
 import { wireGroups } from './groups.ts'
 import { wireModernMcp } from './modern-mcp.ts'
@@ -20,7 +19,6 @@ export async function startFeatures(parts: NodeParts): Promise<void> {
 
 const features: readonly ((parts: NodeParts) => unknown)[] = [
   wireCredentials,
-  wireStoredCredentials,
   wirePinning,
   startServers,
   startReload,

@@ -17,6 +17,7 @@ export function wireGateway(
     | 'nextCallId'
     | 'traffic'
     | 'access'
+    | 'listingLoader'
     | 'draining'
     | 'drainingMembers'
     | 'servers'
@@ -34,6 +35,7 @@ export function wireGateway(
       access: parts.access,
       unmounted: (session) => settings.unmounted.get(session),
       catalog: () => catalog.current(),
+      loadListings: (context) => parts.listingLoader.load(context),
       onCatalogChanged: (listener) => catalog.onChanged(listener),
       refreshMissing: missingNameLookup({ ...parts, calls }),
       groups: groupServices(() => catalog.current()),

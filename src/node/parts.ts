@@ -35,7 +35,8 @@ import type { Cluster } from '../features/cluster-state/cluster.ts'
 import type { CatalogSource } from '../features/servers/registry/catalog-source.ts'
 import type { CallId } from '../model/ids.ts'
 import type { Authorizer } from '../features/security/access/authorizer.ts'
-import type { NamedCredentials } from '../features/security/credentials/named/named-credentials.ts'
+import type { ListingLoader } from '../features/security/credentials/personal/listing-loader.ts'
+import type { StoredCredentials } from './stored-credentials.ts'
 import type { SessionSettings } from '../features/clients/sessions/session-settings.ts'
 import type { Tracer } from '../features/observability/tracing/tracer.ts'
 import type { WaitingCalls } from '../mcp/calls/waiting-calls.ts'
@@ -68,7 +69,7 @@ export type NodeBase = {
   readonly tracer: Tracer
   readonly operations: OperationRegistry
   readonly access: Authorizer
-  readonly namedCredentials: NamedCredentials
+  readonly storedCredentials: StoredCredentials
 }
 
 /** The parts that exist once the peer listener is open. */
@@ -93,6 +94,7 @@ export type NodeParts = NodeNetwork &
   MembershipParts & {
     readonly calls: Dispatch
     readonly toolCalls: ToolCalls
+    readonly listingLoader: ListingLoader
     readonly policies: Policies
     readonly history: { readonly recorder: Recorder; readonly processes: ProcessUsage }
     readonly model: Model | undefined

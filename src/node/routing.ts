@@ -31,6 +31,7 @@ export function wireRouting(
     | 'events'
     | 'metrics'
     | 'operations'
+    | 'storedCredentials'
     | 'draining'
     | 'servers'
     | 'peers'
@@ -88,7 +89,7 @@ export function wireRouting(
   const lookUp = missingNameLookup({ ...parts, calls })
   const toolCalls = new ToolCalls({
     calls,
-    catalog: () => catalog.current(),
+    catalog: (context) => parts.storedCredentials.listings.catalogOf(context),
     async catchUp(name, limits) {
       await lookUp({ scope: catalog.current().all, list: 'tools', name }, limits)
       await sessions.catchUp()

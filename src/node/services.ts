@@ -33,7 +33,7 @@ import { wireBuiltinServer } from './builtin-server.ts'
 import { wireVolumes } from './volumes.ts'
 import { wirePolicies } from './policies.ts'
 import { declarePipelines } from './call-pipeline.ts'
-import { makeNamedCredentials } from './stored-credentials.ts'
+import { makeListingLoader, makeStoredCredentials } from './stored-credentials.ts'
 import { startHistory } from './history.ts'
 
 /** What runs before the rest of a node is loaded: the bound HTTP listener and consensus. */
@@ -124,7 +124,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     tracer,
     operations,
     access,
-    namedCredentials: makeNamedCredentials({ consensus, cluster, access }),
+    storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }
   if (certificate !== null) watchCertificate(base, http, certificate)
   let hasLeft = false
@@ -150,7 +150,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     awaitsSessions: () => draining.acceptsCalls && !draining.isStopping,
     publishEvent: (kind, data) => events.publish(kind, data),
     sealer: consensus.sealer,
-    credentials: base.namedCredentials,
+    credentials: base.storedCredentials.forRegistry,
     publisher: () => publisher,
     clock,
     random,
@@ -182,7 +182,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('publisher', () => publisher.stop(hasLeft ? 0 : withdrawMs))
   await upstreams.start()
 
-  const gateway = wireGateway(network, calls)
+  const listingLoader = makeListingLoader({ ...network, calls })
+  const gateway = wireGateway({ ...network, listingLoader }, calls)
   stops.add('gateway', () => gateway.stop())
   const sessionSettings = wireSessionSettings({ ...network, gateway })
   const history = startHistory(network)
@@ -193,6 +194,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     ...membership,
     calls,
     toolCalls,
+    listingLoader,
     model,
     gateway,
     sessionSettings,

@@ -18,6 +18,7 @@ export function startWorkflowEngine(
     | 'consensus'
     | 'cluster'
     | 'catalog'
+    | 'storedCredentials'
     | 'isLeader'
     | 'nextCallId'
     | 'traffic'
@@ -33,7 +34,7 @@ export function startWorkflowEngine(
   >,
   given: Pick<RuntimeOptions, 'state' | 'committed'>,
 ): { services: WorkflowServices; stop: () => void } {
-  const { node, generation, config, cluster, consensus, peers, servers, catalog, calls, nextCallId } = parts
+  const { node, generation, config, cluster, consensus, peers, servers, calls, nextCallId } = parts
   const { draining, drainingMembers, traffic, isLeader, clock, log } = parts
   const membership = {
     self: { node, generation },
@@ -44,7 +45,7 @@ export function startWorkflowEngine(
   }
   const tools = makeTools({
     ...membership,
-    catalog: () => catalog.current(),
+    catalog: (context) => parts.storedCredentials.listings.catalogOf(context),
     registered: () => servers.registry.entries,
     admission: servers.admission,
     isRemote: (server) => servers.policyOf(server)?.transport === 'http',

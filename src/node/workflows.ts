@@ -17,6 +17,7 @@ export function wireWorkflows(
     | 'consensus'
     | 'cluster'
     | 'catalog'
+    | 'storedCredentials'
     | 'isLeader'
     | 'nextCallId'
     | 'traffic'

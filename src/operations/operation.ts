@@ -46,6 +46,8 @@ export type Operation<Input extends z.ZodType = z.ZodType, Output extends z.ZodT
    * A list has no `field`, and filters by `context.isVisible`.
    */
   readonly owned?: { readonly kind: string; readonly field?: string }
+  /** Its result depends on the caller's catalog, so the caller's listings of personal servers are fetched first. */
+  readonly readsCatalog?: true
   readonly audit?: AuditRule
   /**
    * Marks client work, which a drained node refuses. With `wait`, a drain also waits for it to finish. Operator requests

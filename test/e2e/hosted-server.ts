@@ -27,8 +27,16 @@ export async function startHosted() {
     grantErrors: [],
     secrets: [clientSecret],
     rejected: new Set(),
+    /** The life of the next access tokens. */
+    tokenSeconds: 3600,
+    /** The account of each tool call, with its arguments. */
+    calls: [],
+    /** Ends the logins of an account, as its owner might at the issuer. */
+    endLogins: (account) =>
+      Promise.all((grantIds[account] ?? []).map((id) => provider.RefreshToken.revokeByGrantId(id))),
     stop: () => [issuer, mcp, unlisted].forEach(({ server }) => server.close().closeAllConnections()),
   }
+  const grantIds = {}
   const provider = new Provider(issuer.url, {
     clients: [
       {
@@ -46,9 +54,17 @@ export async function startHosted() {
       resourceIndicators: { getResourceServerInfo: (_, audience) => ({ audience, scope: 'mcp' }) },
     },
     rotateRefreshToken: true,
+    ttl: { AccessToken: () => hosted.tokenSeconds },
+  })
+  // The development pages would load a font from the internet.
+  provider.use(async (context, next) => {
+    await next()
+    if (typeof context.body === 'string') context.body = context.body.replace(/@import url\(.*?\);/, '')
   })
   provider.on('grant.success', ({ oidc, body }) => {
     hosted.grants.push(oidc.params.grant_type)
+    const { accountId, grantId } = oidc.entities.RefreshToken ?? {}
+    if (grantId) (grantIds[accountId] ??= []).push(grantId)
     hosted.secrets.push(...[body.access_token, body.refresh_token].filter(Boolean))
   })
   provider.on('grant.error', (_, error) => hosted.grantErrors.push(error.message))
@@ -76,7 +92,8 @@ export async function startHosted() {
         .writeHead(401, { 'www-authenticate': `Bearer resource_metadata="${mcp.url}/metadata${url}"` })
         .end()
     if (request.method !== 'POST') return response.writeHead(405).end()
-    const { id, method } = JSON.parse(await text(request))
+    const { id, method, params } = JSON.parse(await text(request))
+    if (method === 'tools/call') hosted.calls.push({ account: token?.accountId, ...params.arguments })
     if (id === undefined) return response.writeHead(202).end()
     const result = {
       initialize: {
@@ -99,7 +116,7 @@ export async function startHosted() {
 }
 
 /** Submits the issuer's login and consent forms as a browser would. Returns the callback URL. */
-export async function consent(authorizationUrl: string): Promise<string> {
+export async function consent(authorizationUrl: string, account = 'account-1'): Promise<string> {
   const cookies = new Map()
   let url = new URL(authorizationUrl)
   let form
@@ -110,7 +127,7 @@ export async function consent(authorizationUrl: string): Promise<string> {
     const page = await response.text()
     if (response.status >= 400) throw new Error(page)
     const prompt = /name="prompt" value="(\w+)"/.exec(page)?.[1]
-    form = prompt && new URLSearchParams({ prompt, login: 'account-1', password: 'any' })
+    form = prompt && new URLSearchParams({ prompt, login: account, password: 'any' })
     url = new URL(response.headers.get('location') ?? url, url)
   }
   return url.href

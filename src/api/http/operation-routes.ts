@@ -29,7 +29,11 @@ export type RouteOptions = {
   /** The principal and trace of a request that the HTTP front has admitted. */
   readonly contextOf: (incoming: IncomingMessage) => RequestContext
   /** Whether the principal's roles allow the operation at all. */
-  readonly mayInvoke: (request: RequestContext, operation: Operation) => boolean
+  readonly mayInvoke: (
+    request: RequestContext,
+    operation: Operation,
+    known: Readonly<Record<string, unknown>>,
+  ) => boolean
   readonly largeBodies: LargeBodies
   /** Extends a drain's wait for an operation to its upload and its response. */
   readonly holdDrain: (outgoing: ServerResponse) => void
@@ -65,7 +69,7 @@ export function authorizeBody(
   { operations, contextOf, mayInvoke }: RouteOptions,
 ): Promise<never> | undefined {
   const request = contextOf(incoming)
-  if (!hasBody(operation) || mayInvoke(request, operation)) return undefined
+  if (!hasBody(operation) || mayInvoke(request, operation, known)) return undefined
   return operations.refuse(operation, known, operationContext({ request, via: 'http' }))
 }
 

@@ -1,6 +1,12 @@
 /** The `oauth` key of an HTTP server. */
 import { z } from 'zod'
-import { clientAuthMethods, isLoopbackRedirect, oauthGrants, type OAuthSettings } from '../../model/oauth-settings.ts'
+import {
+  clientAuthMethods,
+  isLoopbackRedirect,
+  oauthGrants,
+  oauthOwners,
+  type OAuthSettings,
+} from '../../model/oauth-settings.ts'
 import { filled, oneOf, optionalText, structure, text, textList } from '../keys.ts'
 
 const url = {
@@ -56,6 +62,10 @@ const settings = z
       default: 'authorization_code',
       about: 'how tokens are obtained',
       ...oneOf(oauthGrants),
+    }),
+    owner: optionalText<(typeof oauthOwners)[number]>({
+      about: 'whether the cluster logs in once, or each principal for itself; cluster if omitted',
+      ...oneOf(oauthOwners),
     }),
     clientId: optionalText({ about: 'ID of a registered client', ...filled }),
     clientSecret: optionalText({ about: 'secret of that client', ...filled }),

@@ -16,6 +16,8 @@ import type * as kv from '../../features/kv/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
 import type * as monitoring from '../../features/observability/status/operations.ts'
 import type { Result } from '../../operations/operation.ts'
+import type * as logins from '../../features/security/credentials/operations.ts'
+import type * as personal from '../../features/security/credentials/personal/operations.ts'
 import type * as placement from '../../features/servers/placement/operations.ts'
 import type * as resources from '../../features/clients/resources/operations.ts'
 import type * as routing from '../../features/servers/routing/operations.ts'
@@ -58,6 +60,11 @@ export const operations = {
   'call.show': route<typeof calls.callShow>('GET', '/v1/calls/{id}'),
   'cluster.events': route<typeof monitoring.clusterEvents>('GET', '/v1/events'),
   'cluster.status': route<typeof monitoring.clusterStatus>('GET', '/v1/status'),
+  'connection.list': route<typeof personal.connectionList>('GET', '/v1/connections'),
+  'credential.deletePersonal': route<typeof personal.personalCredentialDelete>('DELETE', '/v1/credentials/{name}'),
+  'credential.setPersonal': route<typeof personal.personalCredentialSet>('PUT', '/v1/credentials/{name}', {
+    query: ['personal'],
+  }),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
   'key.create': route<typeof access.keyCreate>('POST', '/v1/keys'),
   'key.list': route<typeof access.keyList>('GET', '/v1/keys'),
@@ -95,6 +102,9 @@ export const operations = {
   'run.terminate': route<typeof workflows.runTerminate>('POST', '/v1/runs/{id}/terminate'),
   'run.retry': route<typeof workflows.runRetry>('POST', '/v1/runs/{id}/retry'),
   'server.add': route<typeof servers.serverAdd>('POST', '/v1/servers'),
+  'server.authorize': route<typeof logins.serverAuthorize>('PUT', '/v1/servers/{name}/login'),
+  'server.login': route<typeof logins.serverLogin>('POST', '/v1/servers/{name}/login'),
+  'server.logout': route<typeof logins.serverLogout>('DELETE', '/v1/servers/{name}/login'),
   'server.headroom': route<typeof placement.serverHeadroom>('GET', '/v1/placement/headroom'),
   'server.history': route<typeof rollouts.serverHistory>('GET', '/v1/servers/{name}/versions'),
   'server.list': route<typeof servers.serverList>('GET', '/v1/servers'),

@@ -1,5 +1,6 @@
 /** The sections of the dashboard, in the order of the navigation. */
 import type { SectionGroup } from '../components/navigation.tsx'
+import { ConnectionsPage } from './access/connections.tsx'
 import { KeysPage } from './access/keys.tsx'
 import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
@@ -65,6 +66,13 @@ export const sectionGroups: readonly SectionGroup[] = [
     title: 'Access',
     isFolded: true,
     sections: [
+      {
+        path: 'connections',
+        icon: 'connections',
+        needs: 'connection.list',
+        Index: ConnectionsPage,
+        Detail: ConnectionsPage,
+      },
       { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
       { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },
     ],

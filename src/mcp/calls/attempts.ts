@@ -83,7 +83,7 @@ export class Attempts implements RouteRequest {
     this.returnsToPin = failure.kind === 'unknown' && affinity?.keepsState === true
     if (failure.kind === 'unknown')
       return this.#isRepeatable && affinity?.isOnConnection !== true && !isCausedByCaller(failure)
-    if (details?.['limit'] === 'queue-wait') return false
+    if (details?.['limit'] === 'queue-wait' || code === 'credential-required') return false
     if (affinity?.pin !== node) return true
     // The replica is alive and holds state that another replica would lack.
     return code !== 'server-failed' && !(affinity.keepsState && details?.['limit'] === 'queue')

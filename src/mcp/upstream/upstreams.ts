@@ -14,9 +14,10 @@ import { ClientTasks } from './connection/client-tasks.ts'
 import { Clients } from './connection/clients.ts'
 import { EndpointSet, type EndpointState } from './server/endpoint-set.ts'
 import { defaultLimits, type UpstreamLimits } from './limits.ts'
-import { httpLinks } from './http/http-links.ts'
 import type { KnownSecrets } from '../../std/log/known-secrets.ts'
-import { makeMask, type Mask } from './mask.ts'
+import type { Accounts, ConnectionCredentials } from './server/accounts.ts'
+import { connectionOptions, type ConnectionOptions } from './server/connection-options.ts'
+import type { ServerOptions } from './server/server-upstreams.ts'
 import { signalGroup } from './stdio/process-group.ts'
 import { ServerRequests } from './connection/server-requests.ts'
 import type { LinkSource } from './connection/link.ts'
@@ -24,11 +25,10 @@ import { ServerInstance, type InstanceRole } from './server/server-instance.ts'
 import { ServerSlot, type DrainTimes } from './server/server-slot.ts'
 import { StderrTail, type StderrLine } from './stdio/stderr-tail.ts'
 import { StartQueue } from './server/start-queue.ts'
-import { withVolume, type VolumeProvider } from './stdio/volume-link.ts'
-import { stdioLinks } from './stdio/stdio-link.ts'
+import type { VolumeProvider } from './stdio/volume-link.ts'
 import type { ClientSessions, UpstreamStatus } from './server/upstream.ts'
 import type { ConfiguredServer } from '../../model/configured-server.ts'
-import { withCredentialValues } from '../../model/credential-references.ts'
+import { isPersonal, withCredentialValues } from '../../model/credential-references.ts'
 import type { RootsSource } from './connection/roots.ts'
 import type { TokenSource } from './http/token-source.ts'
 import type { ToolPins } from './listings/pin-filter.ts'
@@ -105,6 +105,7 @@ export type RunningUpstreams = Upstreams &
     /** Gives roots to the servers that start from now on. */
     provideRoots(lookup: RootsLookup): void
     provideTokens(lookup: TokensLookup): void
+    provideAccounts(accounts: Accounts): void
     providePins(pins: ToolPins): void
     provideVolumes(volumes: VolumeProvider): void
     /** Also passes the listener the clients' responses and notifications that reach this node. */
@@ -173,13 +174,13 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     tasks: new ClientTasks({ clock, max: limits.taskOwnersMax, keptMs: limits.clientTasksKeptMs }),
   })
   const slots = new Map<ServerName, ServerSlot>()
-  const masks = new WeakMap<ServerInstance, Mask>()
   const setOptions = new Map<ServerName, SetOptions>()
   /** Kept after a removal: the lines may explain why the replica was moved. */
   const tails = new Map<ServerName, StderrTail>()
   const endpointListeners: EndpointListener[] = []
   const messageListeners: ControlSink['sendControl'][] = []
   let tokensOf: TokensLookup | undefined
+  let accounts: Accounts | undefined
   let pins: ToolPins | undefined
   let volumes: VolumeProvider | undefined
   let rootsOf: RootsLookup | undefined
@@ -205,70 +206,63 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
   }
 
   const instantiate = (server: ConfiguredServer, given: InstanceOptions): ServerInstance => {
-    const { link, name, endpoints } = withCredentialValues(server)
+    const { name } = server
     const { lookup } = given
-    const tokens = tokensOf?.(server)
-    const mask = makeMask(link, process.env, {
-      tokens: tokens && (() => tokens.secrets()),
-      endpoints,
-      credentials: Object.values(server.secrets ?? {}),
-    })
-    const serverLimits = {
-      ...limits,
-      callsInFlightMax: Math.max(limits.callsInFlightMax, server.concurrencyMax),
-      handshakeTimeoutMs: server.startTimeoutMs,
-      messageBytesMax: server.messageBytesMax,
-      ...(link.kind === 'in-process' && inProcessLimits),
-      ...options.limits,
-    }
+    const slot = slotOf(name)
     const common = {
-      server: { ...server, link, endpoints },
       log: log.child({ server: name }),
       clock,
       random,
       version,
-      limits: serverLimits,
-      mask,
-      tokens,
+      limits: {
+        ...limits,
+        callsInFlightMax: Math.max(limits.callsInFlightMax, server.concurrencyMax),
+        handshakeTimeoutMs: server.startTimeoutMs,
+        messageBytesMax: server.messageBytesMax,
+        ...(server.link.kind === 'in-process' && inProcessLimits),
+        ...options.limits,
+      },
       pins,
       ...(lookup && { lookup }),
     }
-    const tail = tailOf(name)
-    const onStderr = (text: string): void => {
-      tail.add(text, clock.now(), mask)
-      given.tail?.add(text, clock.now(), mask)
+    const stderr = [tailOf(name), ...(given.tail ? [given.tail] : [])]
+    const host = {
+      ...common,
+      records,
+      startQueue,
+      volumes,
+      stderr,
+      sandboxHost: options.sandboxHost,
+      links: given.links,
     }
-    let { links } = given
-    if (link.kind === 'stdio')
-      links = withVolume({ ...server, link }, volumes, (filled) =>
-        stdioLinks({ ...common, link: filled, records, startQueue, onStderr, sandboxHost: options.sandboxHost }),
-      )
-    if (link.kind === 'http') links = httpLinks({ ...common, link })
-    assert(links !== undefined, 'an in-process server comes with its links')
-    const slot = slotOf(name)
-    const instance: ServerInstance = new ServerInstance(
-      {
-        ...common,
-        links,
-        roots: rootsOf?.(name),
-        node,
-        clients,
-        serverRequests,
-        notifySession(session, message) {
-          if (slot.isAudible(instance, session)) options.notifySession(session, { server: name, message })
-        },
-        onStatus: (status) => options.onStatus(name, status),
-        notifyStream: (stream, message) => streamListener?.(stream, message),
-        onEndpoint(state) {
-          if (instance === slot.current) for (const listener of endpointListeners) listener(name, state)
-        },
-        onStartFailed: () => options.onStartFailed?.(name),
+    const connect = (credentials: ConnectionCredentials): ConnectionOptions => connectionOptions(credentials, host)
+    const shared: Omit<ServerOptions, keyof ConnectionOptions> = {
+      ...common,
+      roots: rootsOf?.(name),
+      node,
+      clients,
+      serverRequests,
+      notifySession(session, message) {
+        if (slot.isAudible(instance, session)) options.notifySession(session, { server: name, message })
       },
-      given.role,
-      server,
-    )
-    masks.set(instance, mask)
+      onStatus: (status) => options.onStatus(name, status),
+      notifyStream: (stream, message) => streamListener?.(stream, message),
+      onEndpoint(state) {
+        if (instance === slot.current) for (const listener of endpointListeners) listener(name, state)
+      },
+      onStartFailed: () => options.onStartFailed?.(name),
+    }
+    const secrets = Object.values(server.secrets ?? {})
+    const own = isPersonal(server)
+      ? { server, connect, accounts: requireAccounts() }
+      : connect({ server: withCredentialValues(server), secrets, tokens: tokensOf?.(server) })
+    const instance: ServerInstance = new ServerInstance({ ...shared, ...own }, given.role, server)
     return instance
+  }
+
+  const requireAccounts = (): Accounts => {
+    assert(accounts !== undefined, 'a personal server runs only on a node')
+    return accounts
   }
 
   const replace = (instance: ServerInstance, given: SetOptions): void => {
@@ -348,11 +342,12 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
       const old = slots.get(name)?.findDraining(matches)
       return old === undefined ? null : slotOf(name).promote(old, times)
     },
-    secretsOf: (name) =>
+    secretsOf: (name, principal) =>
       slots
         .get(name)
         ?.all()
-        .flatMap((instance) => masks.get(instance)?.inMessages?.() ?? []) ?? null,
+        .flatMap((instance) => instance.masksOf(principal))
+        .flatMap((mask) => mask.inMessages?.() ?? []) ?? null,
     isDraining: (name) => slots.get(name)?.isDraining === true,
     hasSessions(name) {
       const slot = slots.get(name)
@@ -386,6 +381,7 @@ export function makeUpstreams(options: UpstreamsOptions): RunningUpstreams {
     },
     onEndpoint: (listener) => void endpointListeners.push(listener),
     provideTokens: (lookup) => void (tokensOf = lookup),
+    provideAccounts: (given) => void (accounts = given),
     provideVolumes: (given) => void (volumes = given),
     providePins: (given) => void (pins = given),
     provideRoots: (lookup) => void (rootsOf = lookup),

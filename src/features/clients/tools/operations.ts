@@ -9,6 +9,7 @@ const namedEntries = z.array(z.object({ name: z.string(), ...entry }))
 
 export const toolList = defineOperation({
   name: 'tool.list',
+  readsCatalog: true,
   summary: 'List the tools of all servers',
   method: 'GET',
   path: '/v1/tools',
@@ -20,6 +21,7 @@ export const toolList = defineOperation({
 
 export const promptList = defineOperation({
   name: 'prompt.list',
+  readsCatalog: true,
   summary: 'List the prompts of all servers',
   method: 'GET',
   path: '/v1/prompts',
@@ -31,6 +33,7 @@ export const promptList = defineOperation({
 
 export const resourceList = defineOperation({
   name: 'resource.list',
+  readsCatalog: true,
   summary: 'List the resources and resource templates of all servers',
   method: 'GET',
   path: '/v1/resources',
@@ -76,6 +79,7 @@ export const toolCall = defineOperation({
 
 export const toolShow = defineOperation({
   name: 'tool.show',
+  readsCatalog: true,
   summary: 'Show the definition of a tool',
   method: 'GET',
   path: '/v1/tools/{name}',
@@ -88,6 +92,7 @@ export const toolShow = defineOperation({
 
 export const toolSearch = defineOperation({
   name: 'tool.search',
+  readsCatalog: true,
   summary: 'Search the tools of all servers by keywords',
   description: 'Returns the best matches with the public names and input schemas needed to call them.',
   method: 'GET',

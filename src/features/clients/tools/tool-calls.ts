@@ -3,6 +3,7 @@ import { asJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Call, Caller, Calls } from '../../../mcp/calls/call.ts'
 import { ignoreRefusal } from '../../../mcp/calls/ignore-refusal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { findTool } from '../../../mcp/routing/personal-servers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { unavailableOwnerHint } from '../../../mcp/routing/unknown-names.ts'
 import type { McpCaller } from '../../../operations/operation.ts'
@@ -23,8 +24,8 @@ export class ToolCalls {
     const { name, arguments: given, timeoutMs, signal, context, mcp, idempotencyKey = mcp?.idempotencyKey } = request
     const { catalog, catchUp, nextCallId, calls } = this.#options
     // The server may have a new tool, or another node may be ahead of this one.
-    if (catalog().all.tools.find(name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }))
-    const tool = catalog().all.tools.find(name)
+    if (findTool(catalog(context), name) === undefined) await ignoreRefusal(catchUp(name, { timeoutMs, signal }))
+    const tool = findTool(catalog(context), name)
     if (tool === undefined) {
       const hint = unavailableOwnerHint(catalog(), { scope: catalog().all, list: 'tools', name })
       throw new OperatingError('not-found', `unknown tool ${JSON.stringify(name)}${hint}`)
@@ -82,7 +83,8 @@ export class ToolCalls {
 
 export type ToolCallsOptions = {
   readonly calls: Calls
-  readonly catalog: () => Catalog
+  /** With a context, it also has that caller's listings of personal servers. */
+  readonly catalog: (context?: RequestContext) => Catalog
   /** Brings the catalog up to date for a tool that it lacks. Rejects if that takes too long. */
   readonly catchUp: (name: string, limits: WaitLimits) => Promise<void>
   readonly nextCallId: () => Call['id']

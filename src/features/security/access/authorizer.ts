@@ -4,7 +4,7 @@ import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
-import type { SessionId } from '../../../model/ids.ts'
+import type { ServerName, SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { boundTo, isSessionOf } from '../../../model/session-owner.ts'
 import { jsonScalarAt } from '../../../std/json-text.ts'
@@ -23,15 +23,26 @@ export class Authorizer implements GatewayAccess {
   readonly policies: PolicyStore
   /** Set by a program that embeds the node. */
   filter: CallerFilter | undefined
-  readonly #catalog: () => Catalog
+  #catalog: (context?: RequestContext) => Catalog
   readonly #operations: Pick<OperationRegistry, 'list'>
-  readonly #views = new WeakMap<Grants, CatalogView>()
+  readonly #views = new WeakMap<Catalog, WeakMap<Grants, CatalogView>>()
+  readonly #openOperations = new Map<string, RequestTest>()
   readonly #listeners: DenialListener[] = []
 
   constructor(policies: PolicyStore, catalog: () => Catalog, operations: Pick<OperationRegistry, 'list'>) {
     this.policies = policies
     this.#catalog = catalog
     this.#operations = operations
+  }
+
+  /** Replaces the cluster's catalog with one that depends on the caller. Roles still filter it. */
+  useCatalogs(catalogOf: (context?: RequestContext) => Catalog): void {
+    this.#catalog = catalogOf
+  }
+
+  /** Allows an operation for every principal that has a role, where it concerns only what is the caller's own. */
+  openToEveryRole({ name }: Pick<Operation, 'name'>, applies: RequestTest = () => true): void {
+    this.#openOperations.set(name, applies)
   }
 
   get isEnabled(): boolean {
@@ -46,14 +57,22 @@ export class Authorizer implements GatewayAccess {
     return this.grantsOf(context).has(permission)
   }
 
-  mayInvoke(context: RequestContext, operation: Pick<Operation, 'name' | 'permission'>): boolean {
+  mayInvoke(context: RequestContext, operation: Pick<Operation, 'name' | 'permission'>, input?: Input): boolean {
     if (operation.name === authWhoami.name && context.principal !== null) return true
-    return this.grantsOf(context).allowsOperation(operation)
+    const grants = this.grantsOf(context)
+    if (grants.allowsOperation(operation)) return true
+    return !grants.isEmpty && this.#openOperations.get(operation.name)?.(context, input) === true
+  }
+
+  maySeeServer(context: RequestContext, server: string): boolean {
+    if (this.allows(context, 'read') || this.catalog(context).servers.has(server as ServerName)) return true
+    // A server without a replica is in no catalog.
+    return this.#filterFor(context) === undefined && this.grantsOf(context).mentions(server)
   }
 
   mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const grants = this.grantsOf(call.context)
-    return (grants === allGrants || this.#view(grants).allowsCall(call)) && !this.isFilteredOut(call)
+    return (grants === allGrants || this.#view(grants, call.context).allowsCall(call)) && !this.isFilteredOut(call)
   }
 
   isFilteredOut(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
@@ -86,14 +105,14 @@ export class Authorizer implements GatewayAccess {
   /** What the caller may use. It is the same object until the catalog or the policy changes. */
   catalog(context: RequestContext): Catalog {
     const grants = this.grantsOf(context)
-    const permitted = grants === allGrants ? this.#catalog() : this.#view(grants).visible
+    const permitted = grants === allGrants ? this.#catalog(context) : this.#view(grants, context).visible
     const restriction = this.#filterFor(context)
     return restriction === undefined ? permitted : filteredCatalog(permitted, restriction)
   }
 
   /** What the HTTP API lists: the `read` permission inspects the whole cluster, including tools that it may not call. */
   inventory(context: RequestContext): Catalog {
-    return this.allows(context, 'read') ? this.#catalog() : this.catalog(context)
+    return this.allows(context, 'read') ? this.#catalog(context) : this.catalog(context)
   }
 
   seesWholeList(context: RequestContext, server: string, list: ListKind): boolean {
@@ -138,17 +157,20 @@ export class Authorizer implements GatewayAccess {
     return this.filter?.(context?.principal ?? null)
   }
 
-  #view(grants: Grants): CatalogView {
-    const whole = this.#catalog()
-    const cached = this.#views.get(grants)
-    if (cached?.whole === whole) return cached
+  #view(grants: Grants, context: RequestContext | undefined): CatalogView {
+    const whole = this.#catalog(context)
+    const cached = this.#views.get(whole)?.get(grants)
+    if (cached !== undefined) return cached
     const view = new CatalogView(whole, grants, (name) => {
       const operation = this.#operations.list().find(({ tool }) => tool?.name === name)
       return operation === undefined ? !grants.isEmpty : grants.allowsOperation(operation)
     })
-    this.#views.set(grants, view)
+    this.#views.set(whole, (this.#views.get(whole) ?? new WeakMap<Grants, CatalogView>()).set(grants, view))
     return view
   }
 }
 
+/** An operation's input. It is absent if it is invalid, or if the question is about any input. */
+type Input = Readonly<Record<string, unknown>> | null | undefined
+type RequestTest = (context: RequestContext, input: Input) => boolean
 type DenialListener = (context: RequestContext, action: string, target: string) => void

@@ -38,7 +38,7 @@ export function authorizeOperations(access: Authorizer, limiter: Limiter): Stage
   const authorize = async (invocation: Invocation, next: Invoke): Promise<unknown> => {
     const { operation, input, context } = invocation
     const { request, idempotencyKey } = context
-    if (!access.mayInvoke(request, operation))
+    if (!access.mayInvoke(request, operation, input))
       throw await chargedDenial(
         access,
         limiter,

@@ -79,13 +79,13 @@ export function recheckAfterCatchUp(access: Authorizer, isCaughtUp: () => boolea
       // The barrier must fail before the request's deadline does, which would report an unknown outcome.
       await access.policies.state.barrier(Math.ceil(context.timeoutMs * 0.8)).catch((error: unknown) => {
         // A refusal changes nothing, so the stored rules are enough, as for a read.
-        if (access.mayInvoke(context.request, operation)) precheck?.(input)
+        if (access.mayInvoke(context.request, operation, input)) precheck?.(input)
         throw error
       })
       return next(invocation)
     }
     const output = await next(invocation)
-    if (access.mayInvoke(context.request, operation)) return output
+    if (access.mayInvoke(context.request, operation, input)) return output
     if (output instanceof EventStream) output.feed.close()
     if (output instanceof ByteStream) output.source.close()
     throw denial(context.request, `invoke ${operation.name}`)

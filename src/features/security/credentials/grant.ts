@@ -15,6 +15,8 @@ export type Target = {
   readonly oauth: Partial<OAuthSettings>
   /** The server was registered through the API, so the registry guards apply. */
   readonly isRegistered: boolean
+  /** Set if the tokens are one principal's. */
+  readonly account?: string
 }
 
 /** Everything that a token request needs. It is stored, so a server cannot later redirect a refresh to another issuer. */
@@ -59,6 +61,25 @@ export function targetOf(server: ConfiguredServer, isRegistered: boolean): Targe
     ]),
   )
   return { name, key: `${name}/${isRegistered ? 'api' : 'file'}/${binding}`, urls, oauth, isRegistered }
+}
+
+/** No server's name starts with `~`, so the keys of all accounts are one range. */
+export function forAccount(target: Target, account: string): Target {
+  return { ...target, account, key: `${grantPrefix(account)}${target.key}` }
+}
+
+export function grantPrefix(account: string | undefined): string {
+  return account === undefined ? '' : `~${account}/`
+}
+
+export function accountOfGrant(key: string): string {
+  return key.slice(1, key.indexOf('/'))
+}
+
+/** Whether a login has an access token that is valid, or can get one. */
+export function isUsable(grant: Grant, stored: { readonly isRevoked?: boolean } | undefined, now: number): boolean {
+  if (stored?.isRevoked === true) return false
+  return grant.refreshToken !== undefined || (grant.refusal === undefined && now < (grant.expiresAt ?? Infinity))
 }
 
 export function sealGrant(sealer: Sealer, key: string, grant: Grant): Promise<string> {

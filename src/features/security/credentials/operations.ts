@@ -1,4 +1,4 @@
-/** Operations that sign the cluster in to hosted servers. None of them returns a token. */
+/** Operations that log in to hosted servers. With `oauth.owner: principal`, any role uses them for its own login. None returns a token. */
 import { z } from 'zod'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
@@ -16,6 +16,7 @@ export const serverCredentials = defineOperation({
     name: z.string(),
     status: z.enum(['none', 'active', 'login-required']),
     grant: z.enum(['authorization_code', 'client_credentials']),
+    owner: z.enum(['cluster', 'principal']).optional().describe("`principal`: this is the caller's own login."),
     issuer: z.string().nullable(),
     scope: z.string().nullable().describe('The requested scopes.'),
     expiresAt: timestamp.nullable().describe('When the current access token expires.'),

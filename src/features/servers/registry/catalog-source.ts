@@ -44,6 +44,15 @@ export class CatalogSource {
     return this.#catalog
   }
 
+  /** A catalog of the same servers and groups, in which some replicas are replaced. It is built anew each time. */
+  withReplicas(replace: (replica: Replica) => Replica): Catalog {
+    return buildCatalog(
+      [...this.#state.replicas().map((each) => replace(each)), ...this.#local],
+      this.#naming,
+      this.#groups,
+    )
+  }
+
   /** Lists servers on this node alone, beside the replicated ones. */
   setLocal(replicas: readonly Replica[]): void {
     this.#local = replicas

@@ -9,7 +9,14 @@ import { textOf } from '../core/values.ts'
 import { limits } from '../limits.ts'
 import { blobKey, sizeOf, type Failure } from '../state/records.ts'
 
-const permanentCodes = new Set(['bad-request', 'not-found', 'denied', 'unauthenticated', 'too-large'])
+const permanentCodes = new Set([
+  'bad-request',
+  'not-found',
+  'denied',
+  'unauthenticated',
+  'too-large',
+  'credential-required',
+])
 const busyCodes = new Set(['overloaded', 'rate-limited'])
 
 export const failure = (code: string, message: string): Failure => ({

@@ -5,6 +5,8 @@ import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
 import { tasksExtension, type ClientEnvelope } from '../../../mcp/protocol/modern.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
 import { isRepeatable } from '../../../mcp/routing/demand.ts'
+import { findTool } from '../../../mcp/routing/personal-servers.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import type { ToolPolicy } from '../../../model/configured-server.ts'
 import type { CallId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -20,7 +22,8 @@ import { progressOf } from './tool-progress.ts'
 import { createdTask, followTask, needsTasksExtension, type TaskPorts } from './tool-tasks.ts'
 
 export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining' | 'clock'> & {
-  readonly catalog: () => Catalog
+  /** With a context, it also has that caller's listings of personal servers. */
+  readonly catalog: (context?: RequestContext) => Catalog
   readonly registered: () => RegisteredServers
   readonly calls: Dispatch
   readonly admission: Admission
@@ -33,7 +36,7 @@ export type ToolsOptions = Pick<RuntimeOptions, 'self' | 'members' | 'isDraining
 
 export function makeTools(options: ToolsOptions): Tools {
   const { self, members, isDraining, catalog, calls, admission, nextCallId } = options
-  const find = (tool: string): { server: ServerName; own: string } | undefined => catalog().all.tools.find(tool)
+  const find = (tool: string): { server: ServerName; own: string } | undefined => findTool(catalog(), tool)
 
   function toolPolicy(tool: string): ToolPolicy | undefined {
     const entry = find(tool)
@@ -163,7 +166,7 @@ export function makeTools(options: ToolsOptions): Tools {
     },
     reserve,
     async call(step, argumentsText, cancelled, observer) {
-      const entry = catalog().all.tools.find(step.tool)
+      const entry = findTool(catalog(step.context), step.tool)
       if (entry === undefined) return notListedHere(step)
       const attempt = { argumentsText, cancelled, observer }
       const { text } = entry

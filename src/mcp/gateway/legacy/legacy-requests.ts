@@ -128,9 +128,10 @@ export class LegacyRequests {
    * that is not repeated. Without a leader, local state is used.
    */
   async #answerAfterCatchUp(asked: RequestInSession, missing?: UnknownName): Promise<void> {
-    const { sessions, limits, refreshMissing } = this.#options
+    const { sessions, limits, refreshMissing, loadListings } = this.#options
     const { session, context, request, reply } = asked
-    const catchUp = (): Promise<void> => ignoreRefusal(sessions.catchUp(limits.catchUpMs))
+    const catchUp = (): Promise<void> =>
+      ignoreRefusal(sessions.catchUp(limits.catchUpMs)).then(() => loadListings?.(context))
     const caughtUp = missing && refreshMissing ? refreshMissing(missing).then(catchUp) : catchUp()
     if (await this.calls.isWantedAfter({ session, context, id: request.id, reply }, caughtUp))
       return this.answer(asked, true)
@@ -146,7 +147,8 @@ export class LegacyRequests {
     const asks = this.#options.sessions.asks(id)
     if (!shown.isolations.some((isolation) => isIsolated(isolation, { asks }))) return undefined
     const { server } = shown
-    const fallback = (): JsonText => this.#options.catalog().servers.get(server)?.[list].page(null) ?? emptyPage(list)
+    const fallback = (): JsonText =>
+      this.#options.access.catalog(at.context).servers.get(server)?.[list].page(null) ?? emptyPage(list)
     return this.calls.list(at, {
       server,
       method,

@@ -135,6 +135,7 @@ export class ModernEra {
     const cursor = cursorOf(exchange.request.params)
     // A node that is ahead of this one may have announced the change.
     if (cursor === undefined) await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
+    if (cursor === undefined) await this.#options.loadListings?.(exchange.context)
     const lists = this.#listsOf(exchange) ?? emptyScope
     const isDeclared = (list === 'resourceTemplates' ? 'resources' : list) in lists.capabilities
     if (!isDeclared && lists[list].entries.length === 0) return exchange.fail(methodNotFound)

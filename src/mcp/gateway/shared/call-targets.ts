@@ -10,6 +10,7 @@ import { isServerName } from '../../../model/ids.ts'
 import type { ServerName } from '../../../model/ids.ts'
 import type { Request } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
+import { findEntry } from '../../routing/personal-servers.ts'
 import { unavailableOwnerHint, type UnknownName } from '../../routing/unknown-names.ts'
 import { paramsToServer, splitTaskId } from './translation.ts'
 import type { ResultKind } from './translation.ts'
@@ -97,7 +98,7 @@ function extensionCall({ catalog, lists }: TargetContext, { method, params }: Ro
 export function findNamed({ catalog, lists }: TargetContext, list: 'tools' | 'prompts', params: JsonText): Target {
   const name = jsonScalarAt(params, 'name')
   if (typeof name !== 'string') return refused(rpcCodes.invalidParams, 'params.name must be a string')
-  let entry = lists[list].find(name)
+  let entry = findEntry(catalog, lists, { list, name })
   const meant = entry === undefined && list === 'tools' ? lists.viewCalls?.get(name) : undefined
   if (meant !== undefined) {
     const visible = meant.flatMap((each) => (each === null ? [] : (lists.tools.find(each) ?? [])))

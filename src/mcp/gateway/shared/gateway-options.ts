@@ -1,6 +1,7 @@
 import type { CallRef, Caller, Calls, ControlSink, Handoffs, NotificationSource, Outcome } from '../../calls/call.ts'
 import type { Revision } from '../../../model/revision.ts'
 import type { Log } from '../../../std/log/log.ts'
+import type { RequestContext } from '../../../model/principal.ts'
 import type { Catalog } from '../../routing/catalog.ts'
 import type { UnknownName } from '../../routing/unknown-names.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -19,6 +20,8 @@ export type GatewayOptions = {
   readonly sessions: ClusterSessions
   /** The current catalog. Returns the same object until it changes. */
   catalog(): Catalog
+  /** Fetches the caller's listings of personal servers, if this node lacks them. Never rejects. */
+  readonly loadListings?: (context: RequestContext) => Promise<void>
   /** Default: everything is allowed. */
   readonly access?: GatewayAccess
   /** The servers that a session has unmounted. Undefined if it has never changed its mounts. */

@@ -15,6 +15,17 @@ export class Clients {
     this.#sessions = sessions
   }
 
+  /** For a connection that may take over the subscriptions of only some sessions. */
+  restrictedTo(isOwn: (session: SessionId) => boolean): Clients {
+    const sessions = this.#sessions
+    return new Clients({
+      all: () => sessions.all().filter(({ id }) => isOwn(id)),
+      find: (id) => sessions.find(id),
+      seek: (id) => sessions.seek(id),
+      logTime: () => sessions.logTime(),
+    })
+  }
+
   find(id: SessionId): ClientSession | undefined {
     return this.#sessions.find(id) ?? this.pooled.get(id)
   }

@@ -82,7 +82,11 @@ export class Sandbox implements Confinement {
     const program = findOnPath(link.command, link.env['PATH'] ?? process.env['PATH'] ?? '', cwd)
     if (program === null) throw Object.assign(new Error('command not found'), { code: 'ENOENT' })
     const launcher = launcherNeeds(link, program, process.env, this.#settings.write)
-    const home = path.resolve(this.#host.dataDir, 'sandboxes', server.name)
+    const home = path.resolve(
+      this.#host.dataDir,
+      'sandboxes',
+      server.account ? `${server.name}@${server.account}` : server.name,
+    )
     const mounts = this.#planMounts(home, launcher)
     const line = commandLine({
       bubblewrap,

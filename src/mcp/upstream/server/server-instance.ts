@@ -5,8 +5,10 @@ import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
 import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Mask } from '../mask.ts'
 import { EndpointSet } from './endpoint-set.ts'
 import { IdleTimer } from './idle-timer.ts'
+import { PrincipalUpstreams, type PrincipalUpstreamsOptions } from './principal-upstreams.ts'
 import { ServerUpstreams, type ServerOptions } from './server-upstreams.ts'
 import { timeOf } from './supervised-upstream.ts'
 import type { UpstreamStatus } from './upstream.ts'
@@ -18,10 +20,10 @@ import type { UpstreamStatus } from './upstream.ts'
 export class ServerInstance {
   /** The definition as it was given, with its references to credentials. */
   readonly server: ServerOptions['server']
-  readonly upstream: ServerUpstreams | EndpointSet
+  readonly upstream: ServerUpstreams | EndpointSet | PrincipalUpstreams
   /** The live sessions that have used this instance. */
   readonly sessions = new Set<SessionId>()
-  readonly #options: ServerOptions
+  readonly #options: InstanceOptions
   /** Cuts short the wait for calls in flight. */
   readonly #stopNow = new LightSignal()
   #role: InstanceRole
@@ -35,16 +37,25 @@ export class ServerInstance {
   #inFlight = 0
   #stopped: Promise<void> | null = null
 
-  constructor(options: ServerOptions, role: InstanceRole, server = options.server) {
+  constructor(options: InstanceOptions, role: InstanceRole, server = options.server) {
     this.server = server
     this.#options = options
     this.#role = role
     const Upstream = options.server.endpoints.length > 1 ? EndpointSet : ServerUpstreams
-    this.upstream = new Upstream({
-      ...options,
+    const reports: Pick<ServerOptions, 'onStatus' | 'onStartFailed'> = {
       onStatus: (status) => this.#report(status),
       onStartFailed: () => this.#role === 'serving' && options.onStartFailed?.(),
-    })
+    }
+    this.upstream =
+      'accounts' in options
+        ? new PrincipalUpstreams({ ...options, ...reports })
+        : new Upstream({ ...options, ...reports })
+  }
+
+  /** The masks of the connections that this principal's calls use. */
+  masksOf(principal: string | null): Mask[] {
+    if (this.upstream instanceof PrincipalUpstreams) return this.upstream.masksOf(principal)
+    return 'mask' in this.#options ? [this.#options.mask] : []
   }
 
   get isBusy(): boolean {
@@ -185,6 +196,8 @@ export class ServerInstance {
     this.#handover = null
   }
 }
+
+type InstanceOptions = ServerOptions | PrincipalUpstreamsOptions
 
 /**
  * Only a `serving` instance speaks for the replica. A `standby` runs beside it, before or after its turn. A `provisional` one

@@ -49,6 +49,8 @@ export type SessionUpstreamsOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly limits: UpstreamLimits
+  /** Asked before a connection opens, if other connections count against `isolatedMax` too. */
+  readonly hasRoom?: () => boolean
   notifySession(session: SessionId, message: JsonText): void
   /** Whether this is a stdio server known to keep per-session state, which a new process would lack. */
   keepsState(): boolean
@@ -240,7 +242,8 @@ export class SessionUpstreams {
     const { isolatedMax } = this.#options.server
     // Processes exit slowly. Limit them, so that rapid opening and closing cannot pile them up.
     if (this.#leaving.size >= isolatedMax) return false
-    if (this.#open.size < isolatedMax) return true
+    const count = this.#open.size
+    if (count < isolatedMax && this.#options.hasRoom?.() !== false) return true
     const unused = [...this.#open.values()].filter((upstream) => upstream.callers === 0)
     // Prefer a session without subscriptions, since eviction would stop its updates.
     const closed = unused.find((upstream) => this.#subscriber(upstream.session) === undefined) ?? unused[0]
@@ -248,7 +251,7 @@ export class SessionUpstreams {
     this.#options.log.debug('upstream-makes-room', { isolatedMax })
     void closed.close()
     // `close` removes the connection from the map synchronously.
-    return this.#open.size < isolatedMax
+    return this.#open.size < count
   }
 
   #onEnded(upstream: SessionUpstream, end: SessionUpstreamEnd): void {

@@ -1,6 +1,7 @@
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
 import { systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
+import { sha256Hex } from '../../../../std/hash.ts'
 import { sameValue } from '../../../../std/same-value.ts'
 import type { accessState, CreatedKey, Declaration, FileKey } from '../state.ts'
 import { allGrants, Grants, noGrants, resolveRoles, type Role } from './grants.ts'
@@ -41,7 +42,7 @@ export class Policy {
     this.keys = [...keys.values()]
     for (const { name, hash, roles, expiresAt } of this.keys.filter(({ status }) => status === 'active')) {
       const id = `key:${name}`
-      this.#principalByHash.set(hash, { id, roles })
+      this.#principalByHash.set(hash, { id, roles, keyId: sha256Hex(`key id ${hash}`).slice(0, 16) })
       this.#keyRoles.set(id, [...(this.#keyRoles.get(id) ?? []), ...roles])
       this.validUntil = Math.min(this.validUntil, expiresAt ?? Infinity)
     }

@@ -1,6 +1,6 @@
 /** Handles the operations on named credentials. */
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
-import { withCredentialValues } from '../../../../model/credential-references.ts'
+import type { RequestContext } from '../../../../model/principal.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import type { View } from '../../../../operations/operation.ts'
 import { pageOf } from '../../../../operations/paging.ts'
@@ -9,11 +9,16 @@ import type { Registry } from '../../../servers/registry/registry.ts'
 import type { NamedCredentials } from './named-credentials.ts'
 import { credentialDelete, credentialList, credentialSet } from './operations.ts'
 import { approvalKey, namedCredentialsMax, type NewApproval } from './state.ts'
-import { checkNamedServers, presentRecipient, usersByCredential } from './users.ts'
+import { checkNamedServers, checkValue, presentRecipient, usersByCredential } from './users.ts'
 
 export type CredentialView = View<typeof credentialList.output>['credentials'][number]
 
-type Ports = { readonly named: NamedCredentials; readonly registry: Registry }
+type Ports = {
+  readonly named: NamedCredentials
+  readonly registry: Registry
+  readonly mayRead: (request: RequestContext) => boolean
+  readonly personalViews: (request: RequestContext) => readonly CredentialView[]
+}
 
 export function handleNamedCredentials(operations: OperationRegistry, ports: Ports): void {
   const { named, registry } = ports
@@ -35,7 +40,7 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     const isAdmin = approver === null
     const current = state.tables.credentials.get(name)
     if (current !== undefined && !isAdmin && current.setBy !== by) throw notOwner(name)
-    for (const server of users) checkValue(registry, server, { [name]: value })
+    for (const server of users) checkValue(registry, server, { credential: { [name]: value } })
     const approvals = approvalsFor(ports, { name, users, servers, owner: by, approver })
     const result = await state.propose('set', { name, sealed, by, isAdmin, approvals, ifSetAt }, { timeoutMs })
     if (result === 'stale') {
@@ -60,22 +65,19 @@ export function handleNamedCredentials(operations: OperationRegistry, ports: Por
     return { name, deleted: true as const, servers: usersByCredential(registry, 'credential').get(name) ?? [] }
   })
 
-  operations.register(credentialList, async (page) => {
+  operations.register(credentialList, async (page, { request }) => {
     await ignoreRefusal(state.barrier(catchUpMs))
     const users = usersByCredential(registry, 'credential')
     const names = new Set([...state.tables.credentials.keys(), ...users.keys()])
-    const { items, next } = pageOf(names, page, { key: (name) => name })
-    return { credentials: items.map((name) => viewOf(name, users.get(name))), next }
+    const shared = ports.mayRead(request) ? Array.from(names, (name) => viewOf(name, users.get(name))) : []
+    const { items, next } = pageOf([...shared, ...ports.personalViews(request)], page, {
+      key: ({ name, personal, owner }) => (personal ? `${name} ${owner}` : name),
+    })
+    return { credentials: items, next }
   })
 }
 
 const catchUpMs = 2000
-
-/** Refuses a value that would stop a running server, such as several lines for a header. */
-function checkValue(registry: Registry, name: string, secrets: Readonly<Record<string, string>>): void {
-  const resolved = registry.entries.get(name)?.resolve()
-  if (resolved !== undefined && 'server' in resolved) withCredentialValues({ ...resolved.server, secrets })
-}
 
 type Change = {
   readonly name: string

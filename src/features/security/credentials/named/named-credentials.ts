@@ -33,7 +33,7 @@ export class NamedCredentials implements RegistryCredentials {
       }
       return [name, this.#open(name, sealed)] as const
     })
-    const resolved = { ...server, secrets: Object.fromEntries(secrets) }
+    const resolved = { ...server, secrets: Object.fromEntries(secrets), ...(recipient !== undefined && { recipient }) }
     // Throws now what would otherwise fail the start.
     withCredentialValues(resolved)
     return resolved

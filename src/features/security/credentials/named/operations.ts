@@ -64,10 +64,11 @@ export const credentialDelete = defineOperation({
 export const credentialList = defineOperation({
   name: 'credential.list',
   summary: 'List credentials, their owners and the servers that use them',
+  description: "Shared credentials need the `read` permission, and other principals' personal ones need `admin`.",
   method: 'GET',
   path: '/v1/credentials',
   input: z.strictObject(pageInput),
   output: z.object({ credentials: z.array(credential), ...pageOutput }),
-  permission: 'read',
+  permission: 'discover',
   mutates: false,
 })

@@ -1,5 +1,5 @@
 /** Finds the servers that refer to stored credentials. */
-import type { CredentialKind } from '../../../../model/credential-references.ts'
+import { withCredentialValues, type CredentialKind } from '../../../../model/credential-references.ts'
 import { OperatingError } from '../../../../model/operating-error.ts'
 import { openEntry } from '../../../servers/registry/registration.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
@@ -23,6 +23,17 @@ export function presentRecipient(registry: Registry, named: NamedCredentials, se
     if (error instanceof OperatingError) return null
     throw error
   }
+}
+
+/** Refuses a value that the server could not use, such as several lines for a header. */
+export function checkValue(
+  registry: Registry,
+  server: string,
+  { credential = {}, personal }: Partial<Record<CredentialKind, Readonly<Record<string, string>>>>,
+): void {
+  const resolved = registry.entries.get(server)?.resolve()
+  if (resolved !== undefined && 'server' in resolved)
+    withCredentialValues({ ...resolved.server, secrets: credential }, personal)
 }
 
 export function checkNamedServers(servers: readonly string[], users: readonly string[], reference: string): void {

@@ -1,0 +1,91 @@
+import type { Calls } from '../../../../mcp/calls/call.ts'
+import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
+import { isPersonal } from '../../../../model/credential-references.ts'
+import type { CallId, ServerName } from '../../../../model/ids.ts'
+import type { RequestContext } from '../../../../model/principal.ts'
+import type { ServerPolicy } from '../../../../model/server-policy.ts'
+import type { Clock } from '../../../../std/clock.ts'
+import { ExpiringMap } from '../../../../std/expiring-map.ts'
+import { toJsonText } from '../../../../std/json-text.ts'
+import { LightSignal } from '../../../../std/signal.ts'
+import { within } from '../../../../std/within.ts'
+import type { Registry } from '../../../servers/registry/registry.ts'
+import type { PersonalCredentials } from './personal-credentials.ts'
+
+/** Opens a caller's connections to the personal servers whose listings it lacks, or has only from an earlier start. */
+export class ListingLoader {
+  readonly #ports: LoaderPorts
+  /** Recent attempts, by everything that decides their result. A server that fails delays only one list in a while. */
+  readonly #attempts: ExpiringMap<string, Promise<unknown>>
+  #servers: readonly ServerPolicy[] | null = null
+
+  constructor(ports: LoaderPorts) {
+    this.#ports = ports
+    this.#attempts = new ExpiringMap({ clock: ports.clock, max: attemptsMax, keptMs: retryMs })
+    ports.registry.onChange(() => (this.#servers = null))
+  }
+
+  /** The enabled personal servers. */
+  get servers(): readonly ServerPolicy[] {
+    return (this.#servers ??= [...this.#ports.registry.entries.values()].flatMap(({ policy, disabled }) =>
+      isPersonal(policy) && !disabled ? [policy] : [],
+    ))
+  }
+
+  /** Resolves when the listings have reached this node, or after a few seconds. A later arrival is announced. Never rejects. */
+  async load(context: RequestContext): Promise<void> {
+    const { personal, runningInstances, mayUse } = this.#ports
+    const account = this.servers.length === 0 ? null : personal.owners.accountOf(context.principal)
+    if (account === null) return
+    const { offers, credentials, logins } = personal.state.tables
+    const attempts = this.servers.flatMap(({ name, credentials: use }) => {
+      const instances = runningInstances(name)
+      if (instances.length === 0 || instances.includes(offers.get(`${account}/${name}`)?.instance ?? '')) return []
+      const needed = [
+        ...(use?.personal ?? []).map((each) => credentials.get(`${account}/${each}`)),
+        ...(use?.hasPersonalLogin ? [logins.get(`${account}/${name}`)] : []),
+      ]
+      if (needed.includes(undefined) || !mayUse(context, name)) return []
+      const versions = needed.map((each) => (typeof each === 'object' ? [each.version, each.recipients] : each))
+      return [this.#attempt(JSON.stringify([account, instances, versions]), name, context)]
+    })
+    await Promise.all(attempts)
+  }
+
+  #attempt(key: string, server: ServerName, context: RequestContext): Promise<unknown> {
+    const { calls, nextCallId, personal, clock } = this.#ports
+    const known = this.#attempts.get(key)
+    if (known !== undefined) return known
+    const cancelled = new LightSignal()
+    const call = {
+      id: nextCallId(),
+      server,
+      method: 'ping',
+      params: toJsonText({}),
+      timeoutMs: null,
+      origin: null,
+      context,
+    }
+    const loaded = calls
+      .call(call, { onEvent: () => undefined, cancelled, left: null })
+      .then(() => ignoreRefusal(personal.state.barrier(catchUpMs)))
+    const attempt = within(loaded, { clock, ms: waitMs, cancelled })
+    this.#attempts.set(key, attempt)
+    return attempt
+  }
+}
+
+export type LoaderPorts = {
+  readonly personal: Pick<PersonalCredentials, 'state' | 'owners'>
+  readonly registry: Pick<Registry, 'entries' | 'onChange'>
+  readonly runningInstances: (server: string) => readonly string[]
+  readonly mayUse: (context: RequestContext, server: ServerName) => boolean
+  readonly calls: Calls
+  readonly nextCallId: () => CallId
+  readonly clock: Clock
+}
+
+const waitMs = 10_000
+const attemptsMax = 10_000
+const retryMs = 30_000
+const catchUpMs = 1000

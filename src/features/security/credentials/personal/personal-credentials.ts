@@ -1,0 +1,101 @@
+import { setCommand } from '../../../../model/credential-references.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
+import type { RequestContext } from '../../../../model/principal.ts'
+import type { ModuleHandle } from '../../../../state/module-handle.ts'
+import type { Sealer } from '../../../../state/sealer.ts'
+import type { CredentialChange } from '../../../servers/registry/credentials-port.ts'
+import type { NamedCredentials } from '../named/named-credentials.ts'
+import { approvalKey, type NewApproval } from '../named/state.ts'
+import type { Owners } from './owners.ts'
+import type { PersonalCredential, personalCredentialsState } from './state.ts'
+
+/**
+ * Decides which definitions receive a personal credential: those in files, those that an admin has registered, and those that
+ * the credential's owner has set it for. An operator therefore cannot collect values by referring to their name.
+ */
+export class PersonalCredentials {
+  readonly state: ModuleHandle<typeof personalCredentialsState>
+  readonly owners: Owners
+  readonly #named: NamedCredentials
+  readonly #sealer: Pick<Sealer, 'seal' | 'open'>
+
+  constructor({ state, owners, named, sealer }: PersonalCredentialPorts) {
+    this.state = state
+    this.owners = owners
+    this.#named = named
+    this.#sealer = sealer
+  }
+
+  /** The account's credential, if the definition may receive it. `recipient` is undefined for a definition in a file. */
+  usable(account: string, use: Use): PersonalCredential | undefined {
+    const credential = this.state.tables.credentials.get(`${account}/${use.name}`)
+    return credential && this.#mayReceive(use, credential) ? credential : undefined
+  }
+
+  isOpenTo({ name, server, recipient }: Use): boolean {
+    return recipient === undefined || this.#named.isApproved(approvalKey(server, 'personal', name), recipient, null)
+  }
+
+  seal(account: string, name: string, value: string): Promise<string> {
+    return this.#sealer.seal(value, `personal/${account}/${name}`)
+  }
+
+  open(account: string, name: string, { sealed }: PersonalCredential): string {
+    try {
+      return this.#sealer.open(sealed, `personal/${account}/${name}`)
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error
+      const message = `cannot decrypt your credential "${name}"; run "${setCommand('personal', name)}"`
+      throw new OperatingError('credential-required', message, { details: { credential: name } })
+    }
+  }
+
+  /** An admin's change keeps the stored values working. Any other change that would cut them off is refused. */
+  authorize({ server, written, stored }: CredentialChange, request: RequestContext): () => Promise<void> {
+    const named = this.#named
+    const isAdmin = named.approverOf(request) === null
+    const to = named.recipientOf(server.name, written)
+    const from = stored && named.recipientOf(server.name, stored)
+    const approvals: NewApproval[] = []
+    let isTransfer = false
+    for (const name of from === to ? [] : (server.credentials?.personal ?? [])) {
+      const after = { name, server: server.name, recipient: to }
+      const before = JSON.stringify(stored ?? null).includes(`\${personal:${name}}`) && { ...after, recipient: from }
+      if (!isAdmin && before && this.#cutsOff(before, after))
+        throw new OperatingError(
+          'denied',
+          `server "${server.name}" would receive its users' credential "${name}" under a new command, environment, URL or headers; only an admin can make this change`,
+        )
+      // An admin who edits an operator's server does not thereby give it the values that were set for other servers.
+      if (isAdmin && before && !this.isOpenTo(before)) isTransfer = true
+      else if (isAdmin) approvals.push({ key: approvalKey(server.name, 'personal', name), recipient: to, by: null })
+    }
+    return async () => {
+      if (approvals.length > 0) await named.state.propose('approve', approvals)
+      if (isTransfer && from !== undefined) await this.state.propose('transfer', { from, to })
+    }
+  }
+
+  #cutsOff(before: Use, after: Use): boolean {
+    return this.state.tables.credentials
+      .entries()
+      .some(
+        ([key, each]) =>
+          key.endsWith(`/${after.name}`) && this.#mayReceive(before, each) && !this.#mayReceive(after, each),
+      )
+  }
+
+  #mayReceive(use: Use, { recipients }: PersonalCredential): boolean {
+    return this.isOpenTo(use) || recipients.includes(use.recipient ?? '')
+  }
+}
+
+export type PersonalCredentialPorts = {
+  readonly state: ModuleHandle<typeof personalCredentialsState>
+  readonly owners: Owners
+  readonly named: NamedCredentials
+  readonly sealer: Pick<Sealer, 'seal' | 'open'>
+}
+
+/** One definition's reference to a personal credential. */
+export type Use = { readonly name: string; readonly server: string; readonly recipient: string | undefined }

@@ -1,0 +1,61 @@
+/**
+ * A personal server gives each principal its own connection, and so has no listings of its own. Its replicas publish a
+ * placeholder, which each principal's catalog replaces with what that principal's connection has listed.
+ */
+import type { ServerName } from '../../model/ids.ts'
+import type { Offer } from '../../model/offer.ts'
+import { jsonScalarAt, toJsonText, type JsonText } from '../../std/json-text.ts'
+import { withMeta } from '../protocol/modern.ts'
+import { latestSessionRevision } from '../protocol/revisions.ts'
+import type { Catalog, CatalogScope } from './catalog.ts'
+import type { ListingEntry } from './listing.ts'
+
+export const connectTool = 'connect_account'
+
+/** `instance` identifies one start of a definition on one node. Listings from an earlier start may be out of date. */
+export function placeholderOffer(server: ServerName, instance: string): Offer {
+  const initialize = toJsonText({
+    protocolVersion: latestSessionRevision,
+    capabilities: { tools: {}, prompts: {} },
+    serverInfo: { name: server, version: '' },
+  })
+  const description = `Connects the user's own account at ${server}. The tools of ${server} are listed after that.`
+  const tools = toJsonText([{ name: connectTool, description, inputSchema: { type: 'object' } }])
+  const none = toJsonText([])
+  return markedOffer({ initialize, tools, resources: none, resourceTemplates: none, prompts: none }, instance)
+}
+
+export function markedOffer(offer: Offer, instance: string): Offer {
+  return { ...offer, initialize: withMeta(offer.initialize, { [marker]: toJsonText(instance) }) }
+}
+
+/** Undefined unless the `initialize` result is that of a personal server. */
+export function instanceOf(initialize: JsonText | null | undefined): string | undefined {
+  const instance = initialize?.includes(marker) ? jsonScalarAt(initialize, '_meta', marker) : undefined
+  return typeof instance === 'string' ? instance : undefined
+}
+
+/**
+ * Finds a tool or prompt by its public name. Any `server__name` of a personal server is found, listed or not, so that a
+ * caller who has not connected learns how to. A curated group serves only what it lists.
+ */
+export function findEntry(
+  { servers }: Pick<Catalog, 'servers'>,
+  scope: CatalogScope,
+  { list, name }: { readonly list: 'tools' | 'prompts'; readonly name: string },
+): ListingEntry | undefined {
+  const listed = scope[list].find(name)
+  if (listed !== undefined || scope.curation !== undefined) return listed
+  const [, prefix, own] = /^(.+?)__(.+)$/s.exec(name) ?? []
+  const owner = servers.get(prefix as ServerName)
+  if (own === undefined || owner === undefined || !scope.servers.has(owner.server)) return undefined
+  if (instanceOf(owner.initialize) === undefined) return undefined
+  const text = toJsonText({ name, inputSchema: { type: 'object' } })
+  return { server: owner.server, name, own, priority: owner.priority, text }
+}
+
+export function findTool(catalog: Catalog, name: string): ListingEntry | undefined {
+  return findEntry(catalog, catalog.all, { list: 'tools', name })
+}
+
+const marker = 'quorate/personal'

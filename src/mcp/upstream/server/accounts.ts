@@ -1,0 +1,37 @@
+/** How the principal of a call selects its connection to a personal server. The principal travels in `Call.context`. */
+import type { ConfiguredServer } from '../../../model/configured-server.ts'
+import type { ServerName } from '../../../model/ids.ts'
+import type { Offer } from '../../../model/offer.ts'
+import type { OperatingError } from '../../../model/operating-error.ts'
+import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { TokenSource } from '../http/token-source.ts'
+
+export type Accounts = {
+  /** Runs for every call, and reads only this node's state. The error says what the caller lacks. */
+  find(server: ConfiguredServer, context: RequestContext | undefined): Account | OperatingError
+  /** Brings this node's state up to date, if it can. Never rejects. */
+  catchUp(): Promise<void>
+  /** Calls the listener when `find` may answer differently. Returns a function that unsubscribes. */
+  onChanged(listener: () => void): () => void
+  /** Stores what the account's connection lists, for the account's catalog on every node. Never rejects. */
+  publish(account: Account, listed: { server: ServerName; instance: string; offer: Offer }): Promise<void>
+}
+
+/** One principal at one server. */
+export type Account = {
+  /** Calls with the same id share a connection. It is safe in a file name. */
+  readonly id: string
+  readonly principal: Principal
+  /** A connection is replaced when this changes. */
+  readonly version: string
+  /** Called once for each connection. Throws an OperatingError if a value cannot be used. */
+  open(): ConnectionCredentials
+}
+
+export type ConnectionCredentials = {
+  /** The definition with all values filled in. */
+  readonly server: ConfiguredServer
+  /** The values to hide in what the server says. */
+  readonly secrets: readonly string[]
+  readonly tokens: TokenSource | undefined
+}

@@ -1,0 +1,42 @@
+/** Builds everything about a server's connections that holds credentials. */
+import { assert } from '../../../std/assert.ts'
+import type { LinkSource } from '../connection/link.ts'
+import { httpLinks } from '../http/http-links.ts'
+import type { HttpServerOptions } from '../http/http-server.ts'
+import { makeMask } from '../mask.ts'
+import type { StderrTail } from '../stdio/stderr-tail.ts'
+import { stdioLinks } from '../stdio/stdio-link.ts'
+import { withVolume, type VolumeProvider } from '../stdio/volume-link.ts'
+import type { ConnectionCredentials } from './accounts.ts'
+import type { ServerOptions } from './server-upstreams.ts'
+
+export type ConnectionOptions = Pick<ServerOptions, 'server' | 'links' | 'mask'> & Pick<ConnectionCredentials, 'tokens'>
+
+/** What all connections of one server share. */
+export type ConnectionHost = Omit<HttpServerOptions, 'server' | 'link' | 'tokens'> &
+  Pick<Parameters<typeof stdioLinks>[0], 'records' | 'startQueue' | 'sandboxHost'> & {
+    readonly volumes: VolumeProvider | undefined
+    readonly stderr: readonly StderrTail[]
+    /** Those of an in-process server. */
+    readonly links: LinkSource | undefined
+  }
+
+export function connectionOptions(
+  { server, secrets, tokens }: ConnectionCredentials,
+  { volumes, stderr, links: given, ...host }: ConnectionHost,
+): ConnectionOptions {
+  const { link, endpoints } = server
+  const mask = makeMask(link, process.env, {
+    tokens: tokens && (() => tokens.secrets()),
+    endpoints,
+    credentials: secrets,
+  })
+  const common = { ...host, server, mask, tokens }
+  const onStderr = (text: string): void => stderr.forEach((tail) => tail.add(text, host.clock.now(), mask))
+  let links = given
+  if (link.kind === 'stdio')
+    links = withVolume({ ...server, link }, volumes, (filled) => stdioLinks({ ...common, link: filled, onStderr }))
+  if (link.kind === 'http') links = httpLinks({ ...common, link })
+  assert(links !== undefined, 'an in-process server comes with its links')
+  return { server, links, mask, tokens }
+}
