@@ -25,6 +25,8 @@ export type RequestContext = {
   readonly address?: string
   /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */
   readonly workflow?: { readonly run: string; readonly step: string; readonly depth?: number }
+  /** Set on the calls of a run with secret inputs. The node that makes them may not have applied the run yet. */
+  readonly hasRunSecrets?: true
 }
 
 /** A request without an identity. It has no rights once authentication is on. */

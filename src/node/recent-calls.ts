@@ -3,6 +3,7 @@ import { handleCalls } from '../features/observability/calls/handlers.ts'
 import { PayloadCapture } from '../features/observability/calls/payloads.ts'
 import { RecentCalls } from '../features/observability/calls/recent-calls.ts'
 import { handleNodeLogs } from '../features/observability/logs/handlers.ts'
+import { isGuardCall } from '../features/security/policies/guards.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Call } from '../mcp/calls/call.ts'
 import type { CallEnd } from '../mcp/calls/stages.ts'
@@ -19,14 +20,13 @@ export function startRecentCalls(
   const { node, generation, config, access, catalog, cluster, operations, peers, reloader, servers, clock, log } = parts
   const workflows = cluster.module(workflowState)
   // Below level 3, a run does not record whether it has secret inputs.
-  const hasRunSecrets = ({ context }: Call): boolean => {
-    if (context?.workflow === undefined) return false
-    const spec = workflows.tables.specs.get(context.workflow.run)
-    return spec === undefined || spec.isSealed === true || workflows.featureLevel < 3
-  }
+  const hasRunSecrets = ({ context }: Call): boolean =>
+    context?.hasRunSecrets === true || (context?.workflow !== undefined && workflows.featureLevel < 3)
   const whyWithheld = ({ call, tool }: CallEnd): string | null => {
     // They carry keys, server definitions and other data that `operate` does not give access to.
     if (call.server === builtinServerName) return 'a built-in tool'
+    // A guard receives other calls' arguments and results before they are redacted.
+    if (isGuardCall(call.context)) return "a policy's check"
     if (hasRunSecrets(call)) return 'the run may have secret inputs'
     const definition = tool === null ? undefined : catalog.current().servers.get(call.server)?.tools.find(tool)
     return /"writeOnly"\s*:\s*true/.test(definition?.text ?? '') ? 'the tool has a writeOnly argument' : null

@@ -86,7 +86,8 @@ export function makeTools(options: ToolsOptions): Tools {
       const progress = progressOf(message)
       if (progress !== null) observer.progress(progress)
     }
-    const sent = { context: step.context, ...call }
+    const { context, isSealed } = step
+    const sent = { context: isSealed ? { ...context, hasRunSecrets: isSealed } : context, ...call }
     return calls.callOn(self.node, era === 'modern' ? { ...sent, client: taskClient } : sent, {
       onEvent,
       cancelled,
