@@ -1,5 +1,4 @@
 /** Wires alerts into a node: what each rule observes, and which node posts to the webhook. */
-import { availableParallelism, totalmem } from 'node:os'
 import path from 'node:path'
 import { getHeapStatistics } from 'node:v8'
 import { Alerts } from '../features/observability/alerts/alerts.ts'
@@ -23,6 +22,7 @@ import { volumesState } from '../features/servers/volumes/state.ts'
 import { volumeView } from '../features/servers/volumes/views.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { NodeId } from '../model/ids.ts'
+import { machineLimits } from '../std/machine-limits.ts'
 import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 import { serverViewParts } from './servers.ts'
@@ -125,10 +125,6 @@ function membershipConditions(parts: Parts<'consensus' | 'cluster' | 'peers'>): 
       memberIds(parts).map((id) => ({ id, isReachable: reachable(id), isDrained: drains.has(id) })),
     ),
   ]
-}
-
-function machineLimits(): Usage {
-  return { cores: availableParallelism(), bytes: Math.min(totalmem(), process.constrainedMemory() || Infinity) }
 }
 
 function observeResources(

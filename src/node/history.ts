@@ -1,16 +1,18 @@
 /** Wires metric history into a node. */
 import path from 'node:path'
 import { handleHistory } from '../features/observability/history/handlers.ts'
-import { ProcessUsage } from '../features/observability/history/process-usage.ts'
+import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import { Recorder, type Gauge } from '../features/observability/history/recorder.ts'
 import { HistoryStore } from '../features/observability/history/store.ts'
 import { compareIds, type NodeId } from '../model/ids.ts'
 import type { NodeParts, Parts } from './parts.ts'
 
-export function startHistory(parts: Parts<'consensus' | 'operations' | 'servers' | 'peers'>): NodeParts['history'] {
-  const { node, config, consensus, servers, peers, operations, stops, clock, log } = parts
+export function startHistory(
+  parts: Parts<'consensus' | 'operations' | 'servers' | 'peers'>,
+  processes: ProcessUsage,
+): NodeParts['history'] {
+  const { node, config, consensus, peers, operations, stops, clock, log } = parts
   const store = new HistoryStore(path.join(config.node.dataDir, 'history'), log)
-  const processes = new ProcessUsage(() => servers.upstreams.processes(), clock)
   const recorder = new Recorder({
     store,
     gauges: () => [...processes.sample(), ...nodeGauges(parts)],

@@ -1,3 +1,4 @@
+import type { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import type { Dispatch } from '../mcp/calls/dispatch.ts'
 import { startAutopilot } from './autopilot.ts'
 import { Directory } from '../features/cluster/membership/directory.ts'
@@ -12,6 +13,7 @@ import type { MembershipParts, Parts } from './parts.ts'
 export function wireMembership(
   parts: Parts<'startedAt' | 'failed' | 'consensus' | 'cluster' | 'drainingMembers' | 'events' | 'servers' | 'peers'>,
   calls: Dispatch,
+  processes: Pick<ProcessUsage, 'total'>,
 ): MembershipParts {
   const { config, version, node, generation, startedAt, consensus, cluster, peers, servers } = parts
   const { drainingMembers, events, failed, stops, clock, random, log } = parts
@@ -23,6 +25,7 @@ export function wireMembership(
     consensus: () => consensus.status(),
     cluster,
     calls: () => ({ ...calls.counters, active: calls.counters.active + servers.servedActive() }),
+    used: () => processes.total,
     takeServers: () => servers.measurements.take(),
     clock,
   })

@@ -5,6 +5,7 @@ import { makeCallIds } from '../mcp/calls/call-ids.ts'
 import { CatchUp } from '../state/catch-up.ts'
 import { ClientSessions } from '../features/clients/sessions/client-sessions.ts'
 import { ClusterEvents } from '../features/observability/events/cluster-events.ts'
+import { ProcessUsage } from '../features/observability/history/process-usage.ts'
 import { DrainingMembers } from '../features/cluster/drain/draining-members.ts'
 import type { HttpListener } from '../api/http/http-listener.ts'
 import { makeLocalServers } from '../features/servers/registry/local-servers.ts'
@@ -175,7 +176,8 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const network: NodeNetwork = { ...base, draining, servers, peers, blobs: startBlobs(base, peers.rpc) }
   const { calls, toolCalls, keyed } = wireRouting(network)
   const audit = startAudit(network)
-  const membership = wireMembership(network, calls)
+  const processes = new ProcessUsage(() => upstreams.processes(), clock)
+  const membership = wireMembership(network, calls, processes)
   const { publisher } = membership
   stops.add('upstreams', () => upstreams.stop())
   // The leader removes the records of a node that has left the configuration.
@@ -186,7 +188,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   const gateway = wireGateway({ ...network, listingLoader }, calls)
   stops.add('gateway', () => gateway.stop())
   const sessionSettings = wireSessionSettings({ ...network, gateway })
-  const history = startHistory(network)
+  const history = startHistory(network, processes)
   const policies = wirePolicies({ ...network, calls }, audit)
   const parts: NodeParts = {
     policies,

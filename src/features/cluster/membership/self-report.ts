@@ -1,6 +1,6 @@
-import { availableParallelism, freemem, loadavg, totalmem } from 'node:os'
 import type { Clock, Timer } from '../../../std/clock.ts'
 import { LoopDelay } from '../../../std/loop-delay.ts'
+import { hostPressure, machineLimits, pressureOf, type MachineUse } from '../../../std/machine-limits.ts'
 import { isMember } from '../../../cluster/raft/quorum.ts'
 import type { ConsensusStatus } from '../../../cluster/consensus/consensus.ts'
 import type { ServedCalls } from '../../../mcp/calls/call-measurements.ts'
@@ -21,6 +21,7 @@ import { rounded, serverGauges } from './server-gauges.ts'
 export class SelfReport {
   readonly #options: SelfReportOptions
   readonly #loopDelay = new LoopDelay()
+  readonly #limits = machineLimits()
   #timer: Timer | null = null
   #cpu = process.cpuUsage()
   #measuredAtMs: number
@@ -73,11 +74,12 @@ export class SelfReport {
     const nowMs = clock.monotonic()
     const cpu = process.cpuUsage()
     const cpuMs = (cpu.user + cpu.system - this.#cpu.user - this.#cpu.system) / 1000
+    const pressure = pressureOf(this.#options.used(), this.#limits, hostPressure())
     const gauges = new Map([
       ['cpu', rounded(cpuMs / Math.max(1, nowMs - this.#measuredAtMs))],
       ['rssBytes', process.memoryUsage.rss()],
-      ['hostLoad', rounded((loadavg()[0] ?? 0) / availableParallelism())],
-      ['hostMemoryUsed', rounded(1 - freemem() / totalmem())],
+      ['hostLoad', rounded(pressure.cpu)],
+      ['hostMemoryUsed', rounded(pressure.memory)],
       ['loopDelayMs', rounded(this.#loopDelay.take().maxMs)],
       ['activeCalls', active],
       ['oldestWriteMs', rounded(oldestWriteMs)],
@@ -103,6 +105,8 @@ export type SelfReportOptions = {
   readonly cluster: Pick<Cluster, 'queues'> & { readonly state: Pick<Cluster['state'], 'appliedIndex'> }
   /** Unfinished calls received or executed here, and how many of them wait for another node. */
   readonly calls: () => { readonly active: number; readonly forwarded: number }
+  /** The CPU and memory of the node and its stdio servers. */
+  readonly used: () => MachineUse
   /** Per-server statistics since the last call. */
   readonly takeServers: () => ReadonlyMap<ServerName, ServedCalls>
   readonly clock: Clock

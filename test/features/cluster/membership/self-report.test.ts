@@ -36,6 +36,7 @@ function startReport(parts: Partial<SelfReportOptions> = {}): {
     consensus: () => status,
     cluster: { queues: { proposals: 2, reads: 3 }, state: { appliedIndex: 42 } },
     calls: () => ({ active: 5, forwarded: 4 }),
+    used: () => ({ cores: 0, bytes: 0 }),
     takeServers: () => new Map(),
     clock,
     ...parts,
