@@ -133,6 +133,11 @@ export class Source {
     const values: Record<string, unknown> = {}
     for (const [name, child] of node.entries) {
       const value = this.#value(child, [...path, name])
+      if (value === null && path[0] === 'policies' && (name === 'when' || name === 'roles'))
+        this.warn(
+          [...path, name],
+          `has no value, so ${name === 'when' ? 'the policy always applies' : 'any operator decides'}`,
+        )
       if (value === null && namesUnder(path).includes(name)) continue
       if (value === null && (this.#isLenientAt(path) || mayHaveEmptyEntries(path)))
         this.warn(

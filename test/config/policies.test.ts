@@ -41,3 +41,10 @@ it.each([
 it('refuses a repeated key, which elsewhere is only a warning', () => {
   expect(() => load('tools: [a]', 'tools: [b]', 'deny: No way')).toThrow('node.yaml:5')
 })
+
+it.each(['! arguments.safe', '!has(arguments.safe)'])(
+  'refuses the unquoted negation %s, which YAML reads as a tag',
+  (when) => {
+    expect(() => load('tools: [a]', 'deny: No way', `when: ${when}`)).toThrow(/node.yaml:6: .*quote a string/)
+  },
+)

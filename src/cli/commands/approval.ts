@@ -7,6 +7,7 @@ import {
   approvalReject,
   approvalShow,
 } from '../../features/security/approvals/operations.ts'
+import type { ApiClient } from '../../api/client/client.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
 import { parseExact, stringifyExact } from '../../std/exact-json.ts'
@@ -15,11 +16,13 @@ import { argumentText, onward, talksToNode, withClient, type CommandContext, typ
 import type { ExitCode } from '../exit-codes.ts'
 import { withExamples } from '../help/examples.ts'
 import { printPairs, printJson, printRows, timeText } from '../printers/printers.ts'
-import { say } from '../printers/terminal.ts'
+import { say, type Terminal } from '../printers/terminal.ts'
 
 type Approval = Result<typeof approvalShow.output>
 type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
 type DecideOptions = NodeOptions & { readonly comment?: string; readonly data?: string }
+
+const announceAfterMs = 3000
 
 export function addApproval(program: Command, context: CommandContext): void {
   const approval = program.command('approval').description('decide held calls and waiting workflow steps')
@@ -42,6 +45,21 @@ export function addApproval(program: Command, context: CommandContext): void {
   add('reject <id>', 'refuse the call or step, or withdraw your own call', 'reject 3f9c2a71b04e')
     .option('--comment <text>', 'the reason, which the caller gets')
     .action((id: string, options: DecideOptions) => context.run(() => decide(context, 'reject', id, options)))
+}
+
+/** Says so if a call that takes long turns out to be held. Returns the function to call when the call ends. */
+export function announceIfHeld(client: ApiClient, terminal: Terminal, tool: string): () => void {
+  const ended = new AbortController()
+  const announce = async (): Promise<void> => {
+    const { approvals } = await client.call(approvalList, { status: 'pending', limit: 20 }, { signal: ended.signal })
+    const held = approvals.find((each) => each.tool === tool || each.tool?.endsWith(`__${tool}`))
+    if (held !== undefined) say(terminal, `${tool} waits for approval; see: ${terminal.self} approval list`)
+  }
+  const timer = setTimeout(() => void announce().catch(() => undefined), announceAfterMs)
+  return () => {
+    clearTimeout(timer)
+    ended.abort()
+  }
 }
 
 function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {

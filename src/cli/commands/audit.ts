@@ -16,7 +16,7 @@ export function addAudit(program: Command, context: CommandContext): void {
   const audit = program.command('audit').description('search and verify the audit log')
   talksToNode(audit.command('list').description('list the records of all nodes, newest first; text filters accept *'))
     .option('--principal <id>', 'who acted, such as key:ci')
-    .option('--kind <kind>', 'call, step, change, denial or gap')
+    .option('--kind <kind>', 'call, step, change, denial, policy or gap')
     .option('--action <name>', 'MCP method or operation, such as tools/call or key.*')
     .option('--target <name>', 'tool, URI or other object of the action')
     .option('--server <name>', 'server that was called')

@@ -46,10 +46,12 @@ class YamlReader {
       return this.#builder.reject(line, [], `invalid YAML: ${describeError(error)}${pastedHint(nearby.join('\n'))}`)
     }
     for (const warning of document.warnings)
-      if (warning.code === 'TAG_RESOLVE_FAILED') this.#unknownTag(warning, document.contents)
+      if (warning.code === 'TAG_RESOLVE_FAILED') this.#unknownTag(warning.pos[0], document.contents)
     // Alias.resolve() scans the whole document, which is quadratic over all aliases.
     visit(document, {
       Node: (_, node) => {
+        // A lone "!" is a valid tag, so `when: ! x` would silently lose its negation.
+        if (isScalar(node) && node.tag === '!') this.#unknownTag(node.range?.[0] ?? 0, document.contents)
         if (isAlias(node)) this.#targets.set(node, this.#anchors.get(node.source))
         else if (node.anchor !== undefined) this.#anchors.set(node.anchor, node)
       },
@@ -58,16 +60,15 @@ class YamlReader {
   }
 
   /** The parser discards an unknown tag and keeps its value. The problem names the top-level section. */
-  #unknownTag(warning: YAMLError, root: unknown): void {
-    const [offset] = warning.pos
+  #unknownTag(offset: number, root: unknown): void {
     const section = isMap(root)
       ? root.items.findLast(({ key }) => isNode(key) && (key.range?.[0] ?? 0) < offset)?.key
       : null
     this.#builder.problems.push({
       line: this.#lines.linePos(offset).line,
       path: isScalar(section) ? [String(section.value)] : [],
-      text: `invalid YAML: ${describeError(warning)}`,
-      asWarning: `ignoring an unknown YAML tag; ${describeError(warning)}`,
+      text: `invalid YAML: ${tagHint}`,
+      asWarning: `ignoring an unknown YAML tag; ${tagHint}`,
     })
   }
 
@@ -150,9 +151,11 @@ class YamlReader {
   }
 }
 
+const tagHint = 'quote a string that starts with "!"'
+
 /** The parser's message without the source text that it quotes, which may be a secret. */
 function describeError({ code, message }: YAMLError): string {
-  if (code === 'TAG_RESOLVE_FAILED') return 'quote a string that starts with "!"'
+  if (code === 'TAG_RESOLVE_FAILED') return tagHint
   if (code === 'RESOURCE_EXHAUSTION') return `the document is too deep: the limit is ${depthMax} levels`
   if (code === 'MULTIPLE_DOCS') return 'expected one document; remove the "---" separator'
   if (code === 'BAD_ALIAS') return 'quote a string that starts with "*" or "&"'

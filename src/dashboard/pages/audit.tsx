@@ -29,7 +29,7 @@ export function AuditPage(): VNode {
       <SearchFilter name="principal" label="Principal" />
       <SearchFilter name="action" label="Action" />
       <SearchFilter name="target" label="Target" />
-      <SelectFilter name="kind" options={['call', 'step', 'change', 'denial', 'gap']} />
+      <SelectFilter name="kind" options={['call', 'step', 'change', 'denial', 'policy', 'gap']} />
       <SelectFilter name="outcome" options={['ok', 'error', 'denied', 'rate-limited', 'cancelled', 'unknown']} />
     </>
   )

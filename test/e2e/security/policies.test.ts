@@ -1,5 +1,6 @@
 /** Policies bind every way to a tool on two nodes, although only the first node's file has them. */
 import { execFile } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -130,6 +131,7 @@ beforeAll(async () => {
       },
       mcp: { builtinTools: 'all' },
       alerts: { intervalMs: 200 },
+      groups: { desk: { tools: { goodwill: { tool: 'pay__refund', arguments: { amount: 200 } } } } },
     },
     servers: {
       pay: { ...pay, tools: { crash: { idempotent: true } }, placement: { replicas: 1 } },
@@ -309,7 +311,12 @@ describe('approvals', () => {
     )
     expect(result).toMatchObject({ resultType: 'task', status: 'working' })
     const legacy = await session(n2)
-    const created = await legacy.request('tools/call', { name: 'pay__job', arguments: { id: 'job' }, task: {} })
+    const created = await legacy.request('tools/call', {
+      name: 'pay__job',
+      arguments: { id: 'job' },
+      task: {},
+      _meta: { 'quorate/idempotencyKey': 'job' },
+    })
     const { taskId } = created.result.task
     expect((await legacy.request('tasks/get', { taskId })).result).toMatchObject({ taskId, status: 'working' })
     for (const id of ['task', 'job']) await decide('clerk', (await pending(id)).id)
@@ -356,6 +363,33 @@ describe('approvals', () => {
     await send(n1, 'agent', `POST /runs/${run}/cancel`, {})
     await statusIs(id, 'cancelled')
     expect(executions('dropped')).toEqual([])
+  })
+
+  it("hold a group's tool under its real name, with its fixed arguments", async () => {
+    const desk = await session(n1, '/mcp/group/desk')
+    const answer = desk.request('tools/call', { name: 'goodwill', arguments: { id: 'group', amount: 1 } })
+    const { id, ...approval } = await pending('group')
+    expect(approval).toMatchObject({ tool: 'pay__refund', arguments: { amount: 200 } })
+    await decide('clerk', id)
+    expect((await answer).result.content[0].text).toBe('{"id":"group","amount":200}')
+  })
+
+  it('attach the retry of a keyed call_tool, and tell a waiting CLI', async () => {
+    const given = { id: 'relayed', amount: 200 }
+    const options = { meta: { 'quorate/idempotencyKey': 'relayed' } }
+    const params = { name: 'quorate__call_tool', arguments: { name: 'pay__refund', arguments: given, timeoutMs: 50 } }
+    expect((await modern(n1, 'tools/call', params, options)).error.data.code).toBe('approval-pending')
+    const waiting = cli('agent', 'tool', 'call', 'pay__refund', '--args', JSON.stringify(given))
+    await once(waiting.child.stderr, 'data')
+    await decide('clerk', (await pending('relayed')).id)
+    expect(await waiting).toMatchObject({
+      stdout: `${JSON.stringify(given)}\n`,
+      stderr: expect.stringContaining('waits for approval'),
+    })
+    params.arguments.timeoutMs = 30_000
+    const { result, error } = await modern(n2, 'tools/call', params, options)
+    expect(error ?? result.content[0].text).toBe(JSON.stringify(given))
+    expect(executions('relayed')).toHaveLength(1)
   })
 
   it('cannot be decided by a built-in tool', async () => {

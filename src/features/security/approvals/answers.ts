@@ -1,3 +1,4 @@
+/** The outcomes of approved calls: sealed, and in the blob store if they are large. */
 import type { BlobStore } from '../../../blobs/store.ts'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import { resultTypeOf } from '../../../mcp/protocol/modern.ts'

@@ -1,3 +1,4 @@
+/** Holds calls for approval on the node that receives them. */
 import { randomBytes } from 'node:crypto'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Flow, Outcome } from '../../../mcp/calls/call.ts'
@@ -162,12 +163,13 @@ export class HeldCalls {
         if (outcome === 'late') continue
         running = null
         // A step, and a client that continues a call, choose another node themselves.
-        if (outcome !== null && (!isDeferred(outcome) || approval.step !== null || call.continuation)) return outcome
+        if (outcome !== null && (!isDeferred(outcome) || approval.step !== null || call.continuation))
+          return this.#collect(id, outcome)
         await pause(Math.min(leftMs, retryDelayMs(approval)), { clock, signal: ended })
         continue
       }
       const step = callerStep(approval, call.continuation?.round ?? 0)
-      if (step === 'reply' && (only !== undefined || !isOpen(approval))) return this.#collect(approval)
+      if (step === 'reply' && (only !== undefined || !isOpen(approval))) return this.#replay(approval)
       if (hasLeader()) ledMs = nowMs
       if (leftMs <= 0) return stillHeld(approval, 'repeat the call to get its outcome')
       if (isDraining() || nowMs - ledMs > leaderlessMaxMs)
@@ -175,7 +177,7 @@ export class HeldCalls {
       if (step === 'run' && only !== undefined) {
         const onEvent: Caller['onEvent'] = ({ message }, flow) => emit(message, flow)
         const send = (): Promise<Outcome> => sender.sendFor(approval, { call, onEvent, cancelled: ended, only })
-        running = runner.run(approval, { send, hasCaller: () => !ended.aborted })
+        running = runner.run(approval, send)
         continue
       }
       if (progressToken !== undefined && nowMs - reportedMs >= progressMs) {
@@ -189,13 +191,19 @@ export class HeldCalls {
     return { kind: caller.left?.aborted ? 'left' : 'cancelled' }
   }
 
-  /** Recorded before the caller has the outcome, so that its next call with the same arguments is a new one. */
-  async #collect(approval: Approval): Promise<Outcome> {
-    const { state, answers } = this.#options
+  async #replay(approval: Approval): Promise<Outcome> {
     const { id } = approval
-    const outcome = await answers.outcomeOf(approval).catch(() => null)
-    if (outcome === null) return unknown(`the call of approval ${id} has ended, but no reachable node holds its answer`)
-    if (!isOpen(approval) && !approval.isCollected) await state.propose('collect', id).catch(() => false)
+    const outcome = await this.#options.answers.outcomeOf(approval).catch(() => null)
+    if (outcome !== null) return this.#collect(id, outcome)
+    return unknown(`the call of approval ${id} has ended, but no reachable node holds its answer`)
+  }
+
+  /** Recorded before the caller has the outcome, so that its next call with the same arguments is a new one. */
+  async #collect(id: string, outcome: Outcome): Promise<Outcome> {
+    const { state } = this.#options
+    const approval = state.tables.approvals.get(id)
+    if (approval !== undefined && !isOpen(approval) && !approval.isCollected)
+      await state.propose('collect', id).catch(() => false)
     return outcome
   }
 
@@ -215,7 +223,7 @@ export class HeldCalls {
     // Modern updates and cancellations have no result, and no approval is ever asked of the caller.
     if (method !== 'tasks/get' && call.client !== undefined) return { kind: 'result', result: emptyObject }
     const approval = state.tables.approvals.get(id) ?? found
-    return taskState(call, approval, isOpen(approval) ? null : await this.#collect(approval))
+    return taskState(call, approval, isOpen(approval) ? null : await this.#replay(approval))
   }
 }
 

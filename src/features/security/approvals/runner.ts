@@ -1,3 +1,4 @@
+/** Makes an approved call run at most once: only the process whose claim commits sends it. */
 import { randomUUID } from 'node:crypto'
 import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { NodeId } from '../../../model/ids.ts'
@@ -21,12 +22,6 @@ export type RunnerOptions = {
   readonly stopped: Signal
   readonly clock: Clock
   readonly log: Log
-}
-
-export type Execution = {
-  send(): Promise<Outcome>
-  /** Whether a caller is there to receive the outcome. */
-  hasCaller(): boolean
 }
 
 const proposalRetryMs = 500
@@ -54,7 +49,7 @@ export class Runner {
   }
 
   /** Resolves to null if the claim failed. */
-  async run({ id, attempt }: Approval, execution: Execution): Promise<Outcome | null> {
+  async run({ id, attempt }: Approval, send: () => Promise<Outcome>): Promise<Outcome | null> {
     const { node, state, answers, during, stopped, clock, log } = this.#options
     if (this.#claims.has(id)) return null
     const token = randomUUID()
@@ -63,13 +58,12 @@ export class Runner {
     try {
       return await during(async () => {
         if (!(await this.#untilCommitted(() => state.propose('claim', { id, token, node, attempt })))) return null
-        const outcome = await execution.send().catch((error: unknown) => {
+        const outcome = await send().catch((error: unknown) => {
           log.error('approved-call-failed', { approval: id, error })
           return unknown('the approved call failed with an internal error and may have run')
         })
         const answer = isDeferred(outcome) ? null : await answers.save(id, outcome)
-        const settlement = { id, token, answer, isCollected: execution.hasCaller() }
-        recorded = this.#untilCommitted(() => state.propose('settle', settlement))
+        recorded = this.#untilCommitted(() => state.propose('settle', { id, token, answer }))
         await within(recorded, { clock, ms: recordWaitMs, cancelled: stopped })
         return outcome
       })

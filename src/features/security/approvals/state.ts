@@ -93,8 +93,8 @@ export const approvalsState = defineModule({
     },
 
     /** A null answer says that the call certainly was not sent. A late answer replaces `unknown`. */
-    settle(context: Context, settlement: Claim & { answer: Answer | null; isCollected: boolean }): boolean {
-      const { id, token, answer, isCollected } = settlement
+    settle(context: Context, settlement: Claim & { answer: Answer | null }): boolean {
+      const { id, token, answer } = settlement
       const { time } = context
       const approval = context.tables.approvals.get(id)
       if (approval?.runner?.token !== token) return false
@@ -105,7 +105,7 @@ export const approvalsState = defineModule({
         context.tables.blobs.set(answer.blob.key, { bytes: answer.blob.bytes, expiresAt: time + retentionMs })
       if (answer.kind !== 'input') {
         const status = answer.kind === 'result' || answer.kind === 'error' ? 'executed' : answer.kind
-        return finish(context, { ...ended, answer, isCollected: isCollected || approval.isCollected }, status)
+        return finish(context, { ...ended, answer }, status)
       }
       if (!isRunning) return save(context, ended)
       return save(context, { ...ended, status: 'approved', answer, round: ended.round + 1, expiresAt: time + startMs })

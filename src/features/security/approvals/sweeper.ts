@@ -1,3 +1,4 @@
+/** Moves open approvals on when no caller does. */
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -76,8 +77,7 @@ export class Sweeper {
     else if (step === 'cancel')
       await state.propose('decide', { id, verdict: 'cancel', by: null, comment: null, policies: [] })
     else if (approval.runner !== null) await this.#probe(id, approval.runner, sighting)
-    else if (mayRun())
-      await runner.run(approval, { send: () => sender.sendUnattended(approval), hasCaller: () => false })
+    else if (mayRun()) await runner.run(approval, () => sender.sendUnattended(approval))
   }
 
   async #probe(id: string, { node, token }: { node: NodeId; token: string }, sighting: Sighting): Promise<void> {

@@ -1,3 +1,4 @@
+/** Applies policies to the calls that a node receives. */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
@@ -54,19 +55,28 @@ export class Enforcer {
     const { held } = this.#options
     const rules = this.#rulesOf(call)
     if (rules instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: rules })
-    const mayAttach = call.approval === undefined && held.hasUncollected(rules.tool)
+    if (call.approval !== undefined) return this.#release(next, judgedCall(call, rules), caller, delivery)
+    const mayAttach = held.hasUncollected(rules.tool)
     if (rules.rules.length === 0 && !mayAttach) return next(call, caller, delivery)
     const judged = judgedCall(call, rules)
-    if (call.approval === undefined) this.#report(judged)
+    this.#report(judged)
     const denial = this.#denial(judged)
     if (denial !== null) return Promise.resolve(denial)
-    if (call.approval !== undefined) {
-      const added = enforced(judged.findings, 'approval').find(({ name }) => !held.covers(call, name))
-      if (added === undefined) return next(call, caller, delivery)
-      return Promise.resolve(denied(added, rules.tool, 'it began to apply after the call was held; call again'))
-    }
     if (!mayAttach && judged.findings.every(({ effect }) => effect === 'none')) return next(call, caller, delivery)
     return this.#proceed(next, judged, caller, delivery)
+  }
+
+  /** An approved call must pass the policies as they are now. Its result is checked on the way to each caller. */
+  async #release(next: Receive, judged: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const { call, rules, findings } = judged
+    const denial = this.#denial(judged)
+    if (denial !== null) return denial
+    const added = enforced(findings, 'approval').find(({ name }) => !this.#options.held.covers(call, name))
+    if (added !== undefined) return denied(added, rules.tool, 'it began to apply after the call was held; call again')
+    const outcome = await next(call, caller, delivery)
+    // Deduplication reports its own node, but a task must be followed on the node that created it.
+    if (delivery.node !== null) caller.routed?.(delivery.node)
+    return outcome
   }
 
   /** If the params name several tools, a server may choose any. One that has policies then refuses the repeated key. */

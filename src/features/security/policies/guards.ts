@@ -1,3 +1,4 @@
+/** The protocol between a check and its guard tool. */
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import { emptyObject, objectAt, objectText, textAt } from '../../../mcp/protocol/modern.ts'

@@ -13,7 +13,7 @@ function setUp() {
   const decide = (id, verdict = 'approve', time = 0) =>
     state.apply('decide', { id, verdict, by: 'b', comment: null, policies: ['p'] }, time)
   const claim = (id, token, attempt = 0) => state.apply('claim', { id, token, node: 'n1', attempt })
-  const settle = (id, token, answer) => state.apply('settle', { id, token, answer, isCollected: false })
+  const settle = (id, token, answer) => state.apply('settle', { id, token, answer })
   return { state, hold, decide, claim, settle, statusOf: (id) => state.tables.approvals.get(id)?.status }
 }
 

@@ -1,3 +1,4 @@
+/** Compiles policies, and finds those that name a tool. */
 import type { PolicyConfig } from '../../../../config/sections/policies.ts'
 import { ValueError } from '../../../../expressions/budget.ts'
 import { compileExpression, type Expression } from '../../../../expressions/expression.ts'
