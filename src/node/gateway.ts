@@ -38,7 +38,7 @@ export function wireGateway(
       loadListings: (context) => parts.listingLoader.load(context),
       onCatalogChanged: (listener) => catalog.onChanged(listener),
       refreshMissing: missingNameLookup({ ...parts, calls }),
-      groups: groupServices(() => catalog.current()),
+      groups: groupServices(),
       revision: () => cluster.state.appliedIndex,
       calls,
       during: (work) => traffic.during(work),

@@ -82,6 +82,21 @@ it.each(['legacy', 'modern'])('serves a %s client the real tools of its role, an
   expect(await client.callTool({ name: 'call_tool', arguments: { name: 'process' } })).toMatchObject({ isError: true })
 })
 
+it('shows policies and the audit log the real tool and the final arguments', async () => {
+  const policy = { name: 'no-secrets', tools: ['echo__echo'], when: 'arguments.text == "secret"', deny: 'Not that' }
+  editConfig(n2, (config) => Object.assign(config, { policies: [policy] }))
+  expect((await send(n2, 'POST /config/reload', {})).status).toBe(200)
+  const leak = { tool: 'echo__echo', arguments: { text: 'secret' } }
+  await send(n1, 'PUT /groups/judged', { discovery: 'search', tools: { hello, leak } })
+  const client = await connect('judged', { who: 'agent' })
+  const use = (name, text) => client.callTool({ name: 'call_tool', arguments: { name, arguments: { text } } })
+  expect(textOf(await use('hello', 'secret'))).toBe('hello key:agent')
+  expect(await use('leak', 'harmless').then(textOf, String)).toContain('Not that')
+  await waitFor('the record', async () =>
+    /echo.*no-secrets|no-secrets.*echo/.test(JSON.stringify((await send(n2, 'GET /audit')).body)),
+  )
+})
+
 it('serves an exposed workflow under another name', async () => {
   const workflow = {
     expose: true,

@@ -183,7 +183,7 @@ export async function startGateway(options: GatewayUnderTestOptions = {}): Promi
         catalogListeners.add(listener)
         return () => catalogListeners.delete(listener)
       },
-      groups: groupServices(() => catalog),
+      groups: groupServices(),
       revision: () => sessions.revision,
       calls: { call },
       nextCallId: makeCallIds((options.node ?? 'n1') as NodeId, 1),

@@ -1,6 +1,6 @@
 /** What the gateway needs for curated groups. The expression engine and the search index load on first use. */
 import type { GroupServices } from '../../../mcp/gateway/shared/group-calls.ts'
-import { emptyScope, type Catalog } from '../../../mcp/routing/catalog.ts'
+import { sameListing, type Listing } from '../../../mcp/routing/listing.ts'
 import type { FixedArguments } from '../../../model/group.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { toJsonText, type JsonText } from '../../../std/json-text.ts'
@@ -8,20 +8,26 @@ import { ToolIndex } from '../tools/search-index.ts'
 
 type Render = (context: RequestContext) => JsonText
 
-export function groupServices(catalog: () => Catalog): GroupServices {
+/** Callers with other roles or personal servers see other tools, so one group can need several indexes. */
+const indexesMax = 32
+
+export function groupServices(): GroupServices {
   const renderers = new WeakMap<FixedArguments, Promise<Render>>()
-  const indexes = new Map<string, ToolIndex>()
+  /** The most recently used first. */
+  let indexes: { readonly tools: Listing; readonly index: ToolIndex }[] = []
   return {
     async evaluate(fixed, context) {
       const render = renderers.get(fixed) ?? rendererOf(fixed)
       renderers.set(fixed, render)
       return (await render)(context)
     },
-    async search(group, query, visible) {
-      for (const name of indexes.keys()) if (!catalog().groups.has(name)) indexes.delete(name)
-      const index = indexes.get(group) ?? new ToolIndex(() => (catalog().groups.get(group) ?? emptyScope).tools)
-      indexes.set(group, index)
-      return (await index.search(query, visible)).map(({ entry }) => entry)
+    async search(query, tools) {
+      const used = indexes.find((known) => sameListing(known.tools, tools)) ?? {
+        tools,
+        index: new ToolIndex(() => tools),
+      }
+      indexes = [used, ...indexes.filter((other) => other !== used)].slice(0, indexesMax)
+      return (await used.index.search(query, tools)).map(({ entry }) => entry)
     },
   }
 }

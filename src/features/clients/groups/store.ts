@@ -3,6 +3,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
 import type { groupsState } from './state.ts'
 
+/** The definition that is in force for a group, and where it comes from. */
 export type DefinedGroup = { readonly definition: GroupDefinition } & (
   | { readonly source: 'api'; readonly revision: number }
   /** `dissenters` are the nodes whose files have another definition. */

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import type { Call, QueuedNotification } from '../../../mcp/calls/call.ts'
 import type { GatewayAccess } from '../../../mcp/gateway/shared/access-port.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { splitQualifiedUri } from '../../../mcp/routing/links.ts'
 import type { ListKind } from '../../../mcp/routing/listing.ts'
 import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
 import type { ServerName, SessionId } from '../../../model/ids.ts'
@@ -97,7 +98,7 @@ export class Authorizer implements GatewayAccess {
 
   /** Whether a public name is outside the caller's roles. The answer does not reveal whether the name exists. */
   isForbiddenName(context: RequestContext, list: 'tools' | 'prompts' | 'resources', name: string): boolean {
-    if (list === 'resources') return !this.grantsOf(context).allowsUri(name)
+    if (list === 'resources') return !this.grantsOf(context).allowsUri(splitQualifiedUri(name)?.own ?? name)
     if (this.grantsOf(context).role[list].some((pattern) => matchesWildcard(pattern, name))) return false
     return this.catalog(context).all[list].find(name) === undefined
   }

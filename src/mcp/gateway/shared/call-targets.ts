@@ -80,7 +80,8 @@ export function findTarget({ method, params }: RoutedRequest, context: TargetCon
 }
 
 /** The other methods of MCP itself, and Quorate's internal ones. */
-const coreMethods = /^(?:initialize|ping)$|^(?:tools|prompts|completion|logging|tasks|notifications|quorate)\//
+const coreMethods =
+  /^(?:initialize|ping)$|^(?:server|subscriptions|tools|prompts|completion|logging|tasks|notifications|quorate)\//
 
 /** Nothing says which extension a method belongs to, so it is routed only if one server has custom extensions. */
 function extensionCall({ catalog, lists }: TargetContext, { method, params }: RoutedRequest): Target | undefined {

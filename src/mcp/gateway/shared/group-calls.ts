@@ -17,8 +17,8 @@ import { findNamed, type Target, type TargetContext } from './call-targets.ts'
 export type GroupServices = {
   /** Evaluates the expressions, and returns a JSON object. Rejects with an OperatingError. */
   evaluate(fixed: FixedArguments, context: RequestContext): Promise<JsonText>
-  /** The matches among `visible`, best first. */
-  search(group: string, query: string, visible: Listing): Promise<readonly ListingEntry[]>
+  /** The best match first. */
+  search(query: string, tools: Listing): Promise<readonly ListingEntry[]>
 }
 
 export type GroupCall = TargetContext & {
@@ -74,14 +74,14 @@ function folded(name: string): string {
   return name.toUpperCase().toLowerCase().replaceAll(/[_-]/g, '')
 }
 
-async function search(given: JsonText, { group, services, lists }: GroupCall): Promise<Target> {
+async function search(given: JsonText, { services, lists }: GroupCall): Promise<Target> {
   const query = jsonScalarAt(given, 'query') ?? ''
   const limit = jsonScalarAt(given, 'limit') ?? searchResultsDefault
   if (typeof query !== 'string' || query.length > queryLengthMax)
     return toolError(`query must be a string of at most ${queryLengthMax} characters`)
   if (typeof limit !== 'number' || !Number.isInteger(limit) || limit < 1)
     return toolError(`limit must be a whole number from 1 to ${searchResultsMax}`)
-  const found = /^[\s*]*$/.test(query) ? lists.tools.entries : await services.search(group, query, lists.tools)
+  const found = /^[\s*]*$/.test(query) ? lists.tools.entries : await services.search(query, lists.tools)
   const tools = found.map(({ text }) => text).filter((tool) => !isAppOnly(tool))
   const page = `{"tools":[${tools.slice(0, Math.min(limit, searchResultsMax)).join()}],"total":${tools.length}}`
   const content = toJsonText([{ type: 'text', text: page }])
