@@ -212,6 +212,30 @@ describe('source layout', () => {
     expect(violations).toEqual([])
   })
 
+  it('sends outbound HTTP only through net/http-client', () => {
+    const clients = [
+      /(?<![.#\w]|async |\n +)fetch\(|\n +fetch\([^:]*\)[.\n]|globalThis\.fetch|new EventSource\(/,
+      /import (?!type )[^']*'(?:undici|https?-proxy-agent|node:http2|axios|got|node-fetch|ws)'|import\('(?:undici|node:http.?)'\)/,
+      /import (?:\* as \w+|\w+|\{[^}]*(?<!type )\b(?:request|get|Agent)\b[^}]*\}) from 'node:https?'/,
+    ]
+    // These libraries use Node's own clients unless they are handed another.
+    const replacements = {
+      createRemoteJWKSet: 'customFetch',
+      OTLPTraceExporter: 'collectorAgent',
+      'oauth.*Request\\(': 'customFetch',
+    }
+    // Links between nodes are direct, the sandbox's proxy applies the settings itself, and the dashboard runs in a browser.
+    const exempt = /^(?:net\/(?:http-client|transport|peers)\/|dashboard\/|mcp\/upstream\/sandbox\/egress-proxy\.ts)/
+    const violations = files.filter((file) => {
+      const text = withoutComments(readFileSync(file, 'utf8'))
+      const bypasses =
+        clients.some((pattern) => pattern.test(text)) ||
+        Object.entries(replacements).some(([use, needed]) => new RegExp(use).test(text) && !text.includes(needed))
+      return bypasses && !exempt.test(path.relative(src, file))
+    })
+    expect(violations.map((file) => path.relative(root, file))).toEqual([])
+  })
+
   it('describes every folder of src/ in docs/ARCHITECTURE.md', () => {
     const page = readFileSync(path.join(root, 'docs/ARCHITECTURE.md'), 'utf8')
     expect([...new Set(files.map(folderOf))].filter((folder) => !page.includes(`\`${folder}/\``))).toEqual([])

@@ -95,7 +95,7 @@ export class BlobUpkeep {
   }
 
   async #repair(): Promise<void> {
-    const { node, voters, files, fetch } = this.#options
+    const { node, voters, files } = this.#options
     // A learner keeps its list, since it may become a voter.
     const isVoter = voters().includes(node)
     for (const key of Array.from(this.#unchecked)) {
@@ -104,9 +104,9 @@ export class BlobUpkeep {
       this.#unchecked.delete(key)
       if (bytes === undefined || (await files.sizeOf(key)) === bytes) continue
       // The next sweep asks again for a blob that no node has.
-      await fetch({ key, bytes }).catch(
-        (error: OperatingError) => error.code === 'not-found' || this.#unchecked.add(key),
-      )
+      await this.#options
+        .fetch({ key, bytes })
+        .catch((error: OperatingError) => error.code === 'not-found' || this.#unchecked.add(key))
     }
     if (this.#unchecked.size > 0) this.#loops.repair.trigger(repairIntervalMs)
   }

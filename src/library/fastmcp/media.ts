@@ -1,6 +1,7 @@
 /** Content blocks from images and audio. */
 import { readFile } from 'node:fs/promises'
 import { describeError } from '../../model/operating-error.ts'
+import { proxiedFetch } from '../../net/http-client/proxied-fetch.ts'
 import type { AudioContent, ImageContent } from './types.ts'
 
 export type MediaSource = { buffer: Uint8Array } | { path: string } | { url: string; timeoutMs?: number }
@@ -42,7 +43,7 @@ async function load(source: MediaSource): Promise<Buffer> {
 async function download(url: string, timeoutMs: number): Promise<Buffer> {
   const signal = AbortSignal.timeout(timeoutMs)
   try {
-    const response = await fetch(url, { signal })
+    const response = await proxiedFetch(url, signal)
     if (!response.ok) {
       await response.body?.cancel()
       throw new Error(`the server answered with status ${response.status}`)

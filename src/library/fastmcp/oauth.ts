@@ -1,4 +1,5 @@
 /** fastmcp's OAuth exports. The providers exist so that a program that uses one fails with advice. */
+import { proxiedFetch } from '../../net/http-client/proxied-fetch.ts'
 import { oauthProxyAdvice } from '../server/options.ts'
 
 export type AuthProviderConfig = { baseUrl: string; clientId: string; clientSecret: string; [option: string]: unknown }
@@ -54,7 +55,7 @@ export class DiscoveryDocumentCache {
   }
 
   async #fetch(url: string): Promise<unknown> {
-    const response = await fetch(url, { signal: AbortSignal.timeout(this.#timeoutMs) })
+    const response = await proxiedFetch(url, AbortSignal.timeout(this.#timeoutMs))
     if (response.ok) return response.json()
     await response.body?.cancel()
     throw new Error(`cannot fetch the discovery document ${url}: status ${response.status}`)

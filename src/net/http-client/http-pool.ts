@@ -1,18 +1,14 @@
-import { BlockList, isIP, type LookupFunction } from 'node:net'
+import type { LookupFunction } from 'node:net'
 import { EnvHttpProxyAgent, Pool, type Dispatcher } from 'undici'
-import { noProxyOf, proxyVariable, type Environment } from './proxy-settings.ts'
+import { invalidProxy, proxyFor, type Environment } from './proxy-settings.ts'
 import { realClock } from '../../std/clock.ts'
 import { proxyGuard } from './proxy-guard.ts'
 
 /** Opens a connection pool for one origin, through the proxy that the environment names for it. `guard` checks a proxied host. */
 export function openPool(origin: string, options: Pool.Options, env: Environment, guard?: LookupFunction): Dispatcher {
-  const { protocol, hostname } = new URL(origin)
-  const named = (protocol === 'https:' && proxyVariable(env, 'https_proxy')) || proxyVariable(env, 'http_proxy')
-  const host = hostname.replace(/^\[(.*)\]$/, '$1')
-  const noProxy = noProxyOf(env)
-  const isExempt = noProxy.some((entry) => entry === '*' || entry === host || isInSubnet(host, entry))
-  if (named === '' || isExempt) return new Pool(origin, options)
-  const proxy = named.includes('://') ? named : `http://${named}`
+  const proxy = proxyFor(origin, env)
+  if (proxy === null) return new Pool(origin, options)
+  const host = new URL(origin).hostname.replace(/^\[(.*)\]$/, '$1')
   try {
     const agent = new EnvHttpProxyAgent({
       ...options,
@@ -20,7 +16,7 @@ export function openPool(origin: string, options: Pool.Options, env: Environment
       ...(typeof options.connect === 'object' && { requestTls: options.connect }),
       httpProxy: proxy,
       httpsProxy: proxy,
-      noProxy: noProxy.join(','),
+      noProxy: '',
       // Proxies commonly allow CONNECT only to port 443, so plain HTTP is forwarded instead of tunnelled.
       proxyTunnel: false,
       factory: (target, own) => new Pool(target, { ...options, ...(own as Pool.Options) }),
@@ -28,18 +24,7 @@ export function openPool(origin: string, options: Pool.Options, env: Environment
     return guard === undefined ? agent : agent.compose(proxyGuard(host, guard, realClock))
   } catch {
     // Bypassing a mistyped proxy would defeat it. The value may hold a password, so it is not quoted.
-    const error = Object.assign(new Error('invalid proxy'), { code: 'HTTP_PROXY or HTTPS_PROXY is not a valid URL' })
+    const error = Object.assign(new Error('invalid proxy'), { code: invalidProxy })
     return new Pool(origin, { connect: (_, done) => queueMicrotask(() => done(error, null)) })
   }
-}
-
-/** undici matches names and ports in NO_PROXY, but not CIDR ranges. */
-function isInSubnet(host: string, entry: string): boolean {
-  const [, network = '', prefix] = /^(.+)\/(\d+)$/.exec(entry) ?? []
-  const version = isIP(network)
-  if (version === 0 || version !== isIP(host) || Number(prefix) > (version === 4 ? 32 : 128)) return false
-  const family = version === 4 ? 'ipv4' : 'ipv6'
-  const subnet = new BlockList()
-  subnet.addSubnet(network, Number(prefix), family)
-  return subnet.check(host, family)
 }

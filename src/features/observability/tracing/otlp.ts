@@ -8,6 +8,7 @@ import type { Metrics } from '../../../std/metrics.ts'
 import type { TracingConfig } from '../../../config/sections/tracing.ts'
 import { noSpanId, spanIdOf, traceIdOf } from '../../../model/trace.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { collectorAgent } from './collector-agent.ts'
 import type { Span } from './tracer.ts'
 
 export function startOtlp(options: OtlpOptions): { exportSpan: (span: Span) => void; stop: () => Promise<void> } {
@@ -87,7 +88,8 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
   const Exporter = otlp.protocol === 'http/json' ? JsonExporter : ProtobufExporter
   const exporter = toTracesPath(
     new URL(otlp.url ?? ''),
-    (url) => new Exporter({ url, headers: otlp.headers, timeoutMillis }),
+    (url) =>
+      new Exporter({ url, headers: otlp.headers, timeoutMillis, ...collectorAgent(url, process.env) }),
   )
   const counter = metrics.eventCounter(
     'quorate_trace_spans_total',

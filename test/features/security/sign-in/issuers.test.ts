@@ -21,7 +21,9 @@ const page = readFileSync(new URL('../../../../docs/issuers.md', import.meta.url
 async function setUp(name, edit = () => {}, publicUrl = null) {
   const standIn = await startStandIn(providers[name])
   const [, block] = new RegExp(`## ${name}\\n.*?\`\`\`yaml\\n(.*?)\`\`\``, 's').exec(page)
-  const written = parse(block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret))
+  const written = parse(
+    block.replace(/(?<=issuer: )https:\/\/[^/\s]+/, standIn.origin).replace('${LOGIN_SECRET}', clientSecret),
+  )
   edit(written.auth)
   const auth = authSection.parse(written.auth)
   checkAuth(auth, { reject: (_, problem) => expect.fail(problem), warn: (_, problem) => expect.fail(problem) })
@@ -41,7 +43,10 @@ async function setUp(name, edit = () => {}, publicUrl = null) {
       publicUrl,
       startGate: { wait: () => null },
       responses: { track() {} },
-      gateway: { serves: (path) => /^\/(?:mcp|sse|messages)/.test(path), refuse: (res, { status, message }) => res.writeHead(status).end(message) },
+      gateway: {
+        serves: (path) => /^\/(?:mcp|sse|messages)/.test(path),
+        refuse: (res, { status, message }) => res.writeHead(status).end(message),
+      },
       onRefused() {},
       tracer: {},
       log,
@@ -49,7 +54,10 @@ async function setUp(name, edit = () => {}, publicUrl = null) {
     const server = createServer(authenticated((_, res) => res.end('admitted'), options)).listen(0, '127.0.0.1')
     await once(server, 'listening')
     onTestFinished(() => server.close().closeAllConnections())
-    return (path, token) => fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: token && { authorization: `Bearer ${token}` } })
+    return (path, token) =>
+      fetch(`http://127.0.0.1:${server.address().port}${path}`, {
+        headers: token && { authorization: `Bearer ${token}` },
+      })
   }
   return { standIn, auth, state, sealer, tables, raiseLevel, policies, client, verify, signIn, serve }
 }
@@ -69,7 +77,11 @@ it.each(Object.keys(providers))('signs in and refreshes at %s', async (name) => 
 })
 
 it.each([
-  ['Keycloak', ({ jwt }) => (jwt.audience = 'other'), '"aud" claim ["https://mcp.example.org/mcp","account"] is not accepted'],
+  [
+    'Keycloak',
+    ({ jwt }) => (jwt.audience = 'other'),
+    '"aud" claim ["https://mcp.example.org/mcp","account"] is not accepted',
+  ],
   ['Keycloak', ({ login }) => (login.clientSecret = 'wrong'), 'invalid_client; check auth.login.clientId'],
   ['Entra ID', ({ login }) => (login.resource = 'https://mcp.example.org'), 'AADSTS9010010'],
   ['Auth0', ({ login }) => delete login.authorizationParameters, 'access_token: it is not a signed JWT'],
@@ -106,19 +118,23 @@ describe('as a resource server', () => {
     ['a URL in the audience', 'https://mcp.example.org/mcp', null, ''],
     ['a prefixed URL in the audience', ['api', 'https://mcp.example.org/gw/mcp'], null, '/gw'],
     ['http.publicUrl', 'https://mcp.example.org', 'https://mcp.example.org/gw/', '/gw'],
-  ])('names %s although Host is rewritten, and accepts a token for each endpoint there alone', async (_, audience, publicUrl, prefix) => {
-    const { standIn, serve } = await setUp('Keycloak', ({ jwt }) => (jwt.audience = audience), publicUrl)
-    const [get, base] = [await serve(), `https://mcp.example.org${prefix}`]
-    for (const path of ['/mcp/tracker', '/mcp/group/support', '/sse']) {
-      expect((await get(path)).headers.get('www-authenticate')).toContain(`"${base}${wellKnown}${path}"`)
-      for (const asked of [path, prefix + path]) expect((await (await get(wellKnown + asked)).json()).resource).toBe(base + path)
-      const token = await standIn.sign({ aud: base + path })
-      const targets = [path, '/messages?sessionId=1', '/mcp', '/mcp/other', '/v1/status']
-      const statuses = await Promise.all(targets.map(async (target) => (await get(target, token)).status))
-      expect(statuses).toEqual([200, path === '/sse' ? 200 : 401, 401, 401, 401])
-      expect([(await get(path, token)).status, (await get('/mcp', token)).status]).toEqual([200, 401])
-    }
-  })
+  ])(
+    'names %s although Host is rewritten, and accepts a token for each endpoint there alone',
+    async (_, audience, publicUrl, prefix) => {
+      const { standIn, serve } = await setUp('Keycloak', ({ jwt }) => (jwt.audience = audience), publicUrl)
+      const [get, base] = [await serve(), `https://mcp.example.org${prefix}`]
+      for (const path of ['/mcp/tracker', '/mcp/group/support', '/sse']) {
+        expect((await get(path)).headers.get('www-authenticate')).toContain(`"${base}${wellKnown}${path}"`)
+        for (const asked of [path, prefix + path])
+          expect((await (await get(wellKnown + asked)).json()).resource).toBe(base + path)
+        const token = await standIn.sign({ aud: base + path })
+        const targets = [path, '/messages?sessionId=1', '/mcp', '/mcp/other', '/v1/status']
+        const statuses = await Promise.all(targets.map(async (target) => (await get(target, token)).status))
+        expect(statuses).toEqual([200, path === '/sse' ? 200 : 401, 401, 401, 401])
+        expect([(await get(path, token)).status, (await get('/mcp', token)).status]).toEqual([200, 401])
+      }
+    },
+  )
 
   it('refuses a token for an endpoint that no audience covers', async () => {
     const { standIn, serve } = await setUp('Keycloak', ({ jwt }) => (jwt.audience = 'https://mcp.example.org/mcp/a'))
@@ -129,7 +145,8 @@ describe('as a resource server', () => {
   it('says that an opaque token is not a signed JWT, and quotes a foreign issuer', async () => {
     const { standIn, serve } = await setUp('Keycloak')
     const get = await serve()
-    for (const token of ['opaque', 'a.b.c', 'a.b.c.d.e']) expect(await (await get('/mcp', token)).text()).toContain('not a signed JWT')
+    for (const token of ['opaque', 'a.b.c', 'a.b.c.d.e'])
+      expect(await (await get('/mcp', token)).text()).toContain('not a signed JWT')
     expect(await (await get('/mcp', await standIn.sign({ iss: 'inner' }))).text()).toContain('"iss" claim "inner"')
   })
 

@@ -18,7 +18,11 @@ export const providers = {
   Keycloak: {
     path: '/realms/main',
     clientId: 'quorate',
-    metadata: { ...pkce, scopes_supported: ['openid', 'offline_access'], authorization_response_iss_parameter_supported: true },
+    metadata: {
+      ...pkce,
+      scopes_supported: ['openid', 'offline_access'],
+      authorization_response_iss_parameter_supported: true,
+    },
     rotates: true,
     isOffline: () => true,
     accessClaims: () => ({ aud: [mcpUrl, 'account'], realm_access: { roles: ['default-roles-main', 'viewer'] } }),
@@ -34,7 +38,9 @@ export const providers = {
       (resource && 'AADSTS9010010: the resource does not match the scopes') ||
       (prompt === 'consent' && 'AADSTS90094: an administrator must approve'),
     accessClaims: ({ scopes }) =>
-      scopes.includes('api://APPLICATION_ID/access') ? { aud: 'APPLICATION_ID', scp: 'access', roles: ['viewer'] } : null,
+      scopes.includes('api://APPLICATION_ID/access')
+        ? { aud: 'APPLICATION_ID', scp: 'access', roles: ['viewer'] }
+        : null,
   },
   Auth0: {
     path: '/',
@@ -42,7 +48,8 @@ export const providers = {
     metadata: { ...pkce, scopes_supported: ['openid', 'offline_access'] },
     rotates: true,
     isOffline: ({ scopes }) => scopes.includes('offline_access'),
-    accessClaims: ({ audience }) => (audience === mcpUrl ? { aud: [mcpUrl, 'userinfo'], permissions: ['viewer'] } : null),
+    accessClaims: ({ audience }) =>
+      audience === mcpUrl ? { aud: [mcpUrl, 'userinfo'], permissions: ['viewer'] } : null,
   },
   Google: {
     path: '',
@@ -101,9 +108,12 @@ export async function startStandIn(provider) {
     if (basic.join() !== [provider.clientId, clientSecret].join()) return { error: 'invalid_client' }
     const key = form.code ?? form.refresh_token
     const request = grants.get(key)
-    const challenge = createHash('sha256').update(form.code_verifier ?? '').digest('base64url')
+    const challenge = createHash('sha256')
+      .update(form.code_verifier ?? '')
+      .digest('base64url')
     const isProven = !form.code || (challenge === request?.code_challenge && form.redirect_uri === request.redirect_uri)
-    if (request === undefined || !isProven || provider.refusal?.({ ...request, ...form })) return { error: 'invalid_grant' }
+    if (request === undefined || !isProven || provider.refusal?.({ ...request, ...form }))
+      return { error: 'invalid_grant' }
     const isReplaced = form.code || provider.rotates
     if (isReplaced) grants.delete(key)
     const refreshToken = isReplaced && provider.isOffline(request) ? randomUUID() : undefined
@@ -111,7 +121,9 @@ export async function startStandIn(provider) {
     const claims = provider.accessClaims(request)
     return {
       access_token: claims === null ? `opaque.${randomUUID()}` : await sign(claims),
-      id_token: request.scopes.includes('openid') ? await sign({ aud: provider.clientId, ...provider.idClaims }) : undefined,
+      id_token: request.scopes.includes('openid')
+        ? await sign({ aud: provider.clientId, ...provider.idClaims })
+        : undefined,
       refresh_token: refreshToken,
     }
   }
@@ -129,7 +141,9 @@ export async function startStandIn(provider) {
       })
     if (pathname === '/keys') return json({ keys: [{ ...(await exportJWK(keys.publicKey)), kid: 'k' }] })
     if (pathname === '/token')
-      return json(await tokensFor(Object.fromEntries(new URLSearchParams(await text(request))), request.headers.authorization))
+      return json(
+        await tokensFor(Object.fromEntries(new URLSearchParams(await text(request))), request.headers.authorization),
+      )
     const location = pathname === '/authorize' && authorize(Object.fromEntries(searchParams))
     return location ? response.writeHead(302, { location }).end() : response.writeHead(404).end()
   }

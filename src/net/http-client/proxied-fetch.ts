@@ -1,0 +1,16 @@
+import { proxyVariable } from './proxy-settings.ts'
+
+/** A GET like that of `fetch`, through the proxy settings. Without them it is the global `fetch`, which a program may replace. */
+export async function proxiedFetch(url: string, signal: AbortSignal): Promise<Response> {
+  const { env } = process
+  if (proxyVariable(env, 'https_proxy') + proxyVariable(env, 'http_proxy') === '') return fetch(url, { signal })
+  const [undici, { openPool }] = await Promise.all([import('undici'), import('./http-pool.ts')])
+  // A redirect may lead to an origin with other settings.
+  const dispatcher = new undici.Agent({ factory: (origin) => openPool(String(origin), {}, env) })
+  try {
+    return (await undici.fetch(url, { signal, dispatcher })) as Response
+  } finally {
+    // Closing waits for the body.
+    dispatcher.close().catch(() => {})
+  }
+}
