@@ -1,5 +1,6 @@
 import { setMaxListeners } from 'node:events'
 import { Challenges } from '../features/security/credentials/challenges.ts'
+import { clientDocument, clientDocumentUrl, oauthClient } from '../features/security/credentials/client-document.ts'
 import { targetOf, type Target } from '../features/security/credentials/grant.ts'
 import { handleCredentials } from '../features/security/credentials/handlers.ts'
 import { Logins } from '../features/security/credentials/logins.ts'
@@ -26,7 +27,10 @@ export function wireCredentials(
   const stop = new AbortController()
   setMaxListeners(0, stop.signal)
   const ports = { state, sealer: parts.consensus.sealer, clock, stopping: stop.signal }
-  const httpOf = (target: Target): OAuthHttp => new OAuthHttp(target, () => registry.config.registry, stop.signal)
+  const { publicUrl } = parts.config.http
+  parts.operations.register(oauthClient, () => clientDocument(publicUrl))
+  const httpOf = (target: Target): OAuthHttp =>
+    new OAuthHttp(target, () => registry.config.registry, stop.signal, clientDocumentUrl(publicUrl))
   const refreshes = parts.metrics.eventCounter(
     'quorate_oauth_refreshes_total',
     "Attempts by this node to renew a server's OAuth token.",

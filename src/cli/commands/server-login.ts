@@ -19,8 +19,8 @@ export function addLoginVerbs(verb: Verb): void {
 const slow = { waitMs: 70_000 }
 
 async function login({ terminal, client, options, name }: Invocation): Promise<void> {
-  const isChosen = options.redirectUri !== undefined || options.port !== undefined
-  const configured = isChosen ? null : (await client.call(serverCredentials, { name })).redirectUri
+  // A custom role may allow the login without the status.
+  const configured = (await client.call(serverCredentials, { name }).catch(() => null))?.redirectUri
   const receiver = await openReceiver(terminal, {
     ...options,
     redirectUri: options.redirectUri ?? configured ?? undefined,

@@ -88,8 +88,7 @@ function makeExporter({ config: { otlp }, metrics, log }: OtlpOptions): SpanExpo
   const Exporter = otlp.protocol === 'http/json' ? JsonExporter : ProtobufExporter
   const exporter = toTracesPath(
     new URL(otlp.url ?? ''),
-    (url) =>
-      new Exporter({ url, headers: otlp.headers, timeoutMillis, ...collectorAgent(url, process.env) }),
+    (url) => new Exporter({ url, headers: otlp.headers, timeoutMillis, ...collectorAgent(url, process.env) }),
   )
   const counter = metrics.eventCounter(
     'quorate_trace_spans_total',

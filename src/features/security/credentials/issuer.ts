@@ -39,7 +39,7 @@ export async function beginLogin(
   // OpenID providers issue a refresh token only for this scope.
   const isOffline = found.scope !== '' && metadata.scopes_supported?.includes('offline_access')
   const wanted = { ...found, scope: joinScopes(found.scope, isOffline ? 'offline_access' : '') }
-  const client = clientId ? { ...wanted, id: clientId } : await register(http, wanted, redirectUri)
+  const client = clientId ? { ...wanted, id: clientId } : await obtainClient(http, wanted, redirectUri)
   const [state, verifier] = [oauth.generateRandomState(), oauth.generateRandomCodeVerifier()]
   const page = authorizationUrl(url, authorizationParameters, {
     client_id: client.id,
@@ -99,6 +99,19 @@ const tokens = z.object({
   expires_in: z.coerce.number().positive().max(1e10).optional().catch(undefined),
 })
 
+/** Registration comes first, because an issuer cannot fetch the document of a cluster in a private network. */
+async function obtainClient(http: OAuthHttp, found: Discovered, redirectUri: string): Promise<OAuthClient> {
+  const id = found.metadata.client_id_metadata_document_supported ? http.clientDocumentUrl : undefined
+  try {
+    return await register(http, found, redirectUri)
+  } catch (error) {
+    const isRefused =
+      error instanceof OperatingError && (error.code === 'not-configured' || error.details?.['isRefusal'])
+    if (id === undefined || !isRefused) throw error
+    return { ...found, id, authMethod: 'none' }
+  }
+}
+
 async function register(http: OAuthHttp, found: Discovered, redirectUri: string): Promise<OAuthClient> {
   const {
     registration_endpoint: endpoint,
@@ -108,7 +121,7 @@ async function register(http: OAuthHttp, found: Discovered, redirectUri: string)
   if (endpoint === undefined)
     throw new OperatingError(
       'not-configured',
-      `the issuer has no dynamic client registration; register a client with the redirect URI ${redirectUri} and set oauth.clientId${found.metadata.client_id_metadata_document_supported ? ' (the URL of a client ID metadata document also works)' : ''}, or set oauth.registrationUrl`,
+      `the issuer has no dynamic client registration; register a client with the redirect URI ${redirectUri} and set oauth.clientId, or set ${found.metadata.client_id_metadata_document_supported ? 'http.publicUrl to an https URL, so that Quorate can offer a client ID metadata document' : 'oauth.registrationUrl'}`,
     )
   const body = JSON.stringify({
     client_name: 'Quorate',

@@ -11,10 +11,13 @@ import type { Target } from './grant.ts'
 /** Sends the OAuth requests of one server. The server chooses most of their URLs, so each one is checked. */
 export class OAuthHttp {
   readonly target: Target
+  /** The URL of this cluster's client ID metadata document, if it has one. */
+  readonly clientDocumentUrl: string | undefined
   readonly #guards: () => Guards
   readonly #stopped: AbortSignal
 
-  constructor(target: Target, guards: () => Guards, stopped: AbortSignal) {
+  constructor(target: Target, guards: () => Guards, stopped: AbortSignal, clientDocumentUrl?: string) {
+    this.clientDocumentUrl = clientDocumentUrl
     this.target = target
     this.#guards = guards
     this.#stopped = stopped

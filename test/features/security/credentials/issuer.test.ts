@@ -6,6 +6,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { oauthKey } from '../../../../src/config/sections/oauth.ts'
 import { authorizationUrl } from '../../../../src/features/security/credentials/authorization.ts'
 import { Challenges } from '../../../../src/features/security/credentials/challenges.ts'
+import { clientDocument, clientDocumentUrl } from '../../../../src/features/security/credentials/client-document.ts'
 import { beginLogin, finishLogin, renew, revoke } from '../../../../src/features/security/credentials/issuer.ts'
 import { OAuthHttp } from '../../../../src/features/security/credentials/oauth-http.ts'
 
@@ -39,9 +40,14 @@ async function setUp() {
   server.routes[resourcePath] = resource
   issuer.routes[metadataPath] = metadata
   issuer.routes['/token'] = { access_token: 'access-0123456789', refresh_token: 'refresh-0123456789' }
-  async function begin(oauth = {}, hints = {}) {
+  async function begin(oauth = {}, hints = {}, publicUrl = null) {
     const target = { name: 's', urls: [`${server.url}/mcp`], oauth: oauthKey.parse({ clientId: 'app', ...oauth }) }
-    const http = new OAuthHttp(target, () => ({ allowHosts: [] }), new AbortController().signal)
+    const http = new OAuthHttp(
+      target,
+      () => ({ allowHosts: [] }),
+      new AbortController().signal,
+      clientDocumentUrl(publicUrl),
+    )
     const { url, login } = await beginLogin(http, redirectUri, hints)
     const finish = async (query = {}) =>
       finishLogin(
@@ -183,4 +189,23 @@ it('reports why the issuer refused a login', async () => {
   await expect(finish({ error: 'invalid_target', error_description: 'AADSTS9010010: mismatch' })).rejects.toThrow(
     '(invalid_target: AADSTS9010010: mismatch); set oauth.resource',
   )
+})
+
+it('uses its client ID metadata document where registration is absent or refused', async () => {
+  const { issuer, metadata, begin } = await setUp()
+  const publicUrl = 'https://mcp.example.org/gw/'
+  const clientId = async () => (await begin({ clientId: null }, {}, publicUrl)).query.client_id
+  await expect(clientId()).rejects.toThrow('set oauth.clientId, or set oauth.registrationUrl')
+  metadata.client_id_metadata_document_supported = true
+  await expect(begin({ clientId: null })).rejects.toThrow('set http.publicUrl')
+  expect(await clientId()).toBe('https://mcp.example.org/gw/oauth/client.json')
+  expect(clientDocument(publicUrl)).toMatchObject({
+    client_id: await clientId(),
+    redirect_uris: expect.arrayContaining([publicUrl, redirectUri]),
+  })
+  metadata.registration_endpoint = `${issuer.url}/register`
+  issuer.routes['/register'] = { status: 403, error: 'access_denied' }
+  expect(await clientId()).toContain('client.json')
+  issuer.routes['/register'] = { client_id: 'registered' }
+  expect(await clientId()).toBe('registered')
 })
