@@ -75,7 +75,7 @@ advertise:
 
 # Host and Origin headers to accept besides loopback and advertise.http. This protects against DNS rebinding.
 http:
-  # Where outside systems reach the cluster, for example a load balancer. Signed URLs start with it.
+  # Where clients reach the cluster, with any path prefix. Its host is accepted, and OAuth metadata and signed URLs name it.
   publicUrl: # default: none
   allowedHosts: [] # default: []
   # Scheme, host and port, for example https://app.example.org
@@ -472,8 +472,10 @@ mcpServers:
 auth:
   # For example [{name: ci, key: "${CI_KEY}", roles: [client]}]. An entry may give sha256 instead of key.
   apiKeys: [] # default: []
-  # An OAuth issuer: {issuer, audience, jwksUrl, rolesClaim, defaultRoles, scopes}
+  # An OAuth issuer: {issuer, audience, audienceClaim, jwksUrl, rolesClaim, defaultRoles, scopes}
   jwt: null # default: none
+  # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
+  login: null # default: none
   # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, operations, rateLimit}}
   roles: {} # default: {}
   # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.

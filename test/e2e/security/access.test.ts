@@ -115,12 +115,20 @@ it('leaves no operation open to a request without a credential or without a role
     // A signed URL takes no key, and refuses an invalid signature.
     return routes.filter((route, at) => answers[at].status !== (signed.includes(route) ? 404 : status)).sort()
   }
-  expect(await notRefused(null, 401)).toEqual(['GET /readyz'])
-  expect(await notRefused('wrong', 401)).toEqual(['GET /readyz'])
-  expect(await notRefused('nobody', 403)).toEqual(['GET /readyz', 'GET /v1/whoami'])
+  const signIn = ['GET /v1/login', 'POST /v1/login', 'POST /v1/login/end', 'POST /v1/login/refresh', 'PUT /v1/login']
+  const open = ['GET /oauth/client.json', 'GET /readyz', ...signIn]
+  expect(await notRefused(null, 401)).toEqual(open)
+  expect(await notRefused('wrong', 401)).toEqual(open)
+  expect(await notRefused('nobody', 403)).toEqual([...open, 'GET /v1/whoami'].sort())
   expect((await send('nobody', 'GET /v1/whoami')).body.operations.sort()).toEqual([
     'auth.whoami',
+    'login.begin',
+    'login.end',
+    'login.finish',
+    'login.refresh',
+    'login.show',
     'node.ready',
+    'oauth.client',
     'signal.receive',
     'step-file.get',
     'step-file.put',

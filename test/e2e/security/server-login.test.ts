@@ -69,10 +69,8 @@ async function serve(request, response) {
 }
 
 const cli = (...args) => promisify(execFile)(process.execPath, [builtCli, '--url', node.url, 'server', ...args])
-const saveUntil = (expected) =>
-  expect
-    .poll(async () => JSON.stringify(await call(node, 'notes__save')), { timeout: 45_000, interval: 500 })
-    .toMatch(expected)
+const save = async () => JSON.stringify(await call(node, 'notes__save'))
+const patiently = { timeout: 45_000, interval: 500 }
 
 async function login(...flags) {
   const running = cli('login', 'notes', ...flags)
@@ -106,15 +104,15 @@ it('refuses a redirect URI that is not on loopback', async () => {
 })
 
 it("logs in with the last challenge, the client's document and the configured redirect URI", async () => {
-  await saveUntil('quorate server login notes')
+  await expect.poll(save, patiently).toMatch('quorate server login notes')
   await login('--port', '0')
   expect((await api(node, 'GET /servers/notes/login')).body).toMatchObject({ status: 'active', scope: 'read' })
 })
 
 it('names a missing scope, and adds it at the next login', async () => {
-  await saveUntil(/Read-only login: it needs the scopes \\"write\\".*server login notes/)
+  await expect.poll(save, patiently).toMatch(/Read-only login: it needs the scopes \\"write\\".*server login notes/)
   await login('--redirect-uri', 'http://localhost:0/callback')
-  await saveUntil('saved')
+  await expect.poll(save, patiently).toMatch('saved')
 })
 
 it("shows login-required with the issuer's reason once it keeps refusing the refresh token", async () => {
