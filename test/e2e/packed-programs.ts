@@ -11,10 +11,12 @@ const inRepository = (file: string) => path.join(repositoryRoot, file)
 /** Compiles the library's examples, and the code in its manual, in a project that has the packed package. Returns the errors. */
 export async function compilePrograms(app: string): Promise<string> {
   mkdirSync(path.join(app, 'node_modules/@types'), { recursive: true })
-  symlinkSync(inRepository('node_modules/@types/node'), path.join(app, 'node_modules/@types/node'))
+  for (const name of ['@types/node', 'valibot'])
+    symlinkSync(inRepository(`node_modules/${name}`), path.join(app, 'node_modules', name))
+  cpSync(inRepository('test/library/fastmcp-programs'), path.join(app, 'fastmcp'), { recursive: true })
   cpSync(inRepository('examples/library'), app, { recursive: true })
   cpSync(inRepository('test/library/types.fixture.ts'), path.join(app, 'types.ts'))
-  for (const page of ['README.md', 'docs/library.md', 'docs/embedding.md']) {
+  for (const page of ['README.md', 'docs/library.md', 'docs/embedding.md', 'docs/fastmcp.md']) {
     const blocks = [...readFileSync(inRepository(page), 'utf8').matchAll(/^```ts\n(.*?)^```/gms)]
     writeFileSync(path.join(app, `${path.basename(page)}.ts`), blocks.map(([, code]) => code).join('\n'))
   }

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises'
 import type { RequestHandlerExtra } from '@modelcontextprotocol/sdk/shared/protocol.js'
 import { CreateMessageResultWithToolsSchema, ElicitResultSchema, McpError } from '@modelcontextprotocol/sdk/types.js'
 import type { Notification, Request } from '@modelcontextprotocol/sdk/types.js'
@@ -44,7 +45,10 @@ export function makeContext(extra: Extra, caller: Caller, toolName: string, dial
     log: { debug: logAt('debug'), info: logAt('info'), warn: logAt('warning'), error: logAt('error') },
     async reportProgress(progress) {
       const progressToken = extra._meta?.progressToken
-      if (progressToken !== undefined) await notify('notifications/progress', { ...progress, progressToken })
+      if (progressToken === undefined) return
+      await notify('notifications/progress', { ...progress, progressToken })
+      // The SDK's client drops progress that it reads together with the result.
+      await setImmediate()
     },
     streamContent: (content) => notify('notifications/tool/streamContent', { toolName, content: [content].flat() }),
     async elicit(request, options) {
@@ -76,6 +80,8 @@ export type Caller = {
   readonly isFilteredByHost?: boolean
   /** The client is on stdio, or on a transport that the program has connected. */
   readonly isLocal?: boolean
+  /** It is local, and nothing was meant to authenticate it. */
+  readonly isTrusted?: boolean
   /** Built on demand, since most calls do not use it. */
   cluster(): Cluster
 }

@@ -16,8 +16,12 @@ export type Dialect = {
   readonly ignoresLogLevel: boolean
   /** `context.client` exists without a session, and `context.sessionId` only over HTTP. */
   readonly hasFastMcpContext: boolean
-  /** `canAccess` does not apply to an unauthenticated client on stdio or on a transport given to `connect`. */
+  /** `canAccess` does not apply on stdio without `authenticate`, or to a `connect` without session data. */
   readonly trustsLocalClients: boolean
+  /** On stdio, `authenticate` runs once without a request, and the end of the input aborts the calls in flight. */
+  readonly hasFastMcpStdio: boolean
+  /** An HTTP+SSE client is authenticated when it opens its stream, and not for each message. */
+  readonly authenticatesSseOnce: boolean
   /** Over HTTP, clients are pinged by default, and an unanswered ping is logged instead of emitted. */
   readonly pingsByDefault: boolean
   /** Without `eras` or `stateless`, only sessions are served, and `/ready` fails while there is none. */
@@ -45,6 +49,8 @@ export const nativeDialect: Dialect = {
   ignoresLogLevel: false,
   hasFastMcpContext: false,
   trustsLocalClients: false,
+  hasFastMcpStdio: false,
+  authenticatesSseOnce: false,
   pingsByDefault: false,
   expectsSessions: false,
   bindsSessionsToCredentials: true,
@@ -68,6 +74,8 @@ export const fastMcpDialect: Dialect = {
   ignoresLogLevel: true,
   hasFastMcpContext: true,
   trustsLocalClients: true,
+  hasFastMcpStdio: true,
+  authenticatesSseOnce: true,
   pingsByDefault: true,
   expectsSessions: true,
   bindsSessionsToCredentials: false,

@@ -1,6 +1,6 @@
 /**
  * Matches a URI template as fastmcp does: each expression takes everything up to the text that follows it, so `{path}` may
- * contain `/`. Returns null if the URI does not match. Throws a URIError for an invalid percent-encoding.
+ * contain `/`. A value with commas is a list. Returns null if the URI does not match. Throws a URIError for an invalid percent-encoding.
  */
 export function matchLeniently(template: string, uri: string): Values | null {
   const [first = '', ...parts] = template.split(/\{([^}]*)\}/)
@@ -41,16 +41,22 @@ function valuesOf(expression: string, text: string): Pair[] | null {
     .replace(/^[+#./;?&]/, '')
     .split(',')
     .map((variable) => ({ name: variable.replace(/\*$|:\d+$/, ''), isList: variable.endsWith('*') }))
-  if (prefix === '?' || prefix === '&' || prefix === ';') {
-    const query = new URLSearchParams(prefix === ';' ? body.replaceAll(';', '&') : body)
-    const given = variables.filter(({ name }) => query.has(name))
-    return given.map(({ name, isList }) => [name, isList ? query.getAll(name) : (query.get(name) ?? '')])
+  const isReserved = /^[+#]/.test(expression)
+  const valueOf = (items: string[], isList: boolean): string | string[] => {
+    const decoded = isReserved ? items : items.flatMap((item) => item.split(',')).map(decodeURIComponent)
+    return isList || decoded.length > 1 ? decoded : (decoded[0] ?? '')
   }
-  const decode = /^[+#]/.test(expression) ? String : decodeURIComponent
+  if (prefix === '?' || prefix === '&' || prefix === ';') {
+    const fields = body.split(prefix === ';' ? ';' : '&').map((field) => field.split(/=(.*)/s))
+    return variables.flatMap(({ name, isList }) => {
+      const items = fields.filter(([key]) => key === name).map(([, value = '']) => value)
+      return items.length === 0 ? [] : [[name, valueOf(items, isList)] as const]
+    })
+  }
   const separator = prefix === '.' || prefix === '/' ? prefix : ','
   const items = body.split(separator)
   return variables.slice(0, items.length).map(({ name, isList }, index) => {
     const own = index === variables.length - 1 ? items.slice(index) : items.slice(index, index + 1)
-    return [name, isList ? own.map((item) => decode(item)) : decode(own.join(separator))]
+    return [name, valueOf(isList ? own : [own.join(separator)], isList)]
   })
 }

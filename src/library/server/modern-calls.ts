@@ -9,6 +9,7 @@ import type { CallId, NodeId, ServerName } from '../../model/ids.ts'
 import { realClock, type Clock } from '../../std/clock.ts'
 import { toJsonText, type JsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
+import type { JsonObject } from '../content.ts'
 import { UserError } from '../errors.ts'
 import { clientInfoOf, type ClientInfo } from '../session.ts'
 import type { Extra } from './context.ts'
@@ -26,7 +27,7 @@ export class ModernCalls {
   readonly #suspended: SuspendedCalls
   readonly #execute: Execute
 
-  constructor(definition: Definition) {
+  constructor(definition: Definition, stdioData?: JsonObject) {
     const failed = (error: Error): void => void definition.events.emit('error', { error })
     const setRequestHandler = (schema: unknown, handler: unknown): void =>
       void this.#handlers.set((schema as RequestSchema).shape.method.value, handler as Handler)
@@ -36,9 +37,9 @@ export class ModernCalls {
       hidesTools: true,
       callerOf: ({ authInfo, clientInfo }: ModernExtra) => ({
         clientInfo,
-        isLocal: authInfo === undefined,
+        isTrusted: authInfo === undefined && !definition.options.authenticate,
         client: undefined,
-        data: authInfo?.extra,
+        data: authInfo?.extra ?? stdioData,
         cluster: noCluster,
         isFilteredByHost: true,
       }),

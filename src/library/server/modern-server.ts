@@ -20,9 +20,10 @@ export class ModernServers {
   readonly #calls: ModernCalls
   readonly #key = randomBytes(32)
 
-  constructor(definition: Definition) {
+  /** `stdioData` is the session data of a client on stdio. */
+  constructor(definition: Definition, stdioData?: JsonObject) {
     this.#definition = definition
-    this.#calls = new ModernCalls(definition)
+    this.#calls = new ModernCalls(definition, stdioData)
   }
 
   create(): Server {

@@ -97,9 +97,9 @@ function serveLists(server: Registrar, definition: Definition, host: Host): void
 
 function serveCalls(server: Registrar, definition: Definition, host: Host): void {
   const { codes } = definition.dialect
-  const find = <Item>(entries: ReadonlyMap<string, Entry<Item>>, kind: string, key: string): Entry<Item> => {
+  const find = <Item>(entries: ReadonlyMap<string, Entry<Item>>, kind: string, key: string, code = codes.unknownEntry): Entry<Item> => {
     const entry = entries.get(key)
-    if (entry === undefined) throw new Rejection(codes.unknownEntry, `unknown ${kind} "${key}"`)
+    if (entry === undefined) throw new Rejection(code, `unknown ${kind} "${key}"`)
     return entry
   }
   /** Runs the user's code. Rejects only with an RpcError that the client may see. */
@@ -156,10 +156,12 @@ function serveCalls(server: Registrar, definition: Definition, host: Host): void
     })
   })
   server.setRequestHandler(mcp.CompleteRequestSchema, ({ params: { ref, argument } }, extra) => {
+    // "Method not found" would tell a client that the server has no completions.
+    const code = mcp.ErrorCode.InvalidParams
     const { item } =
       ref.type === 'ref/prompt'
-        ? find(definition.prompts, 'prompt', ref.name)
-        : (definition.resources.get(ref.uri) ?? find(definition.templates, 'resource template', ref.uri))
+        ? find(definition.prompts, 'prompt', ref.name, code)
+        : (definition.resources.get(ref.uri) ?? find(definition.templates, 'resource template', ref.uri, code))
     return run('completion', item.name, extra, async (_, { data }) => ({
       completion: await complete(item, argument, data),
     }))

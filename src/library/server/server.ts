@@ -60,7 +60,7 @@ export function serverOver(definition: Definition): Server {
     async connect(transport, data) {
       const { session } = await connectSession(
         { definition, sessions, eras: ['legacy'] },
-        { transport: transport as Transport, sessionId: randomUUID(), data, isLocal: true },
+        { transport: transport as Transport, sessionId: randomUUID(), data, fixedData: data, local: 'trusted' },
       )
       state = 'running'
       await within(session.waitForReady(), {

@@ -20,7 +20,8 @@ import { sdkServerFor } from './sdk-server.ts'
 export async function connectSession(server: StandaloneServer, options: ConnectionOptions): Promise<Connection> {
   const { definition, sessions } = server
   const { events, log, dialect } = definition
-  const { isLocal = false, isStateless = false } = options
+  const { local, isStateless = false } = options
+  const isLocal = local !== undefined
   const pingMs = pingIntervalOf(definition, isLocal)
   const own = new Emitter<SessionEvents>((error) => log.error('listener-failed', { error }))
   /** False if the session ends first. */
@@ -56,8 +57,9 @@ export async function connectSession(server: StandaloneServer, options: Connecti
     hidesTools: true,
     callerOf: ({ authInfo }) => ({
       client: isStateless ? undefined : session,
-      data: isLocal ? (options.data ?? authInfo?.extra) : authInfo?.extra,
+      data: options.fixedData ?? authInfo?.extra,
       isLocal,
+      isTrusted: local === 'trusted',
       cluster: noCluster,
     }),
     closed() {
@@ -173,8 +175,10 @@ export type ConnectionOptions = {
   readonly transport: Transport
   readonly sessionId: string
   readonly data: JsonObject | undefined
-  /** See `Caller.isLocal`. */
-  readonly isLocal?: boolean
+  /** The session data of every request, on a transport that does not authenticate each. */
+  readonly fixedData?: JsonObject | undefined
+  /** See `isLocal` and `isTrusted` of `Caller`. */
+  readonly local?: 'trusted' | 'authenticated'
   readonly isListening?: boolean
   readonly isStateless?: boolean
   closed?(): void

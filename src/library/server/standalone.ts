@@ -1,6 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { StdioServerTransport } from '@modelcontextprotocol/sdk/server/stdio.js'
 import type { JSONRPCMessage } from '@modelcontextprotocol/sdk/types.js'
+import { isObject } from '../../std/is-object.ts'
+import type { JsonObject } from '../content.ts'
+import { toError } from '../emitter.ts'
 import type { Session } from '../session.ts'
 import type { Definition } from './definition.ts'
 import { serveHttp } from './http/listener.ts'
@@ -29,33 +32,46 @@ export async function startStandalone(
   if (transportType !== 'stdio')
     throw new TypeError(`unknown transportType ${JSON.stringify(transportType)}; use "stdio" or "httpStream"`)
 
-  // The SDK's transport does not notice that the client has closed the pipe. Calls in flight may still answer.
-  const onEnd = (): void => connection.end()
+  // The SDK's transport does not notice that the client has closed the pipe. Calls in flight may still answer, except with `FastMCP`.
+  const { hasFastMcpStdio } = definition.dialect
+  const onEnd = (): void => (hasFastMcpStdio ? void stop() : connection.end())
+  const data = hasFastMcpStdio ? await authenticateProcess(definition) : undefined
   const transport = new StdioServerTransport()
   const connection = await connectSession(shared, {
     transport,
     sessionId: randomUUID(),
-    data: undefined,
-    isLocal: true,
+    data,
+    fixedData: data,
+    local: definition.options.authenticate ? 'authenticated' : 'trusted',
     closed: () => process.stdin.off('end', onEnd),
   })
   process.stdin.once('end', onEnd)
-  const closeModern = eras.includes('modern') ? divertModern(definition, transport) : undefined
-  return {
-    async stop() {
-      await closeModern?.()
-      await connection.close()
-    },
+  const closeModern = eras.includes('modern') ? divertModern(definition, transport, data) : undefined
+  const stop = async (): Promise<void> => {
+    await closeModern?.()
+    await connection.close()
+  }
+  return { stop }
+}
+
+/** A fastmcp program reads the user of a stdio session from its environment. After a failure, the session has no data. */
+async function authenticateProcess({ options, log }: Definition): Promise<JsonObject | undefined> {
+  try {
+    const data: unknown = await options.authenticate?.(undefined as never)
+    return isObject(data) && !(data instanceof Response) && data['authenticated'] !== false ? data : undefined
+  } catch (error) {
+    log.error('authenticate-failed', { transport: 'stdio', error: toError(error) })
+    return undefined
   }
 }
 
 /** Takes the MCP 2026-07-28 messages from a connected transport. Returns the function that ends their calls. */
-function divertModern(definition: Definition, transport: StdioServerTransport): () => Promise<void> {
+function divertModern(definition: Definition, transport: StdioServerTransport, data: JsonObject | undefined): () => Promise<void> {
   const toSession = transport.onmessage
   let modern: Promise<ModernStdio> | undefined
   const load = async (): Promise<ModernStdio> => {
     const { modernStdio } = await import('./modern-transports.ts')
-    return modernStdio(definition, (message) => transport.send(message as JSONRPCMessage))
+    return modernStdio(definition, data, (message) => transport.send(message as JSONRPCMessage))
   }
   Object.assign(transport, {
     onmessage(message: JSONRPCMessage) {

@@ -38,9 +38,9 @@ export async function runTool(entry: Entry<Tool>, call: ToolCall): Promise<ToolR
     : structuredResult(entry, tool.outputSchema, output)
 }
 
-export async function mayUse({ item, owner }: Entry<Tool>, { data, isLocal }: Caller): Promise<boolean> {
+export async function mayUse({ item, owner }: Entry<Tool>, { data, isTrusted }: Caller): Promise<boolean> {
   if (item.canAccess === undefined) return true
-  return (data === undefined && isLocal === true && owner.dialect.trustsLocalClients) || item.canAccess(data)
+  return (data === undefined && isTrusted === true && owner.dialect.trustsLocalClients) || item.canAccess(data)
 }
 
 function invalidArguments({ options, dialect }: Definition, name: string, issues: readonly SchemaIssue[]): Error {

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { createMCPClient } from '@ai-sdk/mcp'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -111,6 +112,37 @@ describe('programs that import the packed library', () => {
     ],
   ])('%s prints its results and ends', async (name, lines) => {
     expect((await runProgram(app, `${name}.js`)).stdout.trim().split('\n')).toEqual(lines)
+  })
+
+  it.each(['tools', 'context', 'resources-and-prompts', 'sessions', 'http', 'authentication', 'stdio'])(
+    'the fastmcp program "%s" passes its checks and ends',
+    async (name) => {
+      expect(await runProgram(app, `fastmcp/${name}.js`)).toEqual({ stdout: '', stderr: '' })
+    },
+  )
+
+  it('plans shows a sessionless AI SDK client exactly the tools that its filter allows', async () => {
+    const running = runProgram(app, 'plans.js')
+    let output = ''
+    running.child.stdout.on('data', (text) => (output += text))
+    const url = await waitFor('the URL', () => /http:\S+/.exec(output)?.[0])
+    const toolsOf = async (key) => {
+      const revisions = new Set()
+      const observed = (target, init) => {
+        revisions.add(new Headers(init.headers).get('mcp-protocol-version'))
+        return fetch(target, init)
+      }
+      const transport = { type: 'http', url, headers: { 'x-api-key': key }, fetch: observed }
+      const client = await createMCPClient({ transport })
+      const names = Object.keys(await client.tools())
+      await client.close()
+      expect([...revisions]).toEqual(['2026-07-28'])
+      return names
+    }
+    expect(await toolsOf('free-example')).toEqual(['weather__forecast'])
+    expect(await toolsOf('paid-example')).toEqual(['search__web', 'weather__forecast'])
+    running.child.kill('SIGINT')
+    await running
   })
 
   it('the server in the manual runs over stdio and ends with its input', async () => {

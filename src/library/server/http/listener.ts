@@ -48,8 +48,9 @@ export async function serveHttp(
     if (transport === undefined && definition.app !== undefined) return serveRoute(req, res)
     browsers.checkOrigin(req)
     if (transport === undefined) throw new OperatingError('not-found', `MCP is served at ${paths.endpoint}`)
-    const data = await identify(definition, req)
-    return data instanceof Response ? sendResponse(res, data) : transport(req, res, data)
+    const isAuthenticated = transport.continuesSse === true && definition.dialect.authenticatesSseOnce
+    const data = isAuthenticated ? undefined : await identify(definition, req)
+    return data instanceof Response ? sendResponse(res, data) : transport.serve(req, res, data)
   }
   const failed = (error: unknown): void => definition.log.error('http-request-failed', { error })
   http.on('error', failed).on('request', (req, res) => {
@@ -99,15 +100,18 @@ function makeListener({ sslCert, sslKey, sslCa }: HttpOptions): Server {
   })
 }
 
-type Transport = (req: IncomingMessage, res: ServerResponse, data: JsonObject | undefined) => Promise<void>
+type Transport = {
+  readonly serve: (req: IncomingMessage, res: ServerResponse, data: JsonObject | undefined) => Promise<void>
+  readonly continuesSse?: true
+}
 
 function transportsOf(sessions: HttpSessions, { base, endpoint }: Paths): Map<string, Transport> {
   const transports = new Map<string, Transport>()
   for (const prefix of ['', base]) {
-    transports.set(`${prefix}/sse`, (_, res, data) => sessions.openSse(res, `${prefix}/messages`, data))
-    transports.set(`${prefix}/messages`, (...request) => sessions.postSse(...request))
+    transports.set(`${prefix}/sse`, { serve: (_, res, data) => sessions.openSse(res, `${prefix}/messages`, data) })
+    transports.set(`${prefix}/messages`, { serve: (...request) => sessions.postSse(...request), continuesSse: true })
   }
-  for (const path of [endpoint, `${endpoint}/`]) transports.set(path, (...request) => sessions.serve(...request))
+  for (const path of [endpoint, `${endpoint}/`]) transports.set(path, { serve: (...request) => sessions.serve(...request) })
   return transports
 }
 

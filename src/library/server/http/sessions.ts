@@ -71,8 +71,9 @@ export class HttpSessions {
     if (res.destroyed) return
     const transport = new SSEServerTransport(messagesPath, res)
     const { sessionId } = transport
+    const fixedData = this.#server.definition.dialect.authenticatesSseOnce ? data : undefined
     const closed = (): void => void this.#sseSessions.delete(sessionId)
-    const connection = await connectSession(this.#server, { transport, sessionId, data, closed })
+    const connection = await connectSession(this.#server, { transport, sessionId, data, fixedData, closed })
     this.#sseSessions.set(sessionId, { transport, connection, owner: ownerOf(this.#server.definition, res.req, data) })
   }
 
@@ -80,7 +81,9 @@ export class HttpSessions {
     if (req.method !== 'POST') throw new OperatingError('method-not-allowed', 'use POST')
     const body = parseBody(await readTextBody(req, bodyBytesMax))
     const session = this.#sseSessions.get(new URLSearchParams(req.url?.split('?')[1]).get('sessionId') ?? '')
-    if (session?.owner !== ownerOf(this.#server.definition, req, data)) throw unknownSession()
+    const { definition } = this.#server
+    const isOwner = definition.dialect.authenticatesSseOnce || session?.owner === ownerOf(definition, req, data)
+    if (session === undefined || !isOwner) throw unknownSession()
     const auth = authInfoOf(data)
     await session.transport.handlePostMessage(Object.assign(req, auth && { auth }), res, body)
   }
