@@ -1,5 +1,5 @@
 /**
- * Compares one echo tool over HTTP on fastmcp, on a standalone server and mounted on a node. The systems take turns in
+ * Compares one echo tool over HTTP on fastmcp and on our `FastMCP` class, standalone and mounted on a node. The systems take turns in
  * each round. fastmcp is installed into a temporary folder, so the run needs access to an npm registry.
  *
  * `npm run bench:library -- [--seconds 2] [--rounds 3] [--sessions 1,32]`
@@ -27,8 +27,8 @@ const measureMs = Number(values.seconds) * 1000
 const ports = await freePorts(3)
 const systems = [
   { kind: 'fastmcp', label: fastmcp, tool: 'echo', port: ports[0] },
-  { kind: 'standalone', label: 'quorate, standalone', tool: 'echo', port: ports[1] },
-  { kind: 'node', label: 'quorate, on a node', tool: 'bench__echo', port: ports[2] },
+  { kind: 'standalone', label: 'quorate FastMCP, standalone', tool: 'echo', port: ports[1] },
+  { kind: 'node', label: 'quorate FastMCP, on a node', tool: 'bench__echo', port: ports[2] },
 ]
 
 async function measure({ label, tool, port }: (typeof systems)[number], sessions: number): Promise<LoadResult> {

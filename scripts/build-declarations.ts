@@ -17,7 +17,7 @@ function copy(module: string): void {
   const folder = path.posix.dirname(module)
   const source = path.join(emitted, file)
   const text = readFileSync(source, 'utf8').replaceAll(specifiers, (whole, before: string, specifier: string) => {
-    if (/^(?:node:|hono$|(?:zod|@modelcontextprotocol\/sdk)(?:\/|$))/.test(specifier)) return whole
+    if (/^(?:node:|zod(?:\/|$)|hono$|@modelcontextprotocol\/sdk\/types\.js$)/.test(specifier)) return whole
     if (!specifier.startsWith('.')) throw new Error(`${file} exposes types of ${specifier}, which users may not have`)
     const imported = path.posix.join(folder, specifier.replace(/\.ts$/, '.js'))
     modules.add(imported)

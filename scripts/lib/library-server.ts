@@ -1,4 +1,4 @@
-/** `library-server.ts KIND PORT DIR`: serves the same echo tool on fastmcp, a standalone server or a node. */
+/** `library-server.ts KIND PORT DIR`: runs one fastmcp program with fastmcp, or with Quorate standalone or on a node. */
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { z } from 'zod'
@@ -12,10 +12,7 @@ const echo = {
 }
 
 const library = kind === 'fastmcp' ? createRequire(path.join(dir, 'package.json'))('fastmcp') : await import('quorate')
-const server =
-  kind === 'fastmcp'
-    ? new library.FastMCP({ ...options, logger: { ...console, warn() {}, info() {}, debug() {} } })
-    : library.defineServer(options)
+const server = new library.FastMCP({ ...options, logger: { ...console, warn() {}, info() {}, debug() {} } })
 server.addTool(echo)
 if (kind === 'node') {
   const listen = { http: `127.0.0.1:${port}`, peer: '127.0.0.1:0', raft: '127.0.0.1:0' }

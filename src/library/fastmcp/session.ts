@@ -1,10 +1,10 @@
 /** The session object of a `FastMCP` server. */
 import { EventEmitter } from 'node:events'
-import type { Server } from '@modelcontextprotocol/sdk/server/index.js'
 import type * as mcp from '@modelcontextprotocol/sdk/types.js'
 import { SessionError } from '../errors.ts'
 import { standaloneSessions } from '../server/standalone-session.ts'
 import type { RequestOptions, Session } from '../session.ts'
+import type { SessionServer } from './sdk-server-type.ts'
 import type { FastMCPSessionAuth, LoggingLevel, SamplingResponse } from './types.ts'
 
 export type FastMCPSessionEvents = {
@@ -62,8 +62,8 @@ export class FastMCPSession<Auth extends FastMCPSessionAuth = FastMCPSessionAuth
   }
 
   /** The SDK server of this connection. A session on a node has none. */
-  get server(): Server {
-    return this.#standalone('server').sdk
+  get server(): SessionServer {
+    return this.#standalone('server').sdk as unknown as SessionServer
   }
 
   /** Resolves with the server's `connect` event, when the client's roots are known. */
