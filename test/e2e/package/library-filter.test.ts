@@ -56,13 +56,13 @@ describe('a node with a filter', () => {
 
   it('refuses what it hides on every path, except to the program', async () => {
     const { client, call } = await openClient(node.urls.mcp)
-    await expect(call('open__wipe')).rejects.toThrow('unknown tool')
-    await expect(client.getPrompt({ name: 'hidden__hint' })).rejects.toThrow('unknown prompt')
+    await expect(call('open__wipe')).rejects.toThrow('Unknown tool')
+    await expect(client.getPrompt({ name: 'hidden__hint' })).rejects.toThrow('Unknown prompt')
     await expect(client.readResource({ uri: 'hidden://a' })).rejects.toThrow(/not found/i)
     await expect(openClient(`${node.urls.mcp}/hidden`)).rejects.toMatchObject({ code: 404 })
     const direct = await openClient(`${node.urls.mcp}/open`)
-    expect(JSON.stringify(await direct.call('wipe').catch(String))).toMatch(/unknown tool|not available/)
-    expect((await modern('ada', 'tools/call', { name: 'hidden__peek' })).error.message).toContain('unknown tool')
+    expect(JSON.stringify(await direct.call('wipe').catch(String))).toMatch(/Unknown tool|not available/)
+    expect((await modern('ada', 'tools/call', { name: 'hidden__peek' })).error.message).toContain('Unknown tool')
     const overHttp = (user) =>
       fetch(`${node.urls.http}/v1/tools/hidden__peek/call`, {
         method: 'POST',
