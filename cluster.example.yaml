@@ -246,6 +246,8 @@ mcp:
   # When /mcp names tools and prompts {server}__{name}: always, conditional (only on a name conflict) or never (priority
   # decides conflicts). Must be the same on every node.
   naming: always # default: always
+  # The protocol eras that clients may use: legacy (sessions) or modern (stateless). Empty means both.
+  eras: [] # default: []
   # Cluster-wide session limit, at most 50000. At the limit, this node asks new clients to retry later.
   sessionsMax: 10000 # default: 10000; unit: sessions
   # Session idle timeout. A session with an open stream or a running call is not idle.

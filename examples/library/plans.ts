@@ -14,11 +14,19 @@ const node = await createNode({
 })
 
 const weather = new FastMCP({ name: 'weather', version: '1.0.0' })
-weather.addTool({ name: 'forecast', parameters: z.object({ city: z.string() }), execute: ({ city }) => `Rain in ${city}.` })
+weather.addTool({
+  name: 'forecast',
+  parameters: z.object({ city: z.string() }),
+  execute: ({ city }) => `Rain in ${city}.`,
+})
 await node.mount('weather', weather)
 
 const search = new FastMCP({ name: 'search', version: '1.0.0' })
-search.addTool({ name: 'web', parameters: z.object({ words: z.string() }), execute: ({ words }) => `Nothing on ${words}.` })
+search.addTool({
+  name: 'web',
+  parameters: z.object({ words: z.string() }),
+  execute: ({ words }) => `Nothing on ${words}.`,
+})
 await node.mount('search', search)
 
 process.once('SIGINT', () => void node.close())

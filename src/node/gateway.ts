@@ -51,6 +51,7 @@ export function wireGateway(
       accepts: () => draining.accepts,
       sealer: parts.consensus.sealer,
       version,
+      eras: config.mcp.eras,
       allowedOrigins: config.http.allowedOrigins,
       clock,
       log,

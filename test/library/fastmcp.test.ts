@@ -69,19 +69,29 @@ describe.each(factories)('%s', (_, create) => {
     const refusal = new Response('pay first', { status: 403, headers: { 'x-plan': 'free' } })
     const url = await serve(make({ authenticate: () => Promise.reject(refusal) }, create))
     for (const response of [await fetch(url), await fetch(new URL('/sse', url))])
-      expect([response.status, response.headers.get('x-plan'), await response.text()]).toEqual([403, 'free', 'pay first'])
+      expect([response.status, response.headers.get('x-plan'), await response.text()]).toEqual([
+        403,
+        'free',
+        'pay first',
+      ])
   })
 
   it('guards an added route unless it is public', async () => {
     const server = make({ authenticate }, create)
     server.addRoute('POST', '/notes/:id', async (request, response) =>
-      response.status(201).json({ ...request.params, ...request.query, by: request.auth.id, body: await request.json() }),
+      response
+        .status(201)
+        .json({ ...request.params, ...request.query, by: request.auth.id, body: await request.json() }),
     )
     server.addRoute('GET', '/open', (_, response) => response.send('hello'), { public: true })
     server.addRoute('GET', '/broken', () => Promise.reject(new Error('row 17')), { public: true })
     const url = await serve(server)
     const post = (user, body) =>
-      fetch(new URL('/notes/7?tag=a&tag=b', url), { method: 'POST', headers: { authorization: `Bearer ${user}` }, body })
+      fetch(new URL('/notes/7?tag=a&tag=b', url), {
+        method: 'POST',
+        headers: { authorization: `Bearer ${user}` },
+        body,
+      })
     expect(await (await post('ada', '[1]')).json()).toEqual({ id: '7', tag: ['a', 'b'], by: 'ada', body: [1] })
     expect([(await post('eve', '[1]')).status, (await post('ada', '[')).status]).toEqual([401, 400])
     expect(await (await fetch(new URL('/open', url))).text()).toBe('hello')

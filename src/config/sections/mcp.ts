@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { namings, type Naming } from '../../model/naming.ts'
 import { clientSessionsMax, sessionIdleMaxMs, sessionIdleMinMs } from '../../model/session-limits.ts'
-import { oneOf, text, wholeNumber } from '../keys.ts'
+import { oneOf, text, textList, wholeNumber } from '../keys.ts'
 
 export const mcpSection = z.strictObject({
   naming: text<Naming>({
@@ -10,6 +10,7 @@ export const mcpSection = z.strictObject({
     about: 'when /mcp prefixes tools and prompts with the server name',
     ...oneOf(namings),
   }),
+  eras: textList({ about: 'the protocol eras that clients may use; empty means both', ...oneOf(['legacy', 'modern']) }),
   sessionsMax: wholeNumber({
     default: 10_000,
     unit: 'sessions',

@@ -47,7 +47,11 @@ export function modernHttp(definition: Definition, { enableJsonResponse }: HttpO
   }
 }
 
-export function modernStdio(definition: Definition, data: JsonObject | undefined, send: (message: object) => Promise<void>): ModernStdio {
+export function modernStdio(
+  definition: Definition,
+  data: JsonObject | undefined,
+  send: (message: object) => Promise<void>,
+): ModernStdio {
   const servers = new ModernServers(definition, data)
   const server = servers.create()
   const transport: Transport = { send, start: async () => undefined, close: async () => undefined }

@@ -97,7 +97,12 @@ function serveLists(server: Registrar, definition: Definition, host: Host): void
 
 function serveCalls(server: Registrar, definition: Definition, host: Host): void {
   const { codes } = definition.dialect
-  const find = <Item>(entries: ReadonlyMap<string, Entry<Item>>, kind: string, key: string, code = codes.unknownEntry): Entry<Item> => {
+  const find = <Item>(
+    entries: ReadonlyMap<string, Entry<Item>>,
+    kind: string,
+    key: string,
+    code = codes.unknownEntry,
+  ): Entry<Item> => {
     const entry = entries.get(key)
     if (entry === undefined) throw new Rejection(code, `unknown ${kind} "${key}"`)
     return entry

@@ -66,7 +66,11 @@ async function authenticateProcess({ options, log }: Definition): Promise<JsonOb
 }
 
 /** Takes the MCP 2026-07-28 messages from a connected transport. Returns the function that ends their calls. */
-function divertModern(definition: Definition, transport: StdioServerTransport, data: JsonObject | undefined): () => Promise<void> {
+function divertModern(
+  definition: Definition,
+  transport: StdioServerTransport,
+  data: JsonObject | undefined,
+): () => Promise<void> {
   const toSession = transport.onmessage
   let modern: Promise<ModernStdio> | undefined
   const load = async (): Promise<ModernStdio> => {

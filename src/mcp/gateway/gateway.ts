@@ -11,6 +11,7 @@ import type { GatewayLimits } from './shared/limits.ts'
 import { answerOf, drainingRefusal, refuse, stoppedRefusal } from './shared/refusal.ts'
 import type { Refusal } from './shared/refusal.ts'
 import { scopeOfPath } from './shared/scope.ts'
+import { refusalOfEra } from './shared/served-eras.ts'
 import { SseTransport } from './legacy/sse-transport.ts'
 import { StreamableHttp } from './streamable-http.ts'
 import { anonymousContext, type RequestContext } from '../../model/principal.ts'
@@ -61,6 +62,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
   const modern = new ModernEra(era, eraOptions)
   const streamable = new StreamableHttp(era, modern, eraOptions)
   const sse = new SseTransport(era, eraOptions)
+  const sseRefusal = refusalOfEra(options, 'legacy')
   const unsubscribe = options.onCatalogChanged(() => {
     era.catalogChanged()
     modern.catalogChanged()
@@ -91,7 +93,7 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     if (cors.answersPreflight(req, res)) return undefined
     if (!era.isStopped && !isDrained) {
       if (scope !== undefined) return streamable.serve({ scope, context }, req, res)
-      if (sse.serves(path)) return sse.serve(path, req, res, context)
+      if (sse.serves(path)) return sseRefusal ? void refuse(res, sseRefusal) : sse.serve(path, req, res, context)
     }
     refusedBeforeRouting += 1
     if (era.isStopped) refuse(res, stoppedRefusal)

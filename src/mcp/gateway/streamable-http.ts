@@ -19,6 +19,7 @@ import { PostReply } from './legacy/post-reply.ts'
 import { drainingRefusal, refusalOfBody, stoppedRefusal } from './shared/refusal.ts'
 import type { Refusal } from './shared/refusal.ts'
 import type { Scope } from './shared/scope.ts'
+import { refusalOfEra } from './shared/served-eras.ts'
 import { sendJson } from './shared/send-json.ts'
 import type { RequestContext } from '../../model/principal.ts'
 import type { ModernEra } from './modern/modern-era.ts'
@@ -82,7 +83,11 @@ export class StreamableHttp {
     const body = readBody(bytes)
     if (body.kind === 'bad')
       return this.#era.refuse(res, { status: 400, message: body.message, code: body.code, id: body.id })
-    if (isModern(body, res.req.headers)) return this.#modern.serve(client, body, res)
+    const era = isModern(body, res.req.headers) ? 'modern' : 'legacy'
+    const excluded = refusalOfEra(this.#options, era)
+    if (excluded !== undefined)
+      return this.#era.refuse(res, { ...excluded, id: body.kind === 'request' ? body.id : null })
+    if (era === 'modern') return this.#modern.serve(client, body, res)
     if (body.kind === 'request' && body.method === 'initialize') return this.#initialize(client, body, res)
     if (containsRequest(body) && !this.#era.accepts('known-sessions'))
       return this.#era.refuse(res, { ...drainingRefusal, id: body.kind === 'request' ? body.id : null })

@@ -25,7 +25,8 @@ describe('a node with a filter', () => {
   let filter = ({ server, tool, session }) => session.team === 'red' || (server === 'open' && tool !== 'wipe')
   const app = new FastMCP({ name: 'app', version: '1.0.0' })
   const as = (user) => ({ authorization: `Bearer ${user}` })
-  const modern = (user, method, params, meta) => modernRequest(node.urls.mcp, method, params, { headers: as(user), meta })
+  const modern = (user, method, params, meta) =>
+    modernRequest(node.urls.mcp, method, params, { headers: as(user), meta })
 
   beforeAll(async () => {
     node = await start('filter', {}, { authenticate, filter: (request) => filter(request) })
@@ -76,7 +77,10 @@ describe('a node with a filter', () => {
   it('gives a mounted FastMCP server the client and its events', async () => {
     const meta = { 'io.modelcontextprotocol/clientInfo': { name: 'agent', version: '1' } }
     expect(textOf((await modern('ada', 'tools/call', { name: 'open__who' }, meta)).result)).toBe('agent undefined')
-    const { client, call, transport } = await openClient(node.urls.mcp, { roots: [{ uri: 'file:///a' }], samples: true })
+    const { client, call, transport } = await openClient(node.urls.mcp, {
+      roots: [{ uri: 'file:///a' }],
+      samples: true,
+    })
     expect(textOf(await call('open__who'))).toBe('tester string')
     const session = await waitFor('connect', () => app.sessions.find((each) => each.sessionId === transport.sessionId))
     await waitFor('the roots', () => session.roots.length === 1)

@@ -44,7 +44,10 @@ assert.deepEqual(await cook.toolNames(), ['token', 'cook'])
 assert.deepEqual([await captain.text('steer'), await cook.text('token')], ['270', 'token of cook'])
 await assert.rejects(cook.text('steer'), { code: -32_601 })
 await assert.rejects(new TestClient().overHttp(url), { code: 401 })
-await assert.rejects(new TestClient().overHttp(url, { 'x-rank': 'stowaway' }), { code: 403, message: /not on the list/ })
+await assert.rejects(new TestClient().overHttp(url, { 'x-rank': 'stowaway' }), {
+  code: 403,
+  message: /not on the list/,
+})
 assert.equal((await fetch(`http://127.0.0.1:${port}/sse`)).status, 401)
 await Promise.all([captain.close(), cook.close()])
 await running.close()

@@ -62,7 +62,9 @@ assert.match(await client.text('brief'), /timed out/)
 await until(() => reasons[1] instanceof UserError)
 
 const steps: unknown[] = []
-await client.callTool({ name: 'unload', arguments: { crates: 2 } }, undefined, { onprogress: (step) => steps.push(step) })
+await client.callTool({ name: 'unload', arguments: { crates: 2 } }, undefined, {
+  onprogress: (step) => steps.push(step),
+})
 await until(() => client.received('streamContent').length === 2)
 assert.deepEqual(steps[0], { progress: 1, total: 2, message: 'crate 1' })
 assert.deepEqual(client.received('streamContent')[1], {

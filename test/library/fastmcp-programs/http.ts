@@ -46,7 +46,10 @@ const preflight = async (origin: string) =>
   (await get('/rpc', { method: 'OPTIONS', headers: { origin, 'access-control-request-method': 'POST' } })).headers
 const allowed = await preflight('https://desk.harbour.example')
 assert.equal(allowed.get('access-control-allow-origin'), 'https://desk.harbour.example')
-assert.deepEqual([allowed.get('access-control-allow-credentials'), allowed.get('access-control-max-age')], ['true', '60'])
+assert.deepEqual(
+  [allowed.get('access-control-allow-credentials'), allowed.get('access-control-max-age')],
+  ['true', '60'],
+)
 assert.equal((await preflight('https://other.example')).get('access-control-allow-origin'), null)
 await Promise.all([streamable.close(), sse.close()])
 await server.stop()

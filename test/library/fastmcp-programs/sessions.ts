@@ -61,7 +61,10 @@ assert.deepEqual(session.clientCapabilities?.roots, { listChanged: true })
 assert.equal(session.server.getClientVersion()?.version, '2.1.0')
 await client.setLoggingLevel('error')
 assert.equal(session.loggingLevel, 'error')
-const answer = await session.requestElicitation({ message: 'Tug?', requestedSchema: { type: 'object', properties: {} } })
+const answer = await session.requestElicitation({
+  message: 'Tug?',
+  requestedSchema: { type: 'object', properties: {} },
+})
 assert.equal(answer.action, 'decline')
 
 roots.push({ uri: 'file:///tides' })

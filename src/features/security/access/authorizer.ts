@@ -82,7 +82,8 @@ export class Authorizer implements GatewayAccess {
   }
 
   mayReceive(context: RequestContext, { server, message }: QueuedNotification): boolean {
-    if (this.#filterFor(context)?.allows(server) === false && !this.#passesAnyway(context, server, message)) return false
+    if (this.#filterFor(context)?.allows(server) === false && !this.#passesAnyway(context, server, message))
+      return false
     const grants = this.grantsOf(context)
     if (grants.isUnrestricted) return true
     const method = jsonScalarAt(message, 'method')
@@ -155,7 +156,11 @@ export class Authorizer implements GatewayAccess {
   }
 
   /** For a server that the filter hides, except perhaps for some tools. The node's own requests also name a server. */
-  #passesAnyway(context: RequestContext, server: QueuedNotification['server'], message: QueuedNotification['message']): boolean {
+  #passesAnyway(
+    context: RequestContext,
+    server: QueuedNotification['server'],
+    message: QueuedNotification['message'],
+  ): boolean {
     const method = jsonScalarAt(message, 'method')
     if (method === 'notifications/message') return this.catalog(context).servers.has(server)
     return method !== 'notifications/resources/updated'

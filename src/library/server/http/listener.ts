@@ -111,7 +111,8 @@ function transportsOf(sessions: HttpSessions, { base, endpoint }: Paths): Map<st
     transports.set(`${prefix}/sse`, { serve: (_, res, data) => sessions.openSse(res, `${prefix}/messages`, data) })
     transports.set(`${prefix}/messages`, { serve: (...request) => sessions.postSse(...request), continuesSse: true })
   }
-  for (const path of [endpoint, `${endpoint}/`]) transports.set(path, { serve: (...request) => sessions.serve(...request) })
+  for (const path of [endpoint, `${endpoint}/`])
+    transports.set(path, { serve: (...request) => sessions.serve(...request) })
   return transports
 }
 

@@ -51,6 +51,8 @@ export type GatewayOptions = {
   /** Seals the state that stateless clients hold. */
   readonly sealer: TransientSealer
   readonly version: string
+  /** The eras that clients may use. Absent or empty: both. */
+  readonly eras?: readonly string[]
   /** The origins, as `scheme://host[:port]`, whose pages may read responses (CORS). */
   readonly allowedOrigins: readonly string[]
   readonly clock: Clock
