@@ -29,6 +29,7 @@ export type PolicyEngineParts = Parts<
   | 'blobs'
   | 'calls'
   | 'catalog'
+  | 'storedCredentials'
   | 'cluster'
   | 'consensus'
   | 'draining'
@@ -57,7 +58,7 @@ export type PolicyEngine = {
 export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEnginePorts): PolicyEngine {
   const { onDecision } = ports
   const { node, access, calls, servers, waiting, nextCallId, clock, log } = parts
-  const catalog = (): Catalog => parts.catalog.current()
+  const catalog = (context?: RequestContext): Catalog => parts.storedCredentials.listings.catalogOf(context)
   let declared = ports.declared.current
   let compiled = new PolicySet(declared)
   const policies = (): PolicySet => {

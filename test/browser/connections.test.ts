@@ -103,7 +103,9 @@ it("uses each user's own token while refresh tokens rotate and the leader dies",
 
   // A node that dies between the issuer's answer and the commit takes the only valid refresh token with it.
   hosted.tokenSeconds = 15
-  const leader = cluster.node((await sendUntil(cluster.nodes[0], 'admin', 'GET /status', (status) => status.leader)).leader)
+  const leader = cluster.node(
+    (await sendUntil(cluster.nodes[0], 'admin', 'GET /status', (status) => status.leader)).leader,
+  )
   const isFresh = async (user) =>
     (await send(leader, tokens[user], 'GET /servers/tracker/login')).body.expiresAt > Date.now() + 6000
   await callUntil(cluster.nodes, 'fresh tokens', async () => (await isFresh('ada')) && isFresh('bob'))

@@ -51,6 +51,14 @@ beforeAll(async () => {
     config: {
       log: { level: 'debug' },
       registry: { allowCommands: true },
+      policies: [
+        {
+          name: 'careful',
+          tools: ['search__*'],
+          when: 'has(annotations.destructiveHint) && annotations.destructiveHint',
+          deny: 'Too risky',
+        },
+      ],
       auth: { ...issuer.auth, apiKeys, roles: { narrow: { tools: ['search__*', 'tracker__*'] } } },
     },
     servers: {
@@ -112,6 +120,10 @@ it('gives each principal its own process and lists, and announces them', async (
   const listed = async (who) => (await send(n2, who, 'GET /credentials')).body.credentials.map(({ owner }) => owner)
   expect([await listed('bob'), await listed('ops')]).toEqual([['key:bob'], ['key:ops']])
   expect(await listed('admin')).toEqual(['key:ada', 'key:admin', 'key:bob'])
+})
+
+it("applies policies to the annotations in the caller's own list", async () => {
+  expect((await call('ada', 'search__only_ada')).text).toContain('Too risky')
 })
 
 it("stays within isolatedMax, and keeps one user's failure from the others", async () => {
@@ -207,7 +219,8 @@ it('keeps values, tokens and personal lists out of answers, logs, audit records 
   const everything = `${answers.join()}${stored}`
   expect(everything.match(/planted.\d.{0,200}/)?.[0]).toBeUndefined()
   expect(hosted.secrets.filter((secret) => everything.includes(secret))).toEqual([])
-  expect(stored.includes('only_ada')).toBe(false)
+  // This tool was listed but never called, so no audit record names it.
+  expect(stored.includes('only_bob')).toBe(false)
 })
 
 it('leaves no process behind', async () => {

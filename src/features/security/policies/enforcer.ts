@@ -27,7 +27,8 @@ export type PolicyDecision = {
 export type EnforcerOptions = {
   readonly node: NodeId
   readonly policies: () => PolicySet
-  readonly catalog: () => Catalog
+  /** The caller's own, because a personal server lists its tools and annotations only there. */
+  readonly catalog: (context: Call['context']) => Catalog
   readonly guards: Pick<Guards, 'ask'>
   readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask'>
   readonly resumableCalls: Pick<ResumableCalls, 'call'>
@@ -80,9 +81,9 @@ export class Enforcer {
   }
 
   /** If the params name several tools, a server may choose any. One that has policies then refuses the repeated key. */
-  #rulesOf({ server, params }: Call): ToolRules | OperatingError {
+  #rulesOf({ server, params, context }: Call): ToolRules | OperatingError {
     const { policies, catalog } = this.#options
-    const listing = catalog().servers.get(server)?.tools
+    const listing = catalog(context).servers.get(server)?.tools
     let rules: ToolRules | undefined
     for (const range of jsonMembersNamed(params, isNameMember)) {
       const name = jsonScalar(params, range)
@@ -146,7 +147,7 @@ export class Enforcer {
     const serve = (inner: Call, listener: Caller): Promise<Outcome> =>
       held.serveTask(inner, listener) ?? next(inner, listener, delivery)
     // A task does not say which tool it belongs to, so every check of the server applies.
-    const checks = policies().resultChecksOf(server, catalog().servers.get(server)?.tools)
+    const checks = policies().resultChecksOf(server, catalog(call.context).servers.get(server)?.tools)
     return checks.length === 0 ? serve(call, caller) : this.#callAndCheck({ call, tool: null }, checks, caller, serve)
   }
 

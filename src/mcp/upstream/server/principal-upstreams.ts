@@ -1,3 +1,4 @@
+/** The per-principal connections of one personal server. */
 import { randomUUID } from 'node:crypto'
 import type { SessionId } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
