@@ -11,11 +11,15 @@ const startFile = path.join(sandbox, 'started')
 let cluster, url
 
 beforeAll(async () => {
-  const apiKeys = ['admin', 'viewer'].map((role) => ({ name: role, key: keyOf(role), roles: [role] }))
+  const apiKeys = ['admin', 'operator', 'viewer'].map((role) => ({ name: role, key: keyOf(role), roles: [role] }))
   cluster = await startLocalCluster({
     nodes: 2,
     servers: { sql: { ...sql, placement: { replicas: 1 } } },
-    config: { registry: { allowCommands: true }, auth: { apiKeys } },
+    config: {
+      registry: { allowCommands: true },
+      auth: { apiKeys },
+      policies: [{ name: 'answer', tools: ['sql__query'], when: 'arguments.sql == "SELECT 42"', approval: {} }],
+    },
   })
   url = cluster.nodes[0].url
   const env = { API_TOKEN: 'the-real-secret', GREETING: 'first-greeting' }
@@ -118,6 +122,71 @@ describe('a server', () => {
   })
 })
 
+describe('a credential', () => {
+  it('reaches its server, is replaced only knowingly, and is deleted', async () => {
+    const page = await visit('credentials')
+    const dialog = page.getByRole('dialog')
+    const save = async (opener, fields: Record<string, string>) => {
+      await button(page, opener).click()
+      for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(value)
+      await button(dialog, 'Save').click()
+    }
+    await save('Add credential', { Name: 'licence', Value: 'first-licence-value' })
+    await row(page, 'licence').waitFor()
+    await api('servers/echo', 'PATCH', { env: { API_TOKEN: '${credential:licence}' } })
+    await expect.poll(() => readFileSync(startFile, 'utf8')).toContain('first-licence-value')
+    await expect.poll(async () => (await api('servers/echo')).updating).toBe(false)
+    await save('Add credential', { Name: 'licence', Value: 'accidental-value' })
+    await expectText(dialog.getByRole('alert'), 'already set')
+    await expectAccessible(page, 'credential-add')
+    await button(dialog, 'Close').click()
+    await save('Replace', { Value: 'second-licence-value' })
+    await expect.poll(() => readFileSync(startFile, 'utf8')).toContain('second-licence-value')
+    await expectText(row(page, 'licence'), /set echo key:admin/)
+    await expectAccessible(page, 'credentials')
+
+    const operator = await visit('credentials', 'operator')
+    await row(operator, 'licence').waitFor()
+    expect(await row(operator, 'licence').getByRole('button').count()).toBe(0)
+    await act(row(page, 'licence'), 'Delete')
+    await expectText(row(page, 'licence'), 'missing')
+    await api('servers/echo', 'DELETE')
+  })
+})
+
+describe('a group', () => {
+  it('is created with errors by line, edited over a concurrent change, and deleted', async () => {
+    const served = async () => (await api('groups/reports')).tools.map(({ name }) => name)
+    const page = await visit('groups', 'operator')
+    const dialog = page.getByRole('dialog')
+    const definition = dialog.getByLabel('Definition', { exact: true })
+    await button(page, 'New group').click()
+    await dialog.getByLabel('Name').fill('reports')
+    await definition.fill('tools:\n  lookup:\n    tool: sql__query\n    argumnts: { limit: 5 }\n')
+    await button(dialog, 'Save').click()
+    await expectText(dialog.getByLabel('Findings'), /Line 4 .*argumnts/)
+    await expectAccessible(page, 'group-new')
+    await replaceIn(definition, 'argumnts', 'arguments')
+    await button(dialog, 'Save').click()
+    await expectText(card(page, '1 tool'), /lookup.*sql__query limit/)
+    await expectAccessible(page, 'group')
+
+    await button(page, 'Edit').click()
+    await replaceIn(definition, 'lookup', 'find')
+    await api('groups/reports', 'PUT', { tools: { theirs: { tool: 'sql__query' } } })
+    await button(dialog, 'Save').click()
+    await expectText(dialog, /Current definition.*theirs.*nothing was saved/)
+    expect(await served()).toEqual(['theirs'])
+    await button(dialog, 'Overwrite').click()
+    await expect.poll(served).toEqual(['find'])
+    await link(page, '‹ All groups').click()
+    await expectAccessible(page, 'groups')
+    await link(page, 'reports').click()
+    await act(page, 'Delete')
+    await expectText(page.locator('main'), 'No groups yet')
+  })
+})
+
 describe('a workflow', () => {
   const count = (table) => ({
     steps: { count: { tool: 'sql__query', arguments: { sql: `SELECT count(*) FROM ${table}` } } },
@@ -128,10 +197,12 @@ describe('a workflow', () => {
     await api('workflows/orders/runs?wait=true', 'POST', {})
     await api('workflows/release', 'PUT', { steps: { review: { approval: { message: 'Ship it?' } } } })
     await api('workflows/release/runs?wait=true', 'POST', {})
+    await api('tools/sql__query/call', 'POST', { arguments: { sql: 'SELECT 42' }, timeoutMs: 200 }).catch(() => 'held')
     await api('servers', 'POST', { name: 'broken', command: 'no-such-program', placement: { replicas: 1 } })
     const page = await visit('overview')
     const attention = card(page, 'Needs attention')
-    await expectText(attention, /release 1 run waiting for approval.*broken.*orders 1 run failed.*no such table/)
+    await expectText(attention, /sql__query 1 call waiting for approval.*broken.*orders 1 run failed.*no such table/)
+    await expectText(attention, 'release 1 step waiting for approval')
     await expectAccessible(page, 'attention')
     await api('servers/broken', 'DELETE')
     await link(attention, 'orders').click()

@@ -270,6 +270,22 @@ describe('every page', () => {
     expect(await page.locator('nav').isVisible()).toBe(false)
   })
 
+  it('labels the time axis of a narrow chart several times', async () => {
+    const page = await visit('overview')
+    await card(page, 'Throughput').getByRole('img').waitFor()
+    await page.evaluate(`{
+      const { fillText } = CanvasRenderingContext2D.prototype
+      window.labels = new Set()
+      CanvasRenderingContext2D.prototype.fillText = function (text, ...rest) {
+        if (text.includes(':') && this.canvas.clientWidth < 390) labels.add(text)
+        fillText.call(this, text, ...rest)
+      }
+    }`)
+    await page.setViewportSize({ width: 390, height: 800 })
+    await expect.poll(() => page.evaluate('labels.size')).toBeGreaterThan(0)
+    expect(await page.evaluate('labels.size')).toBeGreaterThan(1)
+  })
+
   it('is at most 120 kB gzipped', async () => {
     expect(gzipSync(await (await fetch(url)).text()).length).toBeLessThanOrEqual(120_000)
   })

@@ -10,7 +10,9 @@ import type * as audit from '../../features/security/audit/operations.ts'
 import type * as backup from '../../features/cluster/backup/operations.ts'
 import type * as calls from '../../features/observability/calls/operations.ts'
 import type * as logs from '../../features/observability/logs/operations.ts'
+import type * as credentials from '../../features/security/credentials/named/operations.ts'
 import type * as files from '../../features/workflows/files/operations.ts'
+import type * as groups from '../../features/clients/groups/operations.ts'
 import type * as history from '../../features/observability/history/operations.ts'
 import type * as kv from '../../features/kv/operations.ts'
 import type * as membership from '../../features/cluster/membership/operations.ts'
@@ -65,6 +67,13 @@ export const operations = {
   'credential.setPersonal': route<typeof personal.personalCredentialSet>('PUT', '/v1/credentials/{name}', {
     query: ['personal'],
   }),
+  'credential.delete': route<typeof credentials.credentialDelete>('DELETE', '/v1/credentials/{name}'),
+  'credential.list': route<typeof credentials.credentialList>('GET', '/v1/credentials'),
+  'credential.set': route<typeof credentials.credentialSet>('PUT', '/v1/credentials/{name}'),
+  'group.apply': route<typeof groups.groupApply>('PUT', '/v1/groups/{name}', { text: 'definition' }),
+  'group.delete': route<typeof groups.groupDelete>('DELETE', '/v1/groups/{name}'),
+  'group.list': route<typeof groups.groupList>('GET', '/v1/groups'),
+  'group.show': route<typeof groups.groupShow>('GET', '/v1/groups/{name}'),
   'history.show': route<typeof history.historyShow>('GET', '/v1/history'),
   'key.create': route<typeof access.keyCreate>('POST', '/v1/keys'),
   'key.list': route<typeof access.keyList>('GET', '/v1/keys'),

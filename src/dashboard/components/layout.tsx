@@ -58,7 +58,7 @@ export function Stat({
 }: {
   label: string
   value: string
-  note?: string
+  note?: ComponentChildren
   tone?: Tone | false
 }): VNode {
   return (

@@ -2,8 +2,6 @@
 import type { Output, Server } from '../client/operations.ts'
 import { plural } from './format.ts'
 
-type RunSummary = Output<'run.list'>['runs'][number]
-
 export type Concern = {
   readonly state: string
   readonly subject: string
@@ -29,25 +27,39 @@ export function serverConcerns(servers: readonly Server[]): Concern[] {
   })
 }
 
-/** One line for each workflow, about its newest run. `isPartial`: more runs exist than were read. */
-export function runConcerns(
-  attention: 'approval' | 'failure',
-  runs: readonly RunSummary[],
-  isPartial: boolean,
-): Concern[] {
-  return runs.flatMap((run, index): Concern[] => {
-    const { workflow, id, error, updatedAt } = run
-    const alike = runs.filter((other) => other.workflow === workflow)
-    if (alike[0] !== runs[index]) return []
-    const count = `${isPartial ? 'At least ' : ''}${plural(alike.length, 'run')}`
-    const message =
-      attention === 'approval'
-        ? `${count} waiting for approval`
-        : `${count} failed in the last 24 hours${error ? `: ${error.message}` : ''}`
-    const target: Concern['target'] =
-      alike.length === 1 && !isPartial ? ['runs', id] : ['runs', '', { workflow, attention }]
-    return [
-      { state: attention === 'approval' ? 'waiting' : 'failed', subject: workflow, message, since: updatedAt, target },
-    ]
-  })
+/** One line for each tool or workflow, about its oldest approval. */
+export function approvalConcerns({ approvals, next }: Output<'approval.list'>): Concern[] {
+  const subjectOf = ({ tool, workflow }: (typeof approvals)[number]): string => tool ?? workflow ?? ''
+  return groupBy(approvals.toReversed(), subjectOf).map(({ first, count }) => ({
+    state: 'waiting',
+    subject: subjectOf(first),
+    message: `${countOf(count, first.kind, next)} waiting for approval`,
+    since: first.createdAt,
+    target: count === 1 ? ['approvals', first.id] : ['approvals'],
+  }))
+}
+
+/** One line for each workflow, about its newest run. */
+export function failureConcerns({ runs, next }: Output<'run.list'>): Concern[] {
+  return groupBy(runs, ({ workflow }) => workflow).map(({ first: { workflow, id, error, updatedAt }, count }) => ({
+    state: 'failed',
+    subject: workflow,
+    message: `${countOf(count, 'run', next)} failed in the last 24 hours${error ? `: ${error.message}` : ''}`,
+    since: updatedAt,
+    target: count === 1 ? ['runs', id] : ['runs', '', { workflow, attention: 'failure' }],
+  }))
+}
+
+/** With a `next` page, more items exist than were counted. */
+function countOf(count: number, noun: string, next?: string): string {
+  return `${next === undefined ? '' : 'At least '}${plural(count, noun)}`
+}
+
+function groupBy<Item>(items: readonly Item[], keyOf: (item: Item) => string): { first: Item; count: number }[] {
+  const groups = new Map<string, { first: Item; count: number }>()
+  for (const item of items) {
+    const { first = item, count = 0 } = groups.get(keyOf(item)) ?? {}
+    groups.set(keyOf(item), { first, count: count + 1 })
+  }
+  return [...groups.values()]
 }

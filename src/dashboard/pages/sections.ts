@@ -1,6 +1,7 @@
 /** The sections of the dashboard, in the order of the navigation. */
 import type { SectionGroup } from '../components/navigation.tsx'
 import { ConnectionsPage } from './access/connections.tsx'
+import { CredentialsPage } from './access/credentials.tsx'
 import { KeysPage } from './access/keys.tsx'
 import { TokensPage } from './access/tokens.tsx'
 import { AlertsPage } from './alerts.tsx'
@@ -9,6 +10,7 @@ import { AuditPage } from './audit.tsx'
 import { CallPage } from './calls/call.tsx'
 import { CallsPage } from './calls/list.tsx'
 import { CapacityPage } from './capacity.tsx'
+import { GroupPage, GroupsPage } from './clients/groups.tsx'
 import { KvPage } from './clients/kv.tsx'
 import { PromptPage, PromptsPage } from './clients/prompts.tsx'
 import { ResourcePage, ResourcesPage } from './clients/resources.tsx'
@@ -56,6 +58,7 @@ export const sectionGroups: readonly SectionGroup[] = [
     title: 'Clients',
     isFolded: true,
     sections: [
+      { path: 'groups', icon: 'groups', needs: 'group.list', Index: GroupsPage, Detail: GroupPage },
       { path: 'resources', icon: 'resources', needs: 'resource.list', Index: ResourcesPage, Detail: ResourcePage },
       { path: 'prompts', icon: 'prompts', needs: 'prompt.list', Index: PromptsPage, Detail: PromptPage },
       { path: 'sessions', icon: 'sessions', needs: 'session.list', Index: SessionsPage },
@@ -75,6 +78,7 @@ export const sectionGroups: readonly SectionGroup[] = [
       },
       { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
       { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },
+      { path: 'credentials', icon: 'credentials', needs: 'credential.list', Index: CredentialsPage },
     ],
   },
 ]

@@ -1,27 +1,29 @@
 /** What waits for a person: approvals, failed runs, and servers that cannot recover by themselves. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { useCluster } from '../../client/cluster.ts'
 import type { Server } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
 import { Card } from '../../components/layout.tsx'
 import { Badge, RefreshFailure } from '../../components/status.tsx'
 import { Table } from '../../components/table.tsx'
-import { runConcerns, serverConcerns } from '../../core/attention.ts'
+import { approvalConcerns, failureConcerns, serverConcerns } from '../../core/attention.ts'
 import { formatTime, optional } from '../../core/format.ts'
 
 const rowsShown = 6
-/** Each request scans all runs, so these follow no events. */
+/** Each request scans all runs, so these do not follow the events of runs. */
 const options = { everyMs: 10_000 }
 
 export function Attention({ servers = [] }: { servers?: readonly Server[] }): VNode {
-  const waiting = useQuery('run.list', { attention: 'approval', limit: 100, consistency: 'stale' }, options)
+  const waiting = useQuery('approval.list', { status: 'pending', limit: 100 }, { ...options, events: /^approval-/ })
   const failed = useQuery('run.list', { attention: 'failure', limit: 100, consistency: 'stale' }, options)
+  const hasLeader = useCluster().status.data?.leader !== null
   const [isWhole, setWhole] = useState(false)
   const concerns = [
-    ...runConcerns('approval', waiting.data?.runs ?? [], waiting.data?.next !== undefined),
+    ...approvalConcerns(waiting.data ?? { approvals: [] }),
     ...serverConcerns(servers),
-    ...runConcerns('failure', failed.data?.runs ?? [], failed.data?.next !== undefined),
+    ...failureConcerns(failed.data ?? { runs: [] }),
   ]
   const toggle = concerns.length > rowsShown && (
     <button type="button" class="link" onClick={() => setWhole(!isWhole)}>
@@ -30,12 +32,14 @@ export function Attention({ servers = [] }: { servers?: readonly Server[] }): VN
   )
   return (
     <>
-      <RefreshFailure query={waiting.error ? waiting : failed} subject="runs" />
+      {/* Without a leader the inbox cannot be read, and the shell already says so. */}
+      {hasLeader && <RefreshFailure query={waiting} subject="approvals" />}
+      <RefreshFailure query={failed} subject="runs" />
       {concerns.length > 0 && (
         <Card title="Needs attention" actions={toggle}>
           <Table
             rows={isWhole ? concerns : concerns.slice(0, rowsShown)}
-            keyOf={({ target }) => link(...target)}
+            keyOf={({ subject, target }) => `${target[0]} ${subject}`}
             wraps
             numeric={['Since']}
             columns={{

@@ -11,6 +11,7 @@ import { useHistory } from '../../client/history.ts'
 import type { History, Series, Server, Status } from '../../client/operations.ts'
 import { useQuery } from '../../client/query.ts'
 import { link } from '../../client/router.ts'
+import { may } from '../../client/session.ts'
 import { AlertTable } from '../alerts.tsx'
 import { Attention } from './attention.tsx'
 import { Topology } from './topology.tsx'
@@ -107,7 +108,15 @@ function TrafficStats({ history }: { history?: History }): VNode {
       <Stat
         label="Errors"
         value={optional(weightedMean(lastMinute('error_rate'), calls), formatPercent)}
-        note="Last minute"
+        note={
+          may('call.list') ? (
+            <>
+              Last minute · <a href={link('calls', '', { outcome: 'failed' })}>Causes</a>
+            </>
+          ) : (
+            'Last minute'
+          )
+        }
       />
     </>
   )
