@@ -78,7 +78,8 @@ export const sectionGroups: readonly SectionGroup[] = [
       },
       { path: 'keys', title: 'API keys', icon: 'keys', needs: 'key.list', Index: KeysPage },
       { path: 'tokens', title: 'Join tokens', icon: 'tokens', needs: 'token.list', Index: TokensPage },
-      { path: 'credentials', icon: 'credentials', needs: 'credential.list', Index: CredentialsPage },
+      // Every role may list credentials, but only one that can read the cluster sees the shared ones.
+      { path: 'credentials', icon: 'credentials', needs: 'server.list', Index: CredentialsPage },
     ],
   },
 ]
