@@ -60,8 +60,9 @@ export class LoginTokens {
   }
 
   async #renew(url: string, login: SavedLogin): Promise<SavedLogin | undefined> {
-    const end = (reason: string): undefined =>
-      void warn(this.#terminal, `${reason}; run "${this.#terminal.self} login"`)
+    const end = (reason: string): undefined => {
+      warn(this.#terminal, `${reason}; run "${this.#terminal.self} login"`)
+    }
     if (login.session === null) return end('the sign-in has expired')
     const client = this.#connect(url)
     try {

@@ -48,7 +48,6 @@ type PipelineParts = Parts<
   | 'peers'
   | 'reloader'
   | 'policies'
-  | 'peers'
   | 'servers'
   | 'sessions'
   | 'storedCredentials'

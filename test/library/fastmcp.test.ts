@@ -134,11 +134,15 @@ describe('FastMCP', () => {
 
   it('masks an unexpected error, and outlives failing listeners', async () => {
     const server = make()
+    // oxlint-disable-next-line typescript/no-misused-promises -- the listener under test rejects
     server.on('connect', () => Promise.reject(new Error('late')))
     server.addTool({ name: 'broken', execute: () => Promise.reject(new Error('row 17')) })
     expect(textOf(await (await inMemory(server)).callTool({ name: 'broken' }))).toMatch(/internal error \(trace \w+\)$/)
     await waitFor('both log lines', () => server.lines.length === 2)
-    expect(server.lines.map(({ event }) => event).sort()).toEqual(['handler-failed', 'listener-failed'])
+    expect(server.lines.map(({ event }) => event).sort((a, b) => a.localeCompare(b))).toEqual([
+      'handler-failed',
+      'listener-failed',
+    ])
   })
 
   it('lets onToolCall refuse a call', async () => {

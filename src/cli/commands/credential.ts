@@ -34,7 +34,7 @@ export function addCredential(program: Command, context: CommandContext): void {
     .option(
       '--server <name>',
       'also send the value to this registered server as it is now defined (repeatable)',
-      (name: string, earlier: string[] = []) => [...earlier, name],
+      (name: string, earlier: string[] | undefined) => [...(earlier ?? []), name],
     )
     .action((name: string, value: string | undefined, options: Options) =>
       context.run(() => set(context, name, value, options)),

@@ -42,7 +42,11 @@ async function withStore(
   if (store === undefined)
     throw new OperatingError('not-configured', 'there is no place to save a login; set HOME or XDG_CONFIG_HOME')
   const client = anonymousClient(terminal, urlsOf(terminal, url), terminal.interrupted)
-  await work(client, store).finally(() => client.close())
+  try {
+    await work(client, store)
+  } finally {
+    await client.close()
+  }
   return exitCodes.done
 }
 

@@ -24,7 +24,10 @@ export function addPolicy(program: Command, context: CommandContext): void {
   )
     .option('--args <json>', 'arguments as a JSON object (- reads stdin)', '{}')
     .option('--principal <id>', 'the caller, such as key:ci (default: you)')
-    .option('--role <role>', 'a role of the caller (repeatable)', (role, roles: string[] = []) => [...roles, role])
+    .option('--role <role>', 'a role of the caller (repeatable)', (role, roles: string[] | undefined) => [
+      ...(roles ?? []),
+      role,
+    ])
     .action((tool: string, options: TestOptions) => context.run(() => test(context, tool, options)))
 }
 

@@ -2,7 +2,7 @@
 import type { Command } from 'commander'
 import { queryCheck, queryRun } from '../../features/clients/query/operations.ts'
 import { OperatingError } from '../../model/operating-error.ts'
-import { fieldText, listOf } from '../client.ts'
+import { fieldText, listOf, objectOf } from '../client.ts'
 import { argumentText, withClient, type CommandContext } from '../command.ts'
 import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJsonText } from '../printers/printers.ts'
@@ -55,7 +55,7 @@ async function query(context: CommandContext, question: string, options: ScopeOp
 }
 
 function printTrace(terminal: Terminal, details: unknown): void {
-  for (const warning of listOf(details, 'warnings')) warn(terminal, String(warning))
+  for (const warning of [objectOf(details)['warnings']].flat()) if (typeof warning === 'string') warn(terminal, warning)
   printCalls(terminal, details)
 }
 

@@ -4,6 +4,7 @@ import type { FastMCPSessionAuth } from './types.ts'
 
 type Check<Auth> = (auth: Auth) => boolean
 
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- callers may pass a type argument
 export function requireAuth<Auth extends FastMCPSessionAuth>(auth: Auth): boolean {
   return auth !== undefined && auth !== null
 }
@@ -43,6 +44,7 @@ export type GitHubSession = OAuthSession & { username?: string }
 export type AzureSession = OAuthSession & { upn?: string }
 
 /** Casts the session data, or throws if there is none. */
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the session's type
 export function getAuthSession<Session extends OAuthSession = OAuthSession>(session: FastMCPSessionAuth): Session {
   if (!session) throw new UserError('the session is not authenticated')
   return session as Session

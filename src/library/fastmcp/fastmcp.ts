@@ -35,7 +35,7 @@ export class FastMCP<Auth extends FastMCPSessionAuth = FastMCPSessionAuth> exten
     const definition = new Definition(options as own.ServerOptions, fastMcpDialect)
     this.options = options
     this.#server = serverOver(definition)
-    this.#sessions = new SessionEvents(definition, this as EventEmitter)
+    this.#sessions = new SessionEvents(definition, this)
     Object.defineProperty(this, Definition.key, { value: definition })
   }
 

@@ -19,20 +19,20 @@ export class SessionEvents {
   constructor(definition: Definition, server: EventEmitter) {
     this.#definition = definition
     this.#server = this.#guarded(server)
-    const { on } = definition.events.listenable
-    on('connect', ({ session }) => this.#opened(session))
-    on('rootsChanged', ({ session }) => {
+    const events = definition.events.listenable
+    events.on('connect', ({ session }) => this.#opened(session))
+    events.on('rootsChanged', ({ session }) => {
       const wrapper = this.wrapperOf(session)
       const proceed = this.#waiting.get(session)
       if (proceed === undefined) this.#emit(wrapper, 'rootsChanged', { roots: wrapper.roots })
       else proceed()
     })
-    on('disconnect', ({ session }) => {
+    events.on('disconnect', ({ session }) => {
       this.#waiting.get(session)?.()
       const wrapper = this.wrapperOf(session)
       if (this.connected.delete(wrapper)) this.#emit(server, 'disconnect', { session: wrapper })
     })
-    on('error', ({ error, session }) => {
+    events.on('error', ({ error, session }) => {
       if (session !== undefined) this.#waiting.get(session)?.()
       if (session !== undefined) this.#emit(this.wrapperOf(session), 'error', { error })
       this.#emit(server, 'error', { error })

@@ -61,6 +61,7 @@ const converters = new Map<string, (schema: Schema, io: 'input' | 'output') => J
 
 type Convert = (schema: Schema) => JsonObject
 
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type of the package
 function usersPackage<Exports>(name: string): Exports {
   return Module.createRequire(import.meta.url)(name) as Exports
 }

@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto'
-import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js'
 import { realClock } from '../../std/clock.ts'
 import { isObject } from '../../std/is-object.ts'
 import { within } from '../../std/within.ts'
@@ -60,7 +59,7 @@ export function serverOver(definition: Definition): Server {
     async connect(transport, data) {
       const { session } = await connectSession(
         { definition, sessions, eras: ['legacy'] },
-        { transport: transport as Transport, sessionId: randomUUID(), data, fixedData: data, local: 'trusted' },
+        { transport, sessionId: randomUUID(), data, fixedData: data, local: 'trusted' },
       )
       state = 'running'
       await within(session.waitForReady(), {

@@ -93,7 +93,11 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     if (cors.answersPreflight(req, res)) return undefined
     if (!era.isStopped && !isDrained) {
       if (scope !== undefined) return streamable.serve({ scope, context }, req, res)
-      if (sse.serves(path)) return sseRefusal ? void refuse(res, sseRefusal) : sse.serve(path, req, res, context)
+      if (sse.serves(path)) {
+        if (!sseRefusal) return sse.serve(path, req, res, context)
+        refuse(res, sseRefusal)
+        return undefined
+      }
     }
     refusedBeforeRouting += 1
     if (era.isStopped) refuse(res, stoppedRefusal)

@@ -8,7 +8,7 @@ export async function proxiedFetch(url: string, signal: AbortSignal): Promise<Re
   // A redirect may lead to an origin with other settings.
   const dispatcher = new undici.Agent({ factory: (origin) => openPool(String(origin), {}, env) })
   try {
-    return (await undici.fetch(url, { signal, dispatcher })) as Response
+    return await undici.fetch(url, { signal, dispatcher })
   } finally {
     // Closing waits for the body.
     dispatcher.close().catch(() => {})

@@ -32,7 +32,8 @@ describe('the package that is packed from an unbuilt clone', () => {
     const { components } = JSON.parse(read('dist/sbom.cdx.json'))
     const { version } = JSON.parse(readFileSync(path.join(repositoryRoot, 'node_modules/yaml/package.json'), 'utf8'))
     expect(components).toContainEqual(expect.objectContaining({ name: 'yaml', purl: `pkg:npm/yaml@${version}` }))
-    expect(components.filter(({ name }) => dependencies.includes(name))).toEqual([])
+    // The script that a node starts from has its own copy of zod.
+    expect(components.map(({ name }) => name).filter((name) => dependencies.includes(name))).toEqual(['zod'])
     const licences = read('dist/LICENSES.txt')
     expect(components.filter(({ name, version }) => !licences.includes(`${name} ${version} (`))).toEqual([])
   })

@@ -243,7 +243,7 @@ describe('approvals', () => {
     expect((await decide('boss', id)).status).toBe(409)
     expect(executions('held')).toHaveLength(1)
     expect(await held('pay__refund', given)).not.toBe(id)
-    expect(await storedText(cluster.dir)).not.toContain('planted-argument')
+    expect(storedText(cluster.dir)).not.toContain('planted-argument')
   })
 
   it('run a call whose client has left, and keep a large answer for its key', async () => {

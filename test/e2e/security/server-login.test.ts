@@ -43,7 +43,7 @@ async function serve(request, response) {
     const isKnown = client.redirect_uris.includes(redirect.replace(/:\d+/, ':6279')) && redirect.includes('localhost')
     if (!isKnown || client.client_id !== query.get('client_id')) return response.writeHead(400).end()
     const back = new URLSearchParams({ state: query.get('state'), code: query.get('scope') })
-    return response.writeHead(302, { location: `${redirect}?${back}` }).end()
+    return response.writeHead(302, { location: `${redirect}?${back.toString()}` }).end()
   }
   if (request.method !== 'POST') return response.writeHead(404).end()
   const body = await text(request)

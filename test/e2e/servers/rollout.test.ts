@@ -89,7 +89,7 @@ it('previews a rollback, and refuses a change that is based on an earlier defini
   const { revision } = (await api(n2, 'GET /servers/edited')).body
   const patch = (value) => api(n2, `PATCH /servers/edited?ifRevision=${revision}`, { metadata: { by: value } })
   const answers = await Promise.all([patch('first'), patch('second')])
-  expect(answers.map(({ status }) => status).sort()).toEqual([200, 412])
+  expect(answers.map(({ status }) => status).sort((a, b) => a - b)).toEqual([200, 412])
   await serverWhen(n2, 'edited', ({ rollout }) => rollout.status === 'complete')
   expect((await api(n3, `POST /servers/edited/rollback?ifRevision=${revision}`, {})).status).toBe(412)
   const preview = await cli('rollback', 'edited', '--dry-run')

@@ -16,6 +16,7 @@ const server = new FastMCP({
   version: '1.0.0',
   authenticate: async ({ headers }): Promise<Crew | undefined> => {
     const role = headers['x-rank']
+    // oxlint-disable-next-line typescript/only-throw-error -- a refusal is a thrown Response
     if (role === 'stowaway') throw new Response('{"reason":"not on the list"}', { status: 403 })
     return typeof role === 'string' ? { headers, role, scopes: ['deck'], accessToken: `token of ${role}` } : undefined
   },

@@ -22,6 +22,7 @@ const server = new FastMCP({
 })
 const events: string[] = []
 server
+  // oxlint-disable-next-line typescript/no-misused-promises -- programs for fastmcp use async listeners
   .on('connect', async ({ session }) => {
     events.push(`connect ${session.roots.map(({ uri }) => uri).join()}`)
     session.on('rootsChanged', ({ roots }) => events.push(`roots ${roots.length}`))

@@ -9,9 +9,14 @@ import type { OperationRegistry } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import { toolSearch, toolShow } from './operations.ts'
 import type { ToolIndex } from './search-index.ts'
+import type { PolicyLookup } from '../../../model/server-policy.ts'
 
 /** Handles searching for tools and showing one. */
-export function handleToolDiscovery(operations: OperationRegistry, index: ToolIndex, source: CallerCatalog): void {
+export function handleToolDiscovery(
+  operations: OperationRegistry,
+  index: ToolIndex,
+  source: CallerCatalog & { readonly policyOf: PolicyLookup },
+): void {
   operations.register(toolSearch, async ({ query, server, limit }, context) => {
     const found = await index.search(query, source.catalog(context.request).all.tools)
     const unmounted = source.unmounted(context)
@@ -21,9 +26,11 @@ export function handleToolDiscovery(operations: OperationRegistry, index: ToolIn
     const tools = matches.slice(0, limit).map(({ entry, score }) => ({ ...viewOf(entry), score: +score.toFixed(2) }))
     return { tools, total: matches.length }
   })
-  operations.register(toolShow, async ({ name }, { request }) =>
-    viewOf(await findEntry(source, request, 'tools', name)),
-  )
+  operations.register(toolShow, async ({ name }, { request }) => {
+    const entry = await findEntry(source, request, 'tools', name)
+    const policy = source.policyOf(entry.server)
+    return { ...viewOf(entry), readOnly: policy?.tools[entry.own]?.readOnly === true && policy.retry.maxAttempts > 1 }
+  })
 }
 
 export type CallerCatalog = {
@@ -50,6 +57,6 @@ export async function findEntry(
   throw new OperatingError('not-found', `unknown ${list === 'tools' ? 'tool' : 'prompt'} ${quoted(name)}${hint}`)
 }
 
-function viewOf({ name, server, text }: ListingEntry): View<typeof toolShow.output> {
+function viewOf({ name, server, text }: ListingEntry): Omit<View<typeof toolShow.output>, 'readOnly'> {
   return { name, server, definition: new RawJson(text) }
 }

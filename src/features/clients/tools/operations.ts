@@ -84,7 +84,9 @@ export const toolShow = defineOperation({
   method: 'GET',
   path: '/v1/tools/{name}',
   input: z.strictObject({ name: z.string() }),
-  output: namedEntries.element,
+  output: namedEntries.element.extend({
+    readOnly: z.boolean().describe('Whether the operator marks the tool as read-only and allows retries.'),
+  }),
   permission: 'discover',
   mutates: false,
   entry: { list: 'tools', field: 'name', isConcealed: true },

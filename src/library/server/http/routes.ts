@@ -31,7 +31,10 @@ export function addRoute(definition: Definition, route: Route): void {
     if (auth instanceof Response) return auth
     const sent = deferred<Response>()
     try {
-      await handler(requestOf(context, auth), responseTo(sent.resolve))
+      await handler(
+        requestOf(context, auth),
+        responseTo((response) => sent.resolve(response)),
+      )
     } catch (error) {
       if (!(error instanceof BadBody)) throw error
       sent.resolve(new Response(error.message, { status: error.status }))

@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { AuthInfo } from '@modelcontextprotocol/sdk/server/auth/types.js'
 import { SSEServerTransport } from '@modelcontextprotocol/sdk/server/sse.js'
-import type { EventStore } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
 import { parseBody, readTextBody } from '../../../api/http/request-body.ts'
 import { claimsModern } from '../../../mcp/gateway/modern/request.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
@@ -108,7 +107,7 @@ export class HttpSessions {
     const transport = new SessionTransport({
       enableJsonResponse,
       ...(!stateless && { sessionIdGenerator: () => sessionId }),
-      ...(!stateless && eventStore && { eventStore: eventStore as EventStore }),
+      ...(!stateless && eventStore && { eventStore }),
     })
     const responses = new Set<ServerResponse>()
     const idleTimer = setTimeout(() => void (responses.size === 0 && transport.close()), sessionIdleMs).unref()

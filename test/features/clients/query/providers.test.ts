@@ -98,9 +98,7 @@ it('adapts any schema so that every provider accepts it', () => {
     ),
   }))
   const property = fc.property(schema, schema, (a, b) => {
-    const parameters = JSON.parse(
-      JSON.stringify(portableSchema({ properties: { a }, ...(b?.constructor === Object && b) })),
-    )
+    const parameters = JSON.parse(JSON.stringify(portableSchema(Object.assign({ properties: { a } }, b))))
     const body = { messages: [], tools: [{ function: { name: 'f', parameters } }] }
     expect(names.map((name) => providers[name].problemOf(body)).filter(Boolean)).toEqual([])
   })

@@ -97,7 +97,7 @@ describe('the record', () => {
       seen.push(...page.calls)
       after = page.next
     } while (after !== undefined)
-    expect(seen.map(({ id }) => id).sort()).toEqual(made.sort())
+    expect(seen.map(({ id }) => id).sort((a, b) => a.localeCompare(b))).toEqual(made.sort((a, b) => a.localeCompare(b)))
     expect(seen).toEqual(seen.toSorted((left, right) => right.time - left.time))
   })
 

@@ -42,7 +42,7 @@ async function simulate(seed) {
   function commit(name, input) {
     entries.push([name, input, Date.now()])
     const result = truth.apply(name, input, Date.now())
-    for (const node of nodes) setTimeout(node.catchUp, random.below(50))
+    for (const node of nodes) setTimeout(() => node.catchUp(), random.below(50))
     return result
   }
 
@@ -79,7 +79,12 @@ async function simulate(seed) {
       if (chance(5)) return { kind: 'unknown', error: new OperatingError('outcome-unknown', 'crashed') }
       return { kind: 'result', result: JSON.stringify({ approval }) }
     }
-    const state = { tables: copy.tables, watch: copy.handle.watch, propose, requireLevel: async () => undefined }
+    const state = {
+      tables: copy.tables,
+      watch: (listener) => copy.handle.watch(listener),
+      propose,
+      requireLevel: async () => undefined,
+    }
     const open = new OpenApprovals(state)
     const common = { state, open, sealer, stopped, clock, log, answers: new Answers({ sealer, log }) }
     const runner = new Runner({ ...common, node: index, during: (work) => work() })
@@ -186,6 +191,6 @@ it(
       }
     }
     if (APPROVAL_SEED) return
-    expect([...seen].sort()).toEqual(['executed', 'expired', 'rejected', 'unknown'])
+    expect([...seen].sort((a, b) => a.localeCompare(b))).toEqual(['executed', 'expired', 'rejected', 'unknown'])
   },
 )

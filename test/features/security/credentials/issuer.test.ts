@@ -17,11 +17,12 @@ const metadataPath = '/.well-known/oauth-authorization-server'
 async function site() {
   const routes = {}
   const requests = []
-  const server = createServer(async (request, response) => {
+  const answer = async (request, response) => {
     requests.push({ url: request.url, headers: request.headers, form: new URLSearchParams(await text(request)) })
     const { status = 200, ...body } = routes[request.url] ?? { status: 404 }
     response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body))
-  }).listen(0, '127.0.0.1')
+  }
+  const server = createServer((request, response) => void answer(request, response)).listen(0, '127.0.0.1')
   await once(server, 'listening')
   onTestFinished(() => server.close().closeAllConnections())
   return { url: `http://127.0.0.1:${server.address().port}`, routes, requests }
@@ -53,7 +54,7 @@ async function setUp() {
       finishLogin(
         http,
         login,
-        new URL(`${redirectUri}?${new URLSearchParams({ state: login.state, code: 'c', ...query })}`),
+        new URL(`${redirectUri}?${new URLSearchParams({ state: login.state, code: 'c', ...query }).toString()}`),
         0,
       )
     return { http, url, query: Object.fromEntries(new URL(url).searchParams), finish }

@@ -58,7 +58,7 @@ export function readAmbiguity(value: unknown, path: readonly string[], inputSche
     const type = typeOf(part)
     const isDeclared = types.includes(type) || (type === 'number' && types.includes('integer'))
     if (part !== null && types.length > 0 && !isDeclared && branches.every((each) => isTyped(each)))
-      return `${shown(name)} has the type ${type}, but the tool expects ${[...new Set(types)].join(' or ')}`
+      return `${shown(name)} has the type ${type}, but the tool expects ${[...new Set(types)].filter((each) => typeof each === 'string').join(' or ')}`
     const [next, ...further] = rest
     if (Array.isArray(part)) {
       const items = branches.flatMap((branch) => branch['items'] ?? [])
