@@ -100,7 +100,9 @@ function operationsOver(scripted: Scripted, metrics: Metrics): OperationRegistry
         .find((it) => it.name === name),
   })
   handleTools(operations, {
-    catalog: () => ({ all: Object.fromEntries(lists.map((name) => [name, listing(name)])) }),
+    catalog: () => ({
+      all: Object.fromEntries(lists.map((name) => [name, { ...listing(name), find: () => undefined }])),
+    }),
     toolCalls: { call: scripted.callTool },
   })
   handleSessions(operations, { all: scripted.sessions, close: scripted.closeSession })
