@@ -34,6 +34,7 @@ export type PolicyEngineParts = Parts<
   | 'consensus'
   | 'draining'
   | 'isLeader'
+  | 'listingLoader'
   | 'nextCallId'
   | 'peers'
   | 'servers'
@@ -57,7 +58,7 @@ export type PolicyEngine = {
 
 export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEnginePorts): PolicyEngine {
   const { onDecision } = ports
-  const { node, access, calls, servers, waiting, nextCallId, clock, log } = parts
+  const { node, access, calls, listingLoader, servers, waiting, nextCallId, clock, log } = parts
   const catalog = (context?: RequestContext): Catalog => parts.storedCredentials.listings.catalogOf(context)
   let declared = ports.declared.current
   let compiled = new PolicySet(declared)
@@ -69,7 +70,17 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
   const held = startApprovals(parts, ports)
   const { resumableCalls } = servers
   return {
-    enforcer: new Enforcer({ node, policies, catalog, guards, held, resumableCalls, waiting, onDecision }),
+    enforcer: new Enforcer({
+      node,
+      policies,
+      catalog,
+      listingLoader,
+      guards,
+      held,
+      resumableCalls,
+      waiting,
+      onDecision,
+    }),
     list() {
       const counts = toolCounts(policies(), catalog())
       return declared.map((policy) => ({ ...policy, toolCount: counts.get(policy.name) ?? 0 }))

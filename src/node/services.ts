@@ -189,7 +189,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
   stops.add('gateway', () => gateway.stop())
   const sessionSettings = wireSessionSettings({ ...network, gateway })
   const history = startHistory(network, processes)
-  const policies = wirePolicies({ ...network, calls }, audit)
+  const policies = wirePolicies({ ...network, calls, listingLoader }, audit)
   const parts: NodeParts = {
     policies,
     ...network,

@@ -66,6 +66,7 @@ export function makeListingLoader(
   const { storedCredentials, access, servers, calls, nextCallId, clock } = parts
   return new ListingLoader({
     personal: storedCredentials.personal,
+    catalogOf: (context) => storedCredentials.listings.catalogOf(context),
     registry: servers.registry,
     runningInstances: instancesIn(servers.replicas),
     mayUse: (context, server) => access.catalog(context).servers.has(server),

@@ -47,7 +47,9 @@ export class Attempts implements RouteRequest {
     this.demand = demandOf(call, tool)
     this.configuredMs = tool?.timeoutMs ?? this.policy.timeoutMs
     this.#isRepeatable = isRepeatable(tool) && call.approval === undefined
-    this.#startWaitMs = isWork(call.method) ? (call.timeoutMs ?? this.configuredMs) : 0
+    // A ping has a timeout of its own when it loads listings for a waiting call.
+    const otherWaitMs = call.method === 'ping' ? (call.timeoutMs ?? 0) : 0
+    this.#startWaitMs = isWork(call.method) ? (call.timeoutMs ?? this.configuredMs) : otherWaitMs
   }
 
   /** Whether admission is likely to make the call wait. */

@@ -59,6 +59,7 @@ beforeAll(async () => {
           deny: 'Too risky',
         },
       ],
+      groups: { finder: { include: ['search__*'], discovery: 'search' } },
       auth: { ...issuer.auth, apiKeys, roles: { narrow: { tools: ['search__*', 'tracker__*'] } } },
     },
     servers: {
@@ -80,6 +81,7 @@ it('tells a caller without a credential how to connect, in the form that its cli
   expect([status, body.error.code]).toEqual([409, 'credential-required'])
   const { url } = body.error.details
   expect(body.error.message).toContain(`run "quorate credential set key --personal", or open ${url}`)
+  expect(body.error.message.split(url)).toHaveLength(2)
   expect(url).toContain(`${n2.url}/#/connections/search?for=`)
 
   const whoami = { name: 'search__whoami' }
@@ -124,6 +126,31 @@ it('gives each principal its own process and lists, and announces them', async (
 
 it("applies policies to the annotations in the caller's own list", async () => {
   expect((await call('ada', 'search__only_ada')).text).toContain('Too risky')
+})
+
+const modernCall = (who, path, params) =>
+  modernRequest(n2.mcpUrl + path, 'tools/call', params, { headers: { authorization: `Bearer ${keyOf(who)}` } })
+
+it("loads the caller's list before it judges a call, and denies a tool that is not listed", async () => {
+  await set('ada', 'key', 'slow1-planted-1')
+  expect(JSON.stringify(await modernCall('ada', '', { name: 'search__only_slow1' }))).toContain('Too risky')
+  expect((await call('ada', 'search__unlisted')).text).toContain('its annotations are unknown')
+  expect((await call('ada', 'search__connect_account')).text).toContain('The account is connected')
+})
+
+it("loads the caller's list for a group's search and for a stateless call", async () => {
+  const search = { name: 'search_tools', arguments: { query: '' } }
+  const client = await connect('ada', '/group/finder')
+  await set('ada', 'key', 'slow2-planted-1')
+  expect(JSON.stringify(await client.callTool(search))).toContain('only_slow2')
+  await set('ada', 'key', 'slow3-planted-1')
+  expect(JSON.stringify(await modernCall('ada', '/group/finder', search))).toContain('only_slow3')
+  await set('ada', 'key', 'slow4-planted-1')
+  const { result } = await modernCall('ada', '/group/finder', { name: 'call_tool', arguments: { name: 'whoami' } })
+  expect(result.content[0].text).toBe('slow4')
+
+  await set('ada', 'key', 'ada-planted-1')
+  expect(await accountOf('ada', 'search')).toBe('ada')
 })
 
 it("stays within isolatedMax, and keeps one user's failure from the others", async () => {

@@ -11,6 +11,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { jsonMembersNamed, jsonScalar } from '../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import type { HeldCalls } from '../approvals/held-calls.ts'
+import type { ListingLoader } from '../credentials/personal/listing-loader.ts'
 import { foldCase } from './core/ambiguity.ts'
 import { denialAmong, enforced, judge, type Finding } from './core/judge.ts'
 import type { PolicySet, ToolRules } from './core/policy-set.ts'
@@ -29,6 +30,7 @@ export type EnforcerOptions = {
   readonly policies: () => PolicySet
   /** The caller's own, because a personal server lists its tools and annotations only there. */
   readonly catalog: (context: Call['context']) => Catalog
+  readonly listingLoader: Pick<ListingLoader, 'lacks' | 'require'>
   readonly guards: Pick<Guards, 'ask'>
   readonly held: Pick<HeldCalls, 'hold' | 'hasUncollected' | 'covers' | 'serveTask'>
   readonly resumableCalls: Pick<ResumableCalls, 'call'>
@@ -53,6 +55,20 @@ export class Enforcer {
   receive(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
     if (isGuardCall(call.context)) return next(call, caller, delivery)
     if (call.method !== 'tools/call') return this.#receiveOther(next, call, caller, delivery)
+    const { policies, listingLoader } = this.#options
+    if (listingLoader.lacks(call) && policies().mayBind(call.server))
+      return this.#judgeOnceListed(next, call, caller, delivery)
+    return this.#judge(next, call, caller, delivery)
+  }
+
+  /** Annotations, argument types and similar names all come from the caller's list. */
+  async #judgeOnceListed(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const { listingLoader, waiting } = this.#options
+    const refusal = await waiting.during(call, caller, (signal) => listingLoader.require(call, signal))
+    return refusal ?? this.#judge(next, call, caller, delivery)
+  }
+
+  #judge(next: Receive, call: Call, caller: Caller, delivery: Delivery): Promise<Outcome> {
     const { held } = this.#options
     const rules = this.#rulesOf(call)
     if (rules instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: rules })

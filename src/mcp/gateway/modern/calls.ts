@@ -30,7 +30,7 @@ import { findTarget, type Target, type TargetContext } from '../shared/call-targ
 import { outcomeError } from '../shared/errors.ts'
 import type { EraOptions } from '../shared/gateway-options.ts'
 import { searchResource, type Candidate } from '../shared/resource-search.ts'
-import { findGroupTarget } from '../shared/group-calls.ts'
+import { findGroupTarget, isToolSearch } from '../shared/group-calls.ts'
 import { withLinks, withQualifiedContents } from '../shared/result-links.ts'
 import { endpointOf, listsOf, type Scope } from '../shared/scope.ts'
 import type { Exchange } from './exchange.ts'
@@ -52,7 +52,7 @@ export class ModernCalls {
   }
 
   async call(exchange: Exchange, isCaughtUp = false): Promise<void> {
-    const { access, limits, sessions, refreshMissing, calls, groups } = this.#options
+    const { access, limits, refreshMissing, calls, groups } = this.#options
     const { request, scope, context } = exchange
     const catalog = access.catalog(context)
     const lists = listsOf(catalog, scope)
@@ -66,6 +66,7 @@ export class ModernCalls {
       )
     const { group } = scope
     const isCurated = group !== null && lists?.curation !== undefined && request.method === 'tools/call'
+    if (isCurated && !isCaughtUp && isToolSearch(request.params, lists)) return this.#callAfterCatchUp(exchange)
     const target = isCurated
       ? await findGroupTarget(request.params, {
           ...contextOf(catalog, scope, limits),
@@ -79,8 +80,7 @@ export class ModernCalls {
     if ('error' in target) {
       if (target.kind === 'unknown' && !isCaughtUp) {
         if (target.missing !== undefined) await refreshMissing?.(target.missing)
-        await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
-        return this.call(exchange, true)
+        return this.#callAfterCatchUp(exchange)
       }
       if (target.missing !== undefined) access.reportUnknown(context, target.missing)
       if (target.uri !== undefined) access.reportUnknownUri(context, request.method, target.uri)
@@ -101,6 +101,13 @@ export class ModernCalls {
     const ticket = this.#tickets.openTask(exchange, name)
     if (ticket?.own === undefined || !lists.servers.has(ticket.server)) return exchange.rejectParams('Task not found')
     return this.#continue(exchange, ticket, patched(params, { taskId: toJsonText(ticket.own) }))
+  }
+
+  async #callAfterCatchUp(exchange: Exchange): Promise<void> {
+    const { sessions, limits, loadListings } = this.#options
+    await ignoreRefusal(sessions.catchUp(limits.catchUpMs))
+    await loadListings?.(exchange.context)
+    return this.call(exchange, true)
   }
 
   async #retry(exchange: Exchange, state: string, targets: readonly Destination[]): Promise<void> {

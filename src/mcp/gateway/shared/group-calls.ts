@@ -27,6 +27,11 @@ export type GroupCall = TargetContext & {
   readonly context: RequestContext
 }
 
+/** A search answers from the lists, so the node first brings them up to date, as for a list request. */
+export function isToolSearch(params: JsonText, { curation }: TargetContext['lists']): boolean {
+  return curation?.discovery === 'search' && jsonScalarAt(params, 'name') === searchToolName
+}
+
 export async function findGroupTarget(params: JsonText, at: GroupCall): Promise<Target> {
   const name = at.lists.curation?.discovery === 'search' ? jsonScalarAt(params, 'name') : undefined
   const given = objectAt(params, 'arguments') ?? emptyObject

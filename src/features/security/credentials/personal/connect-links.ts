@@ -38,8 +38,9 @@ export function addConnectLinks({ policyOf, owners, capabilitiesOf, publicUrl }:
     const elicitation = { mode: 'url', elicitationId: randomUUID(), url, message: `Connect your account to ${server}.` }
     return { kind: 'error', error: rpcError(rpcCodes.urlElicitationRequired, message, { elicitations: [elicitation] }) }
   }
+  // A ping loads listings. The call that needed them passes on its refusal, and gets the link then.
   return (next) => (call, caller, delivery) =>
-    isPersonal(policyOf(call.server))
+    isPersonal(policyOf(call.server)) && call.method !== 'ping'
       ? next(call, caller, delivery).then((outcome) => withLink(call, outcome))
       : next(call, caller, delivery)
 }

@@ -1,13 +1,16 @@
-import type { Calls } from '../../../../mcp/calls/call.ts'
+import type { Call, Calls, Outcome } from '../../../../mcp/calls/call.ts'
 import { ignoreRefusal } from '../../../../mcp/calls/ignore-refusal.ts'
+import type { Catalog } from '../../../../mcp/routing/catalog.ts'
+import { instanceOf } from '../../../../mcp/routing/personal-servers.ts'
 import { isPersonal } from '../../../../model/credential-references.ts'
 import type { CallId, ServerName } from '../../../../model/ids.ts'
+import { OperatingError } from '../../../../model/operating-error.ts'
 import type { RequestContext } from '../../../../model/principal.ts'
 import type { ServerPolicy } from '../../../../model/server-policy.ts'
 import type { Clock } from '../../../../std/clock.ts'
 import { ExpiringMap } from '../../../../std/expiring-map.ts'
 import { toJsonText } from '../../../../std/json-text.ts'
-import { LightSignal } from '../../../../std/signal.ts'
+import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
@@ -52,30 +55,64 @@ export class ListingLoader {
     await Promise.all(attempts)
   }
 
+  /** Whether the server is personal, and this node lacks the caller's listings or has them only from an earlier start. */
+  lacks({ server, context }: Subject): boolean {
+    const { personal, runningInstances, catalogOf } = this.#ports
+    if (!this.servers.some(({ name }) => name === server)) return false
+    // Only the caller's own listings have an empty instance.
+    if (instanceOf(catalogOf(context).servers.get(server)?.initialize) !== '') return true
+    const stored = personal.state.tables.offers.get(`${personal.owners.accountOf(context?.principal)}/${server}`)
+    const instances = runningInstances(server)
+    return instances.length > 0 && !instances.includes(stored?.instance ?? '')
+  }
+
+  /** Loads the listings for a call that must not run without them. Resolves to that call's refusal, or to null. */
+  async require(call: Subject, cancelled: Signal): Promise<Outcome | null> {
+    const timeoutMs = call.timeoutMs ?? this.servers.find(({ name }) => name === call.server)?.timeoutMs ?? null
+    const outcome = await this.#fetch({ ...call, timeoutMs }, cancelled)
+    if (cancelled.aborted) return { kind: 'cancelled' }
+    if (!this.lacks(call)) return null
+    if (outcome.kind === 'rejected' || outcome.kind === 'not-sent') return outcome
+    const message = `policies need your tool list of server ${call.server}, which has not reached this node; the call did not run, so try again`
+    const error = new OperatingError('server-unavailable', message, { retry: 'after', retryAfterMs: catchUpMs })
+    return { kind: 'rejected', error }
+  }
+
   #attempt(key: string, server: ServerName, context: RequestContext): Promise<unknown> {
-    const { calls, nextCallId, personal, clock } = this.#ports
+    const { clock } = this.#ports
     const known = this.#attempts.get(key)
     if (known !== undefined) return known
     const cancelled = new LightSignal()
+    const attempt = within(this.#fetch({ server, context, timeoutMs: null }, cancelled), {
+      clock,
+      ms: waitMs,
+      cancelled,
+    })
+    this.#attempts.set(key, attempt)
+    return attempt
+  }
+
+  async #fetch({ server, context, timeoutMs }: Subject, cancelled: Signal): Promise<Outcome> {
+    const { calls, nextCallId, personal } = this.#ports
     const call = {
       id: nextCallId(),
       server,
       method: 'ping',
       params: toJsonText({}),
-      timeoutMs: null,
+      timeoutMs,
       origin: null,
-      context,
+      ...(context && { context }),
     }
-    const loaded = calls
-      .call(call, { onEvent: () => undefined, cancelled, left: null })
-      .then(() => ignoreRefusal(personal.state.barrier(catchUpMs)))
-    const attempt = within(loaded, { clock, ms: waitMs, cancelled })
-    this.#attempts.set(key, attempt)
-    return attempt
+    const outcome = await calls.call(call, { onEvent: () => undefined, cancelled, left: null })
+    await ignoreRefusal(personal.state.barrier(catchUpMs))
+    return outcome
   }
 }
 
+type Subject = Pick<Call, 'server' | 'context' | 'timeoutMs'>
+
 export type LoaderPorts = {
+  readonly catalogOf: (context: RequestContext | undefined) => Catalog
   readonly personal: Pick<PersonalCredentials, 'state' | 'owners'>
   readonly registry: Pick<Registry, 'entries' | 'onChange'>
   readonly runningInstances: (server: string) => readonly string[]

@@ -29,7 +29,7 @@ export function judge(rules: ToolRules, params: JsonText, principal: Principal |
   const budgets = { enforce: new Budget(), report: new Budget() }
   return rules.rules.map((rule): Finding => {
     const { policy } = rule
-    const holds = conditionHolds(rule, variables, rules.inputSchema, budgets[policy.mode])
+    const holds = conditionHolds(rule, variables, rules, budgets[policy.mode])
     if (typeof holds === 'string') return { policy, effect: 'deny', reason: holds }
     if (!holds) return { policy, effect: 'none' }
     if (policy.deny !== null) return { policy, effect: 'deny', reason: policy.deny }
@@ -75,11 +75,13 @@ function readingsOf(params: JsonText): unknown[] | string {
 function conditionHolds(
   { condition, reads }: Rule,
   readings: readonly Variables[],
-  inputSchema: unknown,
+  { annotations, inputSchema }: ToolRules,
   budget: Budget,
 ): boolean | string {
   if (condition === null) return true
   if (condition instanceof ValueError) return condition.message
+  if (annotations === null && condition.variables.has('annotations'))
+    return 'the server does not list this tool, so its annotations are unknown'
   for (const path of reads) {
     const problem = readAmbiguity(readings[0]?.['arguments'], path, inputSchema)
     if (problem !== null) return ambiguous(problem)

@@ -4,6 +4,7 @@ import { ValueError } from '../../../../expressions/budget.ts'
 import { compileExpression, type Expression } from '../../../../expressions/expression.ts'
 import { parseObject } from '../../../../mcp/protocol/json-rpc.ts'
 import type { Listing, ListingEntry } from '../../../../mcp/routing/listing.ts'
+import { connectTool } from '../../../../mcp/routing/personal-servers.ts'
 import { literalName, publicName } from '../../../../mcp/routing/public-name.ts'
 import type { ServerName } from '../../../../model/ids.ts'
 import { isObject } from '../../../../std/is-object.ts'
@@ -25,7 +26,8 @@ export type ToolRules = {
   /** `server__name`, however the client named the tool. */
   readonly tool: string
   readonly rules: readonly Rule[]
-  readonly annotations: Readonly<Record<string, unknown>>
+  /** Null if the tool is not listed. */
+  readonly annotations: Readonly<Record<string, unknown>> | null
   readonly inputSchema: unknown
   /** Set if the name is not listed, but resembles this listed one. */
   readonly resembles?: string
@@ -48,7 +50,14 @@ export class PolicySet {
     // A server's own endpoint passes on any name, and a lenient server may take it for a listed one.
     const similar = listing && this.#byLooseName(listing).get(looseName(own))
     if (similar !== undefined) return { ...similar, resembles: similar.tool }
-    return { tool: `${server}__${own}`, rules: this.#naming(server, own), annotations: {}, inputSchema: undefined }
+    // The node answers this tool itself, also after it has left the caller's list.
+    const annotations = own === connectTool ? {} : null
+    return { tool: `${server}__${own}`, rules: this.#naming(server, own), annotations, inputSchema: undefined }
+  }
+
+  /** Whether an enforced policy could name some tool of the server. */
+  mayBind(server: ServerName): boolean {
+    return this.rules.some(({ policy }) => policy.mode === 'enforce' && mayName(policy, server))
   }
 
   /** The result checks that could apply to some tool of the server. */
@@ -57,7 +66,7 @@ export class PolicySet {
       .filter(
         (rule) =>
           rule.policy.check?.on === 'result' &&
-          (rule.policy.tools.some((pattern) => !pattern.includes('__') || namesServer(pattern, server)) ||
+          (mayName(rule.policy, server) ||
             listing?.entries.some((entry) => this.#forEntry(entry).rules.includes(rule))),
       )
       .map(({ policy }) => policy)
@@ -90,6 +99,10 @@ export class PolicySet {
     }
     return names
   }
+}
+
+function mayName({ tools }: PolicyConfig, server: ServerName): boolean {
+  return tools.some((pattern) => !pattern.includes('__') || namesServer(pattern, server))
 }
 
 function looseName(name: string): string {
