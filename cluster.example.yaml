@@ -464,6 +464,10 @@ mcpServers:
     endpoints: [] # default: []
     # Headers sent with every request: {Authorization: "Bearer ${REMOTE_TOKEN}"}
     headers: {} # default: {}
+    # Headers of the client's request that are passed on: [X-Tenant]. See docs/caller-identity.md.
+    forwardHeaders: null # default: none
+    # Headers that say who is calling: {X-User: principal, X-Roles: roles}
+    identityHeaders: null # default: none
     # OAuth client: {grant, owner, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/credentials.md.
     oauth: null # default: none
     # off, report or withhold: what happens to a new or changed tool until it is approved. See docs/pinning.md.

@@ -4,6 +4,7 @@ import { groupsMax } from '../model/group-limits.ts'
 import { isServerName, reservedServerNames } from '../model/ids.ts'
 import { checkPersonalServer } from './credential-references.ts'
 import { legalServerName } from './dialects/normalize.ts'
+import { checkCallerHeaders } from './sections/caller-headers.ts'
 import type { OrchestrationConfig } from './sections/orchestration.ts'
 import { checkVolume } from './sections/volume.ts'
 import type { ServerConfig } from './server-schema.ts'
@@ -12,6 +13,8 @@ import { valueAt } from './values.ts'
 
 /** One above the highest priority that can be configured. */
 const lastPriority = 1001
+const httpKeys = ['headers', 'forwardHeaders', 'identityHeaders', 'oauth'] as const
+const stdioKeys = ['args', 'env', 'envFile', 'cwd', 'sandbox'] as const
 
 /** Also ranks the server last if it has no priority and the lowest one wins. */
 export function checkServer(name: string, server: ServerConfig, defaults: OrchestrationConfig, source: Source): void {
@@ -30,6 +33,7 @@ export function checkServer(name: string, server: ServerConfig, defaults: Orches
   checkTransport(path, server, source)
   checkVolume(path, server, source)
   checkPersonalServer(path, server, source)
+  checkCallerHeaders(path, server, source)
 }
 
 function checkTransport(path: readonly string[], server: ServerConfig, source: Source): void {
@@ -48,7 +52,7 @@ function checkTransport(path: readonly string[], server: ServerConfig, source: S
       [...path, 'type'],
       `${server.type} cannot be used with ${target}; omit type, or set it to ${isStdio ? 'stdio' : 'http'}`,
     )
-  for (const key of isStdio ? (['headers', 'oauth'] as const) : (['args', 'env', 'envFile', 'cwd', 'sandbox'] as const))
+  for (const key of isStdio ? httpKeys : stdioKeys)
     if (isSet(key)) source.reject([...path, key], `does not apply to a server with ${target}; remove it`)
   if (isStdio && server.healthCheck.method === 'http')
     source.reject([...path, 'healthCheck', 'method'], 'http needs a server with a URL; use ping or list')

@@ -20,6 +20,7 @@ import {
   textMap,
   wholeNumber,
 } from './keys.ts'
+import { forwardHeadersKey, identityHeadersKey } from './sections/caller-headers.ts'
 import { policies } from './sections/orchestration.ts'
 import { rolloutKey } from './sections/rollout.ts'
 import { serverRateLimitKey } from './sections/rate-limit.ts'
@@ -98,6 +99,8 @@ export const serverSchema = z.strictObject({
     expected: 'a map of header names to single-line values',
     test: (value) => !/[\r\n\0]/.test(value),
   }),
+  forwardHeaders: forwardHeadersKey,
+  identityHeaders: identityHeadersKey,
   oauth: oauthKey,
   pinning: text<(typeof pinningModes)[number]>({
     default: 'off',

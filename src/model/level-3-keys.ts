@@ -10,6 +10,8 @@ const level3Keys: readonly string[] = [
   'rollout',
   'rateLimit.per',
   'credentials',
+  'forwardHeaders',
+  'identityHeaders',
   // Routing and sleep
   'affinity',
   'placement.idleMs',

@@ -15,6 +15,7 @@ import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
 import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
+import { attachForwardedHeaders } from '../features/security/identity/stages.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
 import type { Invoke } from '../operations/registry.ts'
@@ -86,6 +87,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     guarding(sessionSettings.refuseUnmounted, waiting),
     // Roles, then rate limits. Before deduplication, so that an answer is replayed only to a caller who is still allowed.
     guarding(authorizeCalls(access, limiter, servers.policyOf), waiting),
+    // Before policies, so that a call that is held for approval keeps its headers.
+    attachForwardedHeaders(servers.policyOf),
     // After roles, so that no guard or approver sees a forbidden call. Before deduplication, so that a held call claims no key
     // and a replayed answer is checked too.
     parts.policies.enforce,

@@ -5,6 +5,7 @@ import { groupServices } from '../features/clients/groups/services.ts'
 import { missingNameLookup } from './missing-names.ts'
 import type { NodeParts, Parts } from './parts.ts'
 import { withAuthenticatedHandoffs } from '../features/security/access/handoffs.ts'
+import { InboundTransfer } from '../features/security/identity/inbound-transfer.ts'
 import { sessionSettingsState } from '../features/clients/sessions/state/settings.ts'
 
 /** Builds the MCP endpoints. */
@@ -28,6 +29,11 @@ export function wireGateway(
   const { config, version, node, sessions, catalog, cluster, traffic, peers, nextCallId, draining, clock, log } = parts
   const settings = cluster.module(sessionSettingsState).tables
   serveListRefreshes({ rpc: peers.rpc, upstreams: parts.servers.upstreams, catalog, nextCallId, clock })
+  const { registry } = parts.servers
+  const transfer = new InboundTransfer(
+    () => Array.from(registry.entries.values(), ({ policy }) => policy),
+    parts.consensus.sealer,
+  )
   return makeGateway(
     {
       node,
@@ -45,7 +51,7 @@ export function wireGateway(
       // A resumed call is answered on a GET, which does not count as traffic by itself.
       resume: (...resumed) => traffic.during(() => calls.resume(...resumed)),
       notifications: peers.notifications,
-      handoffs: withAuthenticatedHandoffs(peers.handoffs, peers.rpc),
+      handoffs: withAuthenticatedHandoffs(peers.handoffs, peers.rpc, transfer),
       control: peers.control,
       nextCallId,
       accepts: () => draining.accepts,
@@ -53,6 +59,7 @@ export function wireGateway(
       version,
       eras: config.mcp.eras,
       allowedOrigins: config.http.allowedOrigins,
+      forwardedHeaderNames: () => transfer.headerNames(),
       clock,
       log,
     },

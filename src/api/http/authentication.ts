@@ -6,6 +6,7 @@ import { denial } from '../../features/security/access/enforcement.ts'
 import type { OpenResponses } from '../../features/security/access/open-responses.ts'
 import type { ResourceSettings } from '../../features/security/access/resource-url.ts'
 import type { StartGate } from '../../features/security/access/start-gate.ts'
+import { inboundKey, type InboundContext } from '../../features/security/identity/inbound.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { anonymousContext, type RequestContext } from '../../model/principal.ts'
 import type { Log } from '../../std/log/log.ts'
@@ -89,11 +90,15 @@ type Admitted = IncomingMessage & { [contextKey]?: RequestContext }
 
 function makeContext(
   { headers, socket }: IncomingMessage,
-  { principal }: Identity,
+  { principal, issuer }: Identity,
   isMcp: boolean,
   tracer: Tracer,
-): RequestContext {
-  const context = principal === null ? anonymousContext : { principal, address: socket.remoteAddress ?? '' }
+): InboundContext {
+  const inbound = { headers, issuer }
+  const context =
+    principal === null
+      ? { principal, [inboundKey]: inbound }
+      : { principal, address: socket.remoteAddress ?? '', [inboundKey]: inbound }
   // By default an MCP call is identified by its call id. An audited operation needs an id that links it to its calls.
   const startsTrace = tracer.isEnabled || (principal !== null && !isMcp)
   const traceparent = parseTraceparent(headers['traceparent'])

@@ -27,6 +27,8 @@ export type Call = {
   // Optional members must be plain JSON: they are forwarded with the call.
   /** The caller's identity and trace. */
   readonly context?: RequestContext
+  /** The client's headers that the server's `forwardHeaders` lists, by lower-case name. */
+  readonly forwardedHeaders?: Readonly<Record<string, string>> | undefined
   /** Amounts of `node.capacity` to hold during the call. They override the tool's declared amounts by name. */
   readonly resources?: Readonly<Record<string, number>>
   /** Made by an operation or a resource search that has charged the caller's rate limit, and filters any lists that it gets. */

@@ -6,8 +6,10 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
  */
 export class Cors {
   readonly #origins: ReadonlySet<string>
+  readonly #forwarded: () => readonly string[]
 
-  constructor(allowedOrigins: readonly string[]) {
+  constructor(allowedOrigins: readonly string[], forwarded: () => readonly string[] = () => []) {
+    this.#forwarded = forwarded
     this.#origins = new Set(allowedOrigins.map((origin) => origin.toLowerCase().replace(/\/$/, '')))
   }
 
@@ -28,7 +30,7 @@ export class Cors {
     if (req.headers['access-control-request-method'] === undefined) return false
     res.writeHead(204, {
       'Access-Control-Allow-Methods': 'GET, POST, DELETE',
-      'Access-Control-Allow-Headers': [requestHeaders, ...requestedMirrorHeaders(req)].join(', '),
+      'Access-Control-Allow-Headers': [requestHeaders, ...this.#forwarded(), ...requestedMirrorHeaders(req)].join(', '),
       'Access-Control-Max-Age': '600',
     })
     res.end()

@@ -52,7 +52,7 @@ export type GatewayCounters = Readonly<EraCounters & CallCounters> & {
 }
 
 export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimits> = {}): Gateway {
-  const cors = new Cors(options.allowedOrigins)
+  const cors = new Cors(options.allowedOrigins, options.forwardedHeaderNames)
   const eraOptions = {
     access: openAccess(() => options.catalog()),
     ...options,

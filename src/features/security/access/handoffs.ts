@@ -3,23 +3,36 @@ import type { LinkedHandoffs } from '../../../mcp/forwarding/handoffs.ts'
 import type { SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
+import type { InboundTransfer } from '../identity/inbound-transfer.ts'
 
-/** The level 1 handoff frame has no room for an identity, so authenticated HTTP+SSE messages travel over RPC instead. */
-export function withAuthenticatedHandoffs(plain: LinkedHandoffs, rpc: Rpc): Handoffs {
+/** The level 1 handoff frame has no room for an identity, so HTTP+SSE messages with one, or with forwarded headers, travel over RPC instead. */
+export function withAuthenticatedHandoffs(plain: LinkedHandoffs, rpc: Rpc, transfer?: InboundTransfer): Handoffs {
   return {
     async handOff(node, session, message, context) {
-      if (!context?.principal) return plain.handOff(node, session, message)
+      const inbound = transfer?.seal(context)
+      if (context === undefined || (!context.principal && inbound === undefined))
+        return plain.handOff(node, session, message)
       await plain.waitForLink(node)
       const base64 = Buffer.from(message).toString('base64')
-      return rpc.request(node, handOff, { session, base64, context }, { timeoutMs: 15_000 })
+      return rpc.request(
+        node,
+        handOff,
+        { session, base64, context, ...(inbound && { inbound }) },
+        { timeoutMs: 15_000 },
+      )
     },
     onHandoff(take) {
-      rpc.handle(handOff, ({ session, base64, context }) => take(session, Buffer.from(base64, 'base64'), context))
+      rpc.handle(handOff, ({ session, base64, context, inbound }) =>
+        take(session, Buffer.from(base64, 'base64'), transfer?.restore(context, inbound) ?? context),
+      )
       return plain.onHandoff(take)
     },
   }
 }
 
-const handOff: RpcMethod<{ session: SessionId; base64: string; context: RequestContext }, HandoffResponse> = {
+const handOff: RpcMethod<
+  { session: SessionId; base64: string; context: RequestContext; inbound?: string },
+  HandoffResponse
+> = {
   name: 'access.hand-off',
 }

@@ -51,8 +51,9 @@ export class Sender {
       return only === null ? calls.call(sent, caller) : calls.callOn(only, sent, caller)
     }
     // A guard may redact a retry differently, but what was approved is what runs.
-    const params = patched(call.params, { arguments: textAt(this.#stored(approval).params, 'arguments') })
-    const sent = this.#approved(approval, { ...call, params, paramHeaders: undefined })
+    const { params: approved, forwardedHeaders } = this.#stored(approval)
+    const params = patched(call.params, { arguments: textAt(approved, 'arguments') })
+    const sent = this.#approved(approval, { ...call, params, forwardedHeaders, paramHeaders: undefined })
     return calls.call(sent, { onEvent, cancelled: stopped, left: null })
   }
 

@@ -53,6 +53,8 @@ export type GatewayOptions = {
   readonly version: string
   /** The eras that clients may use. Absent or empty: both. */
   readonly eras?: readonly string[]
+  /** The headers that servers forward, which the pages of `allowedOrigins` may send too. */
+  readonly forwardedHeaderNames?: () => readonly string[]
   /** The origins, as `scheme://host[:port]`, whose pages may read responses (CORS). */
   readonly allowedOrigins: readonly string[]
   readonly clock: Clock

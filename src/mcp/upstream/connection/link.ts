@@ -44,8 +44,11 @@ export type Link = {
 
 /** The part of a link that the modern era needs. */
 export type RequestTransport = Pick<Link, 'abandon' | 'setHeld' | 'release' | 'close'> & {
-  request(id: number, text: string, call?: Pick<Call, 'modernHeaders'>): void
+  request(id: number, text: string, call?: OutgoingCall): void
 }
+
+/** The members of a call that become HTTP headers. */
+export type OutgoingCall = Pick<Call, 'modernHeaders' | 'context' | 'forwardedHeaders'>
 
 export type LinkEvents = {
   /** `requestId` is the request whose stream carried the message, or null if the link cannot tell. */

@@ -1,11 +1,10 @@
 import { ChurningMap } from '../../../std/churning-map.ts'
-import type { Call } from '../../calls/call.ts'
 import { listenMethod } from '../../protocol/modern.ts'
 import { SessionCookies } from '../http/http-cookies.ts'
 import type { ExchangeEnd, HttpExchange } from '../http/http-exchange.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from '../http/http-server.ts'
 import { isErrorFor } from '../http/http-session-loss.ts'
-import type { LinkEvents, RequestTransport } from '../connection/link.ts'
+import type { LinkEvents, OutgoingCall, RequestTransport } from '../connection/link.ts'
 import { notSent, unknownOutcome } from '../connection/unanswered.ts'
 
 /** Modern requests over HTTP. Each is one POST that cannot be resumed, and closing its response cancels it. */
@@ -24,11 +23,11 @@ export class ModernHttpTransport implements RequestTransport {
     this.#events = events
   }
 
-  request(id: number, body: string, call?: Pick<Call, 'modernHeaders'>): void {
+  request(id: number, body: string, call?: OutgoingCall): void {
     const headers = call?.modernHeaders ?? {}
     const pool = headers['mcp-method'] === listenMethod ? 'streams' : 'calls'
     const exchange = this.#server.exchange(
-      { method: 'POST', body, headers, pool, cookies: this.#cookies },
+      { method: 'POST', body, headers, call, pool, cookies: this.#cookies },
       {
         accepted: () => undefined,
         message: (text) => this.#events.message(text, id),

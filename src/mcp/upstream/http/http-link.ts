@@ -7,7 +7,7 @@ import type { ExchangeEnd, ExchangeEvents, HttpExchange, HttpRefusal } from './h
 import { HttpRequest, isTransient, type RequestEnd } from './http-request.ts'
 import { describeStatus, type HttpServer, type HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
-import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
+import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
 import { notSent, oversized, unknownOutcome } from '../connection/unanswered.ts'
 import { SessionCookies } from './http-cookies.ts'
 import { firstValue } from './http-body.ts'
@@ -65,10 +65,13 @@ export class HttpLink implements Link {
     return this.#sessionId !== null
   }
 
-  request(id: number, text: string): void {
+  request(id: number, text: string, call?: OutgoingCall): void {
     const { clock, limits } = this.#options
     const exchange = (after: string | null, events: ExchangeEvents): HttpExchange =>
-      this.#exchange(after === null ? { method: 'POST', body: text } : { method: 'GET', after, pool: 'calls' }, events)
+      this.#exchange(
+        after === null ? { method: 'POST', body: text, call } : { method: 'GET', after, pool: 'calls', call },
+        events,
+      )
     const request = new HttpRequest(
       { exchange, clock, limits },
       {
@@ -249,14 +252,14 @@ export class HttpLink implements Link {
     })
   }
 
-  #exchange({ method, body, after, pool }: Message, events: ExchangeEvents): HttpExchange {
+  #exchange({ method, body, after, pool, call }: Message, events: ExchangeEvents): HttpExchange {
     const headers: Record<string, string> = {}
     // Event ids are UTF-8, but header strings are sent as one byte per character.
     if (after !== undefined) headers['last-event-id'] = Buffer.from(after).toString('latin1')
     if (this.#sessionId !== null) headers['mcp-session-id'] = this.#sessionId
     if (this.#protocolVersion !== null) headers['mcp-protocol-version'] = this.#protocolVersion
     return this.#server.exchange(
-      { method, body: body ?? null, headers, pool: pool ?? 'calls', cookies: this.#cookies },
+      { method, body: body ?? null, headers, call, pool: pool ?? 'calls', cookies: this.#cookies },
       method === 'POST' ? this.#trackingSessionId(events) : events,
     )
   }
@@ -372,6 +375,7 @@ type Message = {
   /** The id of the event after which the stream resumes. */
   readonly after?: string
   readonly pool?: 'calls' | 'streams'
+  readonly call?: OutgoingCall | undefined
 }
 
 function resumeFailure(end: ExchangeEnd): string {

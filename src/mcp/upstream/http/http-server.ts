@@ -1,6 +1,7 @@
 import type { LookupFunction } from 'node:net'
 import type { Dispatcher } from 'undici'
 import { parseChallenge } from '../../../model/bearer-challenge.ts'
+import { callerHeaders } from '../../../model/caller-headers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { basicAuthorization } from '../../../model/url-credentials.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -13,7 +14,7 @@ import { HttpExchange, type ExchangeEvents, type ExchangeTarget, type HttpRefusa
 import { errorWithoutId } from '../../protocol/server-messages.ts'
 import type { UpstreamLimits } from '../limits.ts'
 import { makeMask } from '../mask.ts'
-import type { LinkFailure } from '../connection/link.ts'
+import type { LinkFailure, OutgoingCall } from '../connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { SessionCookies } from './http-cookies.ts'
 import { openPool } from '../../../net/http-client/http-pool.ts'
@@ -42,6 +43,8 @@ export type HttpRequestHead = {
   readonly method: 'POST' | 'GET' | 'DELETE'
   readonly body: string | null
   readonly headers: Readonly<Record<string, string>>
+  /** The call that the request carries, for the caller's headers. */
+  readonly call?: OutgoingCall | undefined
   /** Overrides the path and query of the configured URL. */
   readonly path?: string
   readonly pool: PoolName
@@ -73,7 +76,10 @@ export class HttpServer {
     )
   }
 
-  exchange({ method, body, headers, path, pool, cookies }: HttpRequestHead, events: ExchangeEvents): HttpExchange {
+  exchange(
+    { method, body, headers, call, path, pool, cookies }: HttpRequestHead,
+    events: ExchangeEvents,
+  ): HttpExchange {
     const accept = method === 'GET' ? 'text/event-stream' : 'application/json, text/event-stream'
     return new HttpExchange(
       {
@@ -84,6 +90,7 @@ export class HttpServer {
           // A leading spread would give every request a new hidden class in Node 20.
           accept,
           ...this.#headers,
+          ...(call && callerHeaders(this.#options.server, call.context?.principal, call.forwardedHeaders)),
           ...(body === null ? {} : { 'content-type': 'application/json' }),
           ...headers,
         },

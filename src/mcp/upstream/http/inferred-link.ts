@@ -1,5 +1,6 @@
 import { HttpLink } from './http-link.ts'
 import type { HttpServer, HttpServerOptions } from './http-server.ts'
+import type { Call } from '../../calls/call.ts'
 import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
 import { SseLink } from './sse-link.ts'
 
@@ -41,9 +42,9 @@ export class InferredLink implements Link {
     return this.#link.hasStreams
   }
 
-  request(id: number, text: string): void {
+  request(id: number, text: string, call?: Call): void {
     if (!this.#isSettled) this.#initialize ??= { id, text }
-    this.#link.request(id, text)
+    this.#link.request(id, text, call)
   }
 
   notify(text: string): Promise<void> {

@@ -2,7 +2,7 @@ import type { Timer } from '../../../std/clock.ts'
 import { type ExchangeEnd, type HttpExchange } from './http-exchange.ts'
 import type { HttpServer, HttpServerOptions } from './http-server.ts'
 import { HttpNotifications } from './http-notifications.ts'
-import type { Link, LinkEnd, LinkEvents, LinkFailure } from '../connection/link.ts'
+import type { Link, LinkEnd, LinkEvents, LinkFailure, OutgoingCall } from '../connection/link.ts'
 import { notSent, unknownOutcome } from '../connection/unanswered.ts'
 import { mediaType } from './http-body.ts'
 import { SessionCookies } from './http-cookies.ts'
@@ -62,10 +62,10 @@ export class SseLink implements Link {
     queueMicrotask(() => this.#stream.start())
   }
 
-  request(id: number, text: string): void {
+  request(id: number, text: string, call?: OutgoingCall): void {
     if (this.#hasEnded) this.#events.failed(id, notSent(this.#options.server.name, 'has no event stream'))
     else if (this.#endpoint === null) this.#waiting.set(id, text)
-    else this.#post(id, text, this.#endpoint)
+    else this.#post(id, text, this.#endpoint, call)
   }
 
   async notify(text: string): Promise<void> {
@@ -169,8 +169,8 @@ export class SseLink implements Link {
     for (const id of lost) this.#events.failed(id, unknownOutcome(this.#options.server.name, clause))
   }
 
-  #post(id: number, text: string, path: string): void {
-    const post: HttpExchange = this.#exchange(text, path, (end) => {
+  #post(id: number, text: string, path: string, call?: OutgoingCall): void {
+    const post: HttpExchange = this.#exchange({ body: text, path, call }, (end) => {
       this.#others.get(post)?.()
       this.#others.delete(post)
       if (this.#posts.get(id) !== post) return
@@ -193,7 +193,7 @@ export class SseLink implements Link {
         this.#others.delete(post)
         resolve(end)
       }
-      const post = this.#exchange(text, path, (end) => {
+      const post = this.#exchange({ body: text, path }, (end) => {
         this.#failure(end)
         settle(end)
       })
@@ -206,11 +206,14 @@ export class SseLink implements Link {
     })
   }
 
-  #exchange(body: string, path: string, ended: (end: ExchangeEnd) => void): HttpExchange {
+  #exchange(
+    { body, path, call }: { body: string; path: string; call?: OutgoingCall | undefined },
+    ended: (end: ExchangeEnd) => void,
+  ): HttpExchange {
     const version = this.#protocolVersion
     const headers: Record<string, string> = version === null ? {} : { 'mcp-protocol-version': version }
     return this.#server.exchange(
-      { method: 'POST', body, headers, path, pool: 'calls', cookies: this.#cookies },
+      { method: 'POST', body, headers, call, path, pool: 'calls', cookies: this.#cookies },
       { accepted: () => undefined, message: () => undefined, ended },
     )
   }

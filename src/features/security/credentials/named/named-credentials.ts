@@ -78,7 +78,8 @@ export class NamedCredentials implements RegistryCredentials {
 
   /** The digest is keyed, because the entry may hold secrets. */
   recipientOf(server: string, written: Entry): string {
-    const parts = recipientKeys.map((key) => written[key] ?? null)
+    const keys = callerKeys.some((key) => written[key]) ? [...recipientKeys, ...callerKeys] : recipientKeys
+    const parts = keys.map((key) => written[key] ?? null)
     const identity = jsonIdentity(parts, () => undefined)
     return this.#ports.sealer.sign(identity, `recipient/${server}`)
   }
@@ -118,6 +119,9 @@ type Entry = Readonly<Record<string, unknown>>
 
 /** The keys of an entry that decide which program or address receives a value, and where that can pass it on. */
 const recipientKeys = ['command', 'args', 'env', 'cwd', 'sandbox', 'volume', 'url', 'endpoints', 'headers', 'oauth']
+
+/** These decide in whose name a value is used. They count only if set, so other digests do not depend on them. */
+const callerKeys = ['forwardHeaders', 'identityHeaders']
 
 const registrationGraceMs = 60_000
 

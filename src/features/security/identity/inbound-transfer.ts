@@ -1,0 +1,36 @@
+import type { RequestContext } from '../../../model/principal.ts'
+import type { ServerPolicy } from '../../../model/server-policy.ts'
+import type { Sealer } from '../../../state/sealer.ts'
+import { forwardable, inboundKey, inboundOf, type Inbound, type InboundContext } from './inbound.ts'
+
+/** Carries what servers need of an HTTP+SSE message's request to the node that holds the session's stream. */
+export class InboundTransfer {
+  readonly #policies: () => readonly ServerPolicy[]
+  readonly #sealer: Pick<Sealer, 'sealTransient' | 'openTransient'>
+
+  constructor(policies: () => readonly ServerPolicy[], sealer: Pick<Sealer, 'sealTransient' | 'openTransient'>) {
+    this.#policies = policies
+    this.#sealer = sealer
+  }
+
+  /** The headers that any server forwards. */
+  headerNames(): string[] {
+    return [...new Set(this.#policies().flatMap(({ forwardHeaders }) => forwardHeaders ?? []))]
+  }
+
+  /** Undefined if no server needs anything of this request. */
+  seal(context: RequestContext | undefined): string | undefined {
+    const inbound = inboundOf(context)
+    if (inbound === undefined) return undefined
+    const headers = forwardable(inbound, this.headerNames())
+    if (Object.keys(headers).length === 0) return undefined
+    return this.#sealer.sealTransient(JSON.stringify({ headers }), purpose)
+  }
+
+  restore(context: RequestContext, sealed: string | undefined): InboundContext {
+    const text = sealed === undefined ? null : this.#sealer.openTransient(sealed, purpose)
+    return text === null ? context : { ...context, [inboundKey]: JSON.parse(text) as Inbound }
+  }
+}
+
+const purpose = 'inbound-request'

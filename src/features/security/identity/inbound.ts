@@ -1,0 +1,30 @@
+/** What a node remembers of a client's HTTP request while it serves it. */
+import type { IncomingHttpHeaders } from 'node:http'
+import { pickHeaders, type HeaderValues } from '../../../model/caller-headers.ts'
+import type { RequestContext } from '../../../model/principal.ts'
+
+export type Inbound = {
+  readonly headers: IncomingHttpHeaders
+  /** Set if the request's credential is a verified JWT. */
+  readonly issuer: string | undefined
+}
+
+/** A copy of the context keeps a symbol key, but JSON drops it. So no run, approval, log entry or peer gets this member. */
+export const inboundKey = Symbol('inbound request')
+
+export type InboundContext = RequestContext & { readonly [inboundKey]?: Inbound }
+
+/** A step outlives the request that started its run, so it never has one. */
+export function inboundOf(context: InboundContext | undefined): Inbound | undefined {
+  return context?.workflow === undefined ? context?.[inboundKey] : undefined
+}
+
+/** Leaves out a header that repeats the client's credential, as some proxies add one. */
+export function forwardable({ headers }: Inbound, names: Iterable<string>): HeaderValues {
+  const own = [headers['x-api-key']?.toString(), headers.authorization?.replace(/^\S+ +/, ''), headers.cookie]
+  const credentials = own.filter((each): each is string => each !== undefined && each.length >= credentialLengthMin)
+  const picked = Object.entries(pickHeaders(headers, names))
+  return Object.fromEntries(picked.filter(([, value]) => !credentials.some((each) => value.includes(each))))
+}
+
+const credentialLengthMin = 8

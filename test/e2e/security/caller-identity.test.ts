@@ -1,0 +1,191 @@
+/** What an HTTP server learns about its caller. The servers run on n1, and clients use n2. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { text } from 'node:stream/consumers'
+import { Client } from '@modelcontextprotocol/sdk/client/index.js'
+import { SSEClientTransport } from '@modelcontextprotocol/sdk/client/sse.js'
+import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
+import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
+import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { modernRequest } from '../modern-client.ts'
+import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+
+vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
+
+let cluster, issuer, upstream, keys, n1, n2
+const placement = { where: { node: 'n1' } }
+const callerKeys = {
+  identityHeaders: { 'X-User': 'principal', 'X-Roles': 'roles' },
+  forwardHeaders: ['X-Tenant', 'X-Copy'],
+}
+/** The headers of every request that a server has received. */
+const received = []
+const userTokens = []
+
+async function listen(handle) {
+  const server = createServer(async (req, res) => {
+    const reply = (status, body) =>
+      res.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+    await handle({ req, res, reply, body: await text(req) })
+  }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  return { url: `http://127.0.0.1:${server.address().port}`, stop: () => server.close().closeAllConnections() }
+}
+
+async function serveIssuer({ req, reply }) {
+  if (req.url === '/keys') return reply(200, { keys: [await exportJWK(keys.publicKey)] })
+  return reply(200, { issuer: issuer.url, jwks_uri: `${issuer.url}/keys`, token_endpoint: `${issuer.url}/token` })
+}
+
+let sseStream
+/** Its tool returns the request's headers. `/modern` speaks MCP 2026-07-28, and `/sse` the HTTP+SSE transport. */
+function serveMcp({ req, res, reply, body }) {
+  received.push(req.headers)
+  if (req.url === '/sse') {
+    sseStream = res.writeHead(200, { 'content-type': 'text/event-stream' })
+    return res.write('event: endpoint\ndata: /messages\n\n')
+  }
+  if (req.method !== 'POST') return reply(405, {})
+  const { id, method } = JSON.parse(body)
+  if (id === undefined) return res.writeHead(202).end()
+  const capabilities = { tools: {} }
+  const result = {
+    initialize: { protocolVersion: '2025-06-18', capabilities, serverInfo: { name: 'echo', version: '1' } },
+    'server/discover': { supportedVersions: ['2026-07-28'], capabilities },
+    'tools/list': { tools: ['headers', 'held'].map((name) => ({ name, inputSchema: { type: 'object' } })) },
+    'tools/call': {
+      content: [],
+      structuredContent: { ...req.headers, authorization: req.headers.authorization?.split('.')[0] },
+    },
+  }[method]
+  const message = {
+    jsonrpc: '2.0',
+    id,
+    result: { ...result, ...(req.url === '/modern' && { resultType: 'complete' }) },
+  }
+  if (req.url !== '/messages') return reply(200, message)
+  sseStream.write(`event: message\ndata: ${JSON.stringify(message)}\n\n`)
+  return res.writeHead(202).end()
+}
+
+async function tokenOf(sub, roles = ['client']) {
+  const jwt = new SignJWT({ sub, roles, iss: issuer.url, aud: 'quorate', jti: String(userTokens.length) })
+  userTokens.push(await jwt.setProtectedHeader({ alg: 'ES256' }).setExpirationTime('10m').sign(keys.privateKey))
+  return userTokens.at(-1)
+}
+
+async function viaApi(name, headers, body = {}) {
+  const request = { method: 'POST', headers: { ...headers, 'content-type': 'application/json' } }
+  const response = await fetch(`${n2.url}/v1/tools/${name}/call`, {
+    ...request,
+    body: JSON.stringify({ arguments: {}, ...body }),
+  })
+  const { result, error } = await response.json()
+  return result?.structuredContent ?? error
+}
+
+async function viaSession(name, transport) {
+  const client = new Client({ name: 'test', version: '1' })
+  await client.connect(transport)
+  onTestFinished(() => client.close())
+  return (await client.callTool({ name })).structuredContent
+}
+
+/** Each way to call a tool. The HTTP+SSE client holds its stream on n1 and posts to n2. */
+const clients = {
+  api: viaApi,
+  modern: async (name, headers) =>
+    (await modernRequest(n2.mcpUrl, 'tools/call', { name }, { headers })).result.structuredContent,
+  session: (name, headers) =>
+    viaSession(name, new StreamableHTTPClientTransport(new URL(n2.mcpUrl), { requestInit: { headers } })),
+  sse(name, headers) {
+    const route = (url, init) => fetch(init?.method === 'POST' ? String(url).replace(n1.url, n2.url) : url, init)
+    return viaSession(
+      name,
+      new SSEClientTransport(new URL(`${n1.url}/sse`), { requestInit: { headers }, fetch: route }),
+    )
+  },
+}
+
+const bearer = (token) => ({ authorization: `Bearer ${token}` })
+const ready = (server) => sendUntil(n2, 'admin', `GET /servers/${server}`, ({ status }) => status === 'ready')
+const register = (who, entry) =>
+  send(n2, who, 'POST /servers', { name: 'added', url: `${upstream.url}/added`, ...entry })
+
+async function runStep(token, tool) {
+  await send(n2, 'admin', `PUT /workflows/${tool}`, { steps: { only: { tool } } })
+  const headers = { ...bearer(token), 'content-type': 'application/json', 'x-tenant': 'planted-tenant' }
+  const { id } = await (
+    await fetch(`${n2.url}/v1/workflows/${tool}/runs`, { method: 'POST', headers, body: '{}' })
+  ).json()
+  return (await sendUntil(n2, 'admin', `GET /runs/${id}`, ({ finishedAt }) => finishedAt)).steps.only
+}
+
+beforeAll(async () => {
+  keys = await generateKeyPair('ES256')
+  ;[issuer, upstream] = [await listen(serveIssuer), await listen(serveMcp)]
+  const servers = {
+    legacy: { url: `${upstream.url}/legacy`, ...callerKeys, placement },
+    modern: { url: `${upstream.url}/modern`, protocol: 'modern', ...callerKeys, placement },
+    sse: { url: `${upstream.url}/sse`, type: 'sse', isolation: 'shared', ...callerKeys, placement },
+    plain: { url: `${upstream.url}/plain`, placement },
+  }
+  const auth = {
+    jwt: { issuer: issuer.url, audience: 'quorate' },
+    apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ci: 'client' }),
+  }
+  cluster = await startLocalCluster({ nodes: 2, config: { log: { level: 'debug' }, auth }, servers })
+  ;[n1, n2] = cluster.nodes
+  await Promise.all(Object.keys(servers).map(ready))
+})
+afterAll(async () => {
+  await cluster?.stop()
+  issuer.stop()
+  upstream.stop()
+})
+
+it.each(Object.keys(clients))('sends the identity and only the listed headers of a call over %s', async (client) => {
+  const token = await tokenOf('ada')
+  const headers = {
+    ...bearer(token),
+    'x-user': 'key:admin',
+    'x-tenant': client,
+    'x-other': '1',
+    'x-copy': token,
+    cookie: 'a=b',
+  }
+  const callerPart = (seen) =>
+    Object.fromEntries(Object.entries(seen).filter(([name, value]) => /^(?:x-|cookie|auth)/.test(name) && value))
+  for (const server of ['legacy', 'modern', 'sse'])
+    expect(callerPart(await clients[client](`${server}__headers`, headers))).toEqual({
+      'x-user': 'jwt:ada',
+      'x-roles': 'client',
+      'x-tenant': client,
+    })
+  expect(callerPart(await clients[client]('plain__headers', headers))).toEqual({})
+})
+
+it('encodes an identity that is not valid header text', async () => {
+  const subject = 'Zoë 100%\r\nX-Roles: admin'
+  const seen = await viaApi('legacy__headers', bearer(await tokenOf(subject, ['client', 'a,admin'])))
+  expect([decodeURIComponent(seen['x-user']), seen['x-roles']]).toEqual([`jwt:${subject}`, 'client,a%2Cadmin'])
+})
+
+it('gives a step the identity of its principal, and no headers of the request that started the run', async () => {
+  const { output } = await runStep(keyOf('ci'), 'legacy__headers')
+  expect([output['x-user'], output['x-tenant']]).toEqual(['key:ci', undefined])
+})
+
+it.each([
+  [{ forwardHeaders: ['AUTHORIZATION'] }, "client's own credential"],
+  [{ forwardHeaders: ['X_API_Key'] }, "client's own credential"],
+  [{ forwardHeaders: ['Cookie'] }, "client's own credential"],
+  [{ forwardHeaders: ['X-*'] }, 'without wildcards'],
+  [{ identityHeaders: { 'Mcp-Session-Id': 'principal' } }, 'transport'],
+  [{ identityHeaders: { 'X-User': 'principal' }, forwardHeaders: ['x_user'] }, 'already in identityHeaders'],
+  [{ headers: { 'X-Tenant': 'a' }, forwardHeaders: ['x-tenant'] }, 'already in headers'],
+])('refuses the definition %j', async (entry, reason) => {
+  const { status, body } = await register('admin', entry)
+  expect([status, body.error.message]).toEqual([400, expect.stringContaining(reason)])
+})
