@@ -1,7 +1,7 @@
 /**
  * Measures workflows on three local nodes with synced writes, against the key writes of the same cluster.
  * `bench-workflows.ts [--seconds 5] [--concurrent 500] [--memory-runs 4000] [--only throughput,latency,...]`
- * `--file-mib 1024` measures only the nodes' memory while a file of that size passes.
+ * `--released` measures the last release instead. `--file-mib 1024` measures only the nodes' memory while a file of that size passes.
  */
 import { parseArgs } from 'node:util'
 import type { ReportView, RunView } from '../src/features/workflows/schemas.ts'
@@ -11,6 +11,7 @@ import { measureFileMemory } from './lib/file-memory.ts'
 import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './lib/kv-load.ts'
 import { startLocalCluster, type LocalNode } from './lib/local-cluster.ts'
 import { inspected, memoryOf } from './lib/node-memory.ts'
+import { releasedBuild } from './lib/released-build.ts'
 import { median, printTable } from './lib/table.ts'
 import { api, chain, waitForRun } from './lib/workflow-api.ts'
 
@@ -21,6 +22,7 @@ const { values: flags } = parseArgs({
     'memory-runs': { type: 'string', default: '4000' },
     'file-mib': { type: 'string' },
     only: { type: 'string' },
+    released: { type: 'boolean', default: false },
   },
 })
 if (flags['file-mib'] !== undefined) {
@@ -35,6 +37,7 @@ const cluster = await startLocalCluster({
   servers: { fx: scriptCommand('effects-server') },
   config: { workflows: { retainedRunsMax } },
   nodeArgs: inspected,
+  ...(flags.released && { cli: (await releasedBuild()).cli }),
 })
 
 type Row = [measure: string, result: string, target?: string]
@@ -100,7 +103,7 @@ const measurements: Record<string, () => Promise<Row[]>> = {
     ]
   },
   async latency() {
-    // Owners rotate over the nodes, so the key writes go through each node too.
+    // Runs start through each node in turn, so the key writes go through each node too.
     let writeMs = 0
     for (const node of cluster.nodes) {
       const { seconds, calls } = await keyWrites(1, [node], measureMs / 5)
@@ -108,10 +111,14 @@ const measurements: Record<string, () => Promise<Row[]>> = {
     }
     await apply('hundred', counting(100))
     const stepMs = median(await load('hundred', 1, { ms: measureMs / 2 })) / 100
+    await apply('one', counting(1))
+    const runMs = median(await load('one', 1, { ms: measureMs / 2 }))
     return [
       ['lone key write, ms', writeMs.toFixed(2)],
       ['lone step, ms', stepMs.toFixed(2)],
-      ['lone step, in key writes', (stepMs / writeMs).toFixed(2), 'at most 2'],
+      ['lone step, in key writes', (stepMs / writeMs).toFixed(2), 'at most 1.5'],
+      ['one-step run, ms', runMs.toFixed(2)],
+      ['one-step run, in key writes', (runMs / writeMs).toFixed(2), 'at most 5'],
     ]
   },
   async efficiency() {
