@@ -20,7 +20,8 @@ export function checkPersonalServer(path: readonly string[], server: ServerConfi
   const [header, authorization] = Object.entries(headers).find(([name]) => name.toLowerCase() === 'authorization') ?? []
   if (oauth?.owner === 'principal' && oauth.grant === 'client_credentials')
     reject(['oauth', 'owner'], 'client_credentials logs in the cluster, not a user; remove owner or grant')
-  if (header !== undefined && oauth !== null && (oauth.owner === 'principal' || hasPersonal([authorization ?? ''])))
+  const hasOwnTokens = oauth?.owner === 'principal' || oauth?.grant === 'token_exchange'
+  if (header !== undefined && oauth !== null && (hasOwnTokens || hasPersonal([authorization ?? ''])))
     reject(['headers', header], "each user's account comes either from this header or from oauth; remove one")
   if (oauth !== null && hasPersonal([url ?? '', ...endpoints.map((each) => each.url)]))
     reject(['oauth'], 'cannot be used with ${personal:NAME} in the URL; put that credential into a header')

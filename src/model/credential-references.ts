@@ -11,12 +11,16 @@ export type CredentialKind = 'credential' | 'personal'
 export type CredentialUse = Readonly<Record<CredentialKind, readonly string[]>> & {
   /** `oauth.owner` is `principal`. */
   readonly hasPersonalLogin?: true
+  /** `oauth.grant` is `token_exchange`. */
+  readonly hasTokenExchange?: true
 }
 
 /** Whether each principal gets its own connection to the server. */
 export function isPersonal(server: Pick<ConfiguredServer, 'credentials'> | undefined): boolean {
   const use = server?.credentials
-  return use !== undefined && (use.personal.length > 0 || use.hasPersonalLogin === true)
+  return (
+    use !== undefined && (use.personal.length > 0 || use.hasPersonalLogin === true || use.hasTokenExchange === true)
+  )
 }
 
 export const credentialNamePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
@@ -33,17 +37,27 @@ export function referencesIn(text: string): { kind: CredentialKind; name: string
   )
 }
 
-/** Adds `credentials` to a definition that has references or a personal login. Any other definition only loses its escapes. */
+/** Adds `credentials` to a definition that has references or per-principal tokens. Any other definition only loses its escapes. */
 export function withCredentialUse(server: ConfiguredServer): ConfiguredServer {
   const found = { credential: new Set<string>(), personal: new Set<string>() }
   const plain = mapTexts(server, (text) => {
     for (const { kind, name } of referencesIn(text)) found[kind].add(name)
     return text.replaceAll(referencePattern, (reference) => reference.slice(1))
   })
-  const hasPersonalLogin = server.link.kind === 'http' && server.link.oauth?.owner === 'principal'
-  if (found.credential.size + found.personal.size === 0 && !hasPersonalLogin) return { ...server, ...plain }
+  const oauth = server.link.kind === 'http' ? server.link.oauth : undefined
+  const hasTokenExchange = oauth?.grant === 'token_exchange'
+  const hasPersonalLogin = oauth?.owner === 'principal' && !hasTokenExchange
+  if (found.credential.size + found.personal.size === 0 && !hasPersonalLogin && !hasTokenExchange)
+    return { ...server, ...plain }
   const names = { credential: [...found.credential].sort(), personal: [...found.personal].sort() }
-  return { ...server, credentials: { ...names, ...(hasPersonalLogin && { hasPersonalLogin }) } }
+  return {
+    ...server,
+    credentials: {
+      ...names,
+      ...(hasPersonalLogin && { hasPersonalLogin }),
+      ...(hasTokenExchange && { hasTokenExchange }),
+    },
+  }
 }
 
 /**

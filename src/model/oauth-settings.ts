@@ -15,7 +15,7 @@ export type OAuthSettings = {
   Record<'clientId' | 'clientSecret' | 'audience' | 'redirectUri' | (typeof issuerUrlKeys)[number], string | null>
 >
 
-export const oauthGrants = ['authorization_code', 'client_credentials'] as const
+export const oauthGrants = ['authorization_code', 'client_credentials', 'token_exchange'] as const
 export const oauthOwners = ['cluster', 'principal'] as const
 export const clientAuthMethods = ['client_secret_basic', 'client_secret_post'] as const
 export const issuerUrlKeys = ['issuer', 'tokenUrl', 'authorizationUrl', 'registrationUrl', 'revocationUrl'] as const

@@ -15,7 +15,7 @@ import { recheckAfterCatchUp } from '../features/security/access/start-gate.ts'
 import { checkTaskOwnership } from '../features/security/access/task-ownership.ts'
 import type { AuditRecorder } from '../features/security/audit/recorder.ts'
 import { addConnectLinks } from '../features/security/credentials/personal/connect-links.ts'
-import { attachForwardedHeaders } from '../features/security/identity/stages.ts'
+import { attachForwardedHeaders, attachSubjectToken } from '../features/security/identity/stages.ts'
 import { batchOutcomes } from '../mcp/calls/batched-outcomes.ts'
 import { guarding, observing, type CallEnd, type Execute, type Receive } from '../mcp/calls/stages.ts'
 import type { Invoke } from '../operations/registry.ts'
@@ -96,6 +96,8 @@ export function declarePipelines(parts: PipelineParts, providers: StageProviders
     keyed.deduplicate,
     // The node's own tools have no replicas. Each invokes an operation.
     serveBuiltinTools,
+    // Last, so that no stage that records or holds a call sees the token.
+    attachSubjectToken(servers.policyOf, parts.consensus.sealer),
   ]
   // Routing follows: it chooses a replica, and retries where that is safe.
   calls.routeAfter(receiving)

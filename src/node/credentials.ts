@@ -8,6 +8,7 @@ import { OAuthHttp } from '../features/security/credentials/oauth-http.ts'
 import { ServerAccounts } from '../features/security/credentials/personal/server-accounts.ts'
 import { ServerTokens } from '../features/security/credentials/server-tokens.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
+import { TokenExchange } from '../features/security/identity/token-exchange.ts'
 import type { ConfiguredServer } from '../model/configured-server.ts'
 import type { NodeId } from '../model/ids.ts'
 import { ReconcileLoop } from '../state/reconcile-loop.ts'
@@ -66,8 +67,18 @@ export function wireCredentials(
     return target && tokensOf(target)
   })
   const onAccessChanged = (listener: () => void): (() => void) => access.policies.onChanged(listener)
+  const exchange = new TokenExchange({ ...ports, policies: access.policies, log })
   upstreams.provideAccounts(
-    new ServerAccounts({ ...ports, personal, listings, grants: state, targetOf: targetFor, tokensOf, onAccessChanged }),
+    new ServerAccounts({
+      ...ports,
+      personal,
+      listings,
+      grants: state,
+      targetOf: targetFor,
+      tokensOf,
+      exchange,
+      onAccessChanged,
+    }),
   )
 
   const logins = new Logins({ ...ports, registry, personal: personal.state, httpOf, challenges })

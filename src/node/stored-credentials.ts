@@ -19,6 +19,7 @@ import { PersonalCredentials } from '../features/security/credentials/personal/p
 import { PersonalListings } from '../features/security/credentials/personal/personal-listings.ts'
 import { personalCredentialsState } from '../features/security/credentials/personal/state.ts'
 import { credentialsState } from '../features/security/credentials/state.ts'
+import { authorizeExchange } from '../features/security/identity/registration.ts'
 import type { RegistryCredentials } from '../features/servers/registry/credentials-port.ts'
 import { replicaIndex, type ReplicaIndex } from '../features/servers/registry/replica-index.ts'
 import { instanceOf } from '../mcp/routing/personal-servers.ts'
@@ -54,6 +55,13 @@ export function makeStoredCredentials(
     onChanged: (listener) => named.onChanged(listener),
     async authorize(change, request) {
       const approvals = [await named.authorize(change, request), personal.authorize(change, request)]
+      const { server, written, stored } = change
+      await authorizeExchange({
+        server,
+        isAdmin: access.allows(request, 'admin'),
+        hasNewRecipient: !stored || named.recipientOf(server.name, stored) !== named.recipientOf(server.name, written),
+        issuer: access.policies.current.jwt?.issuer,
+      })
       return async () => void (await Promise.all(approvals.map((approve) => approve())))
     },
   }

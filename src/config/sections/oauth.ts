@@ -81,8 +81,11 @@ const settings = z
     authorizationParameters: authorizationParametersKey,
     audience: optionalText({ about: 'audience parameter, for issuers that need one', ...filled }),
   })
-  .superRefine(({ grant, clientId, clientSecret, issuer, tokenUrl }, context) => {
+  .superRefine(({ grant, owner, clientId, clientSecret, issuer, tokenUrl }, context) => {
     const reject = (message: string): void => context.addIssue({ code: 'custom', message })
+    if (grant === 'token_exchange' && owner === 'cluster')
+      reject("token_exchange uses each caller's own token; remove owner")
+    if (grant === 'token_exchange' && clientSecret !== null && clientId === null) reject('clientSecret needs clientId')
     if (grant !== 'client_credentials') return
     if (clientId === null || clientSecret === null) reject('client_credentials needs clientId and clientSecret')
     else if (issuer === null && tokenUrl === null) reject('set issuer or tokenUrl to say who may receive clientSecret')

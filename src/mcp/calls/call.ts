@@ -29,6 +29,8 @@ export type Call = {
   readonly context?: RequestContext
   /** The client's headers that the server's `forwardHeaders` lists, by lower-case name. */
   readonly forwardedHeaders?: Readonly<Record<string, string>> | undefined
+  /** The caller's JWT, sealed, for a server with token exchange. Set just before routing, so that nothing stores it. */
+  readonly subjectToken?: string | undefined
   /** Amounts of `node.capacity` to hold during the call. They override the tool's declared amounts by name. */
   readonly resources?: Readonly<Record<string, number>>
   /** Made by an operation or a resource search that has charged the caller's rate limit, and filters any lists that it gets. */

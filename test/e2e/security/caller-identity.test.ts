@@ -5,16 +5,19 @@ import { text } from 'node:stream/consumers'
 import { Client } from '@modelcontextprotocol/sdk/client/index.js'
 import { SSEClientTransport } from '@modelcontextprotocol/sdk/client/sse.js'
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js'
-import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { decodeJwt, exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
+import { waitFor } from '../../wait.ts'
 import { modernRequest } from '../modern-client.ts'
-import { apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
+import { storedText } from '../stored-text.ts'
+import { answers, apiKeysOf, keyOf, send, sendUntil } from './principals.ts'
 
 vi.setConfig({ testTimeout: 90_000, hookTimeout: 120_000 })
 
 let cluster, issuer, upstream, keys, n1, n2
 const placement = { where: { node: 'n1' } }
+const exchange = { grant: 'token_exchange', audience: 'crm' }
 const callerKeys = {
   identityHeaders: { 'X-User': 'principal', 'X-Roles': 'roles' },
   forwardHeaders: ['X-Tenant', 'X-Copy'],
@@ -22,6 +25,8 @@ const callerKeys = {
 /** The headers of every request that a server has received. */
 const received = []
 const userTokens = []
+const exchanges = []
+const revoked = new Set()
 
 async function listen(handle) {
   const server = createServer(async (req, res) => {
@@ -33,15 +38,29 @@ async function listen(handle) {
   return { url: `http://127.0.0.1:${server.address().port}`, stop: () => server.close().closeAllConnections() }
 }
 
-async function serveIssuer({ req, reply }) {
+async function serveIssuer({ req, reply, body }) {
+  if (req.url === '/token' || req.url === '/other-token') {
+    const form = Object.fromEntries(new URLSearchParams(body))
+    const { sub } = decodeJwt(form.subject_token)
+    exchanges.push({ ...form, sub, path: req.url, client: req.headers.authorization })
+    if (sub === 'banned')
+      return reply(400, { error: 'invalid_grant', error_description: `no licence for ${form.subject_token}` })
+    const token =
+      sub === 'echoed' ? form.subject_token : `${sub}@${form.audience}#${exchangesOf(sub).length}.planted-exchange`
+    return reply(200, { access_token: token, token_type: 'Bearer', expires_in: sub === 'brief' ? 2 : 600 })
+  }
   if (req.url === '/keys') return reply(200, { keys: [await exportJWK(keys.publicKey)] })
   return reply(200, { issuer: issuer.url, jwks_uri: `${issuer.url}/keys`, token_endpoint: `${issuer.url}/token` })
 }
+
+const exchangesOf = (subject) => exchanges.filter(({ sub }) => sub === subject)
 
 let sseStream
 /** Its tool returns the request's headers. `/modern` speaks MCP 2026-07-28, and `/sse` the HTTP+SSE transport. */
 function serveMcp({ req, res, reply, body }) {
   received.push(req.headers)
+  if (revoked.has(req.headers.authorization?.split('.')[0]))
+    return res.writeHead(401, { 'www-authenticate': 'Bearer error="invalid_token"' }).end()
   if (req.url === '/sse') {
     sseStream = res.writeHead(200, { 'content-type': 'text/event-stream' })
     return res.write('event: endpoint\ndata: /messages\n\n')
@@ -129,13 +148,22 @@ beforeAll(async () => {
     legacy: { url: `${upstream.url}/legacy`, ...callerKeys, placement },
     modern: { url: `${upstream.url}/modern`, protocol: 'modern', ...callerKeys, placement },
     sse: { url: `${upstream.url}/sse`, type: 'sse', isolation: 'shared', ...callerKeys, placement },
+    crm: { url: `${upstream.url}/crm`, oauth: exchange, ...callerKeys, placement },
+    erp: {
+      url: `${upstream.url}/modern`,
+      protocol: 'modern',
+      oauth: { ...exchange, audience: 'erp', tokenUrl: `${issuer.url}/other-token` },
+      placement,
+    },
     plain: { url: `${upstream.url}/plain`, placement },
   }
   const auth = {
     jwt: { issuer: issuer.url, audience: 'quorate' },
+    login: { clientId: 'quorate', clientSecret: 'planted-secret' },
     apiKeys: apiKeysOf({ admin: 'admin', ops: 'operator', ci: 'client' }),
   }
-  cluster = await startLocalCluster({ nodes: 2, config: { log: { level: 'debug' }, auth }, servers })
+  const policies = [{ name: 'careful', tools: ['*__held'], approval: {} }]
+  cluster = await startLocalCluster({ nodes: 2, config: { log: { level: 'debug' }, auth, policies }, servers })
   ;[n1, n2] = cluster.nodes
   await Promise.all(Object.keys(servers).map(ready))
 })
@@ -188,4 +216,99 @@ it.each([
 ])('refuses the definition %j', async (entry, reason) => {
   const { status, body } = await register('admin', entry)
   expect([status, body.error.message]).toEqual([400, expect.stringContaining(reason)])
+})
+
+const accountAt = async (server, token) => (await viaApi(`${server}__headers`, bearer(token))).authorization
+
+it.each(Object.keys(clients))("exchanges each caller's own token, once, over %s", async (client) => {
+  for (const user of [`ann-${client}`, `bob-${client}`]) {
+    const headers = bearer(await tokenOf(user))
+    for (let turn = 0; turn < 2; turn += 1)
+      expect(await clients[client]('crm__headers', headers)).toMatchObject({
+        authorization: `Bearer ${user}@crm#1`,
+        'x-user': `jwt:${user}`,
+      })
+  }
+})
+
+it('sends the sign-in client to the issuer, but not to the token URL of a file', async () => {
+  const token = await tokenOf('cy')
+  await accountAt('crm', token)
+  await accountAt('erp', token)
+  const request = {
+    grant_type: 'urn:ietf:params:oauth:grant-type:token-exchange',
+    subject_token: token,
+    subject_token_type: 'urn:ietf:params:oauth:token-type:access_token',
+  }
+  expect(exchangesOf('cy').toSorted((a, b) => a.audience.localeCompare(b.audience))).toMatchObject([
+    { ...request, audience: 'crm', path: '/token', client: `Basic ${btoa('quorate:planted-secret')}` },
+    { ...request, audience: 'erp', path: '/other-token', client: undefined },
+  ])
+  expect(await accountAt('erp', token)).toMatch(/^Bearer cy@erp#/)
+})
+
+it("exchanges the caller's newest token near expiry, and after a 401", async () => {
+  const first = await accountAt('crm', await tokenOf('brief'))
+  const newer = await tokenOf('brief')
+  await waitFor('another token', async () => (await accountAt('crm', newer)) !== first)
+  expect(exchangesOf('brief').at(-1).subject_token).toBe(newer)
+
+  const token = await tokenOf('dee')
+  const rejected = await accountAt('crm', token)
+  revoked.add(rejected)
+  const replacement = await accountAt('crm', token)
+  expect(replacement).toMatch(/^Bearer dee@crm#/)
+  expect(replacement).not.toBe(rejected)
+})
+
+it("shows the issuer's refusal, and never passes on the caller's own token", async () => {
+  const { message } = await viaApi('crm__connect_account', bearer(await tokenOf('banned')))
+  expect(message).toContain('invalid_grant (no licence for [redacted])')
+  expect((await viaApi('crm__headers', bearer(await tokenOf('banned')))).message).toContain('invalid_grant')
+  expect((await viaApi('crm__headers', bearer(await tokenOf('echoed')))).message).toContain("the caller's own token")
+})
+
+it('refuses an API key, and a step even if a token of its principal is cached', async () => {
+  expect(await viaApi('crm__headers', bearer(keyOf('ci')))).toMatchObject({
+    code: 'credential-required',
+    message: expect.stringMatching(/key:ci has none; sign in, for example with "quorate login"$/),
+  })
+  const token = await tokenOf('eve')
+  expect(await accountAt('crm', token)).toMatch(/^Bearer eve@crm#/)
+  expect((await runStep(token, 'crm__headers')).error).toMatchObject({
+    code: 'credential-required',
+    message: expect.stringContaining('a workflow step has none'),
+  })
+})
+
+it('sends an approved call with its headers and the token of the caller that waits', async () => {
+  const answer = viaApi('crm__held', { ...bearer(await tokenOf('fay')), 'x-tenant': 'acme' })
+  const { approvals } = await sendUntil(n2, 'admin', 'GET /approvals', (body) => body.approvals.length > 0)
+  await send(n2, 'admin', `POST /approvals/${approvals[0].id}/approve`, {})
+  expect(await answer).toMatchObject({ authorization: expect.stringMatching(/^Bearer fay@crm#/), 'x-tenant': 'acme' })
+})
+
+it("lets nobody choose through the API who receives callers' tokens, and only an admin who receives the new ones", async () => {
+  const refusals = [
+    await register('admin', { oauth: { ...exchange, tokenUrl: `${upstream.url}/token` } }),
+    await register('admin', { oauth: { ...exchange, issuer: upstream.url } }),
+    await register('ops', { oauth: exchange }),
+  ]
+  expect(refusals.map(({ status }) => status)).toEqual([403, 403, 403])
+  expect((await register('admin', { oauth: exchange, placement })).status).toBe(201)
+  await ready('added')
+  expect(await accountAt('added', await tokenOf('gil'))).toMatch(/^Bearer gil@crm#/)
+  const patch = async (body) => (await send(n2, 'ops', 'PATCH /servers/added', body)).status
+  expect(await patch({ url: `${upstream.url}/elsewhere` })).toBe(403)
+  expect(await patch({ oauth: { audience: 'quorate' } })).toBe(403)
+  expect(await patch({ timeoutMs: 50_000 })).toBe(200)
+})
+
+it('keeps tokens out of servers, answers, logs, audit records and stored state', async () => {
+  await send(n1, 'admin', 'GET /audit?limit=1000')
+  await send(n1, 'admin', 'GET /snapshot')
+  const stored = answers.join() + storedText(cluster.dir)
+  const everything = stored + JSON.stringify(received)
+  expect(userTokens.filter((token) => everything.includes(token.split('.')[2]))).toEqual([])
+  expect(stored.match(/planted-(?:exchange|tenant)/)?.[0]).toBeUndefined()
 })

@@ -108,6 +108,6 @@ const missing =
   'authentication is required: send a key or token in the Authorization or X-API-Key header; the CLI reads QUORATE_API_KEY'
 
 /** X-API-Key comes first, because a proxy may use Authorization for its own purposes. Empty if there is no credential. */
-export function credentialOf({ headers }: IncomingMessage): string {
+export function credentialOf({ headers }: Pick<IncomingMessage, 'headers'>): string {
   return headers['x-api-key']?.toString() || (/^bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '')
 }

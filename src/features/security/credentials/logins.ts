@@ -135,6 +135,7 @@ export class Logins {
     const target = targetOf(server, entry.source === 'api')
     const conflict = (text: string): OperatingError => new OperatingError('conflict', `server "${name}" ${text}`)
     if (target === undefined) throw conflict('has no URL and cannot use OAuth; pass its credentials in env')
+    if (target.oauth.grant === 'token_exchange') throw conflict("exchanges each caller's token and has no login")
     if (isPersonal(server) && target.oauth.grant === undefined)
       throw conflict('uses personal credentials, not a login; see "quorate credential list"')
     // The caller was authorized for one kind of login.

@@ -1,5 +1,6 @@
 /** Operations that log in to hosted servers. With `oauth.owner: principal`, any role uses them for its own login. None returns a token. */
 import { z } from 'zod'
+import { oauthGrants } from '../../../model/oauth-settings.ts'
 import { timestamp } from '../../../operations/fields.ts'
 import { defineOperation } from '../../../operations/operation.ts'
 
@@ -15,7 +16,7 @@ export const serverCredentials = defineOperation({
   output: z.object({
     name: z.string(),
     status: z.enum(['none', 'active', 'login-required']),
-    grant: z.enum(['authorization_code', 'client_credentials']),
+    grant: z.enum(oauthGrants),
     owner: z.enum(['cluster', 'principal']).optional().describe("`principal`: this is the caller's own login."),
     issuer: z.string().nullable(),
     scope: z.string().nullable().describe('The requested scopes.'),

@@ -1,6 +1,7 @@
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ServerPolicy } from '../../../model/server-policy.ts'
 import type { Sealer } from '../../../state/sealer.ts'
+import { credentialOf } from '../access/authenticator.ts'
 import { forwardable, inboundKey, inboundOf, type Inbound, type InboundContext } from './inbound.ts'
 
 /** Carries what servers need of an HTTP+SSE message's request to the node that holds the session's stream. */
@@ -22,9 +23,14 @@ export class InboundTransfer {
   seal(context: RequestContext | undefined): string | undefined {
     const inbound = inboundOf(context)
     if (inbound === undefined) return undefined
-    const headers = forwardable(inbound, this.headerNames())
+    const { issuer } = inbound
+    const needsJwt = issuer !== undefined && this.#policies().some(({ credentials }) => credentials?.hasTokenExchange)
+    const headers = {
+      ...forwardable(inbound, this.headerNames()),
+      ...(needsJwt && { authorization: `Bearer ${credentialOf(inbound)}` }),
+    }
     if (Object.keys(headers).length === 0) return undefined
-    return this.#sealer.sealTransient(JSON.stringify({ headers }), purpose)
+    return this.#sealer.sealTransient(JSON.stringify({ headers, ...(needsJwt && { issuer }) }), purpose)
   }
 
   restore(context: RequestContext, sealed: string | undefined): InboundContext {

@@ -3,6 +3,7 @@ import type { Receive } from '../../../mcp/calls/stages.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import { forwardable, inboundOf } from './inbound.ts'
+import { sealSubjectToken, type SubjectSealer } from './subject-token.ts'
 
 /** An approved call keeps the headers with which it was held. */
 export function attachForwardedHeaders(policyOf: PolicyLookup): Stage<Receive> {
@@ -11,4 +12,11 @@ export function attachForwardedHeaders(policyOf: PolicyLookup): Stage<Receive> {
     const inbound = names && call.approval === undefined ? inboundOf(call.context) : undefined
     return next(names && inbound ? { ...call, forwardedHeaders: forwardable(inbound, names) } : call, caller, delivery)
   }
+}
+
+export function attachSubjectToken(policyOf: PolicyLookup, sealer: SubjectSealer): Stage<Receive> {
+  return (next) => (call, caller, delivery) =>
+    policyOf(call.server)?.credentials?.hasTokenExchange
+      ? next({ ...call, subjectToken: sealSubjectToken(sealer, call) }, caller, delivery)
+      : next(call, caller, delivery)
 }

@@ -159,6 +159,8 @@ export class HttpServer {
     if (isBasic) return '; check the user and password in its URL'
     if (tokens === undefined || 'authorization' in this.#headers) return ''
     if (link.oauth?.grant === 'client_credentials') return lacksScope ? '; add them to oauth.scopes' : ''
+    if (link.oauth?.grant === 'token_exchange' && lacksScope) return '; add them to oauth.scopes'
+    if (link.oauth?.grant === 'token_exchange') return status === 401 ? '; check oauth.audience and oauth.resource' : ''
     const login = `run "quorate server login ${server.name}"`
     if (lacksScope) return `; to grant them, ${login}`
     return status === 401 ? `; if it uses OAuth, ${login}` : ''

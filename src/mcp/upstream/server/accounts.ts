@@ -4,6 +4,7 @@ import type { ServerName } from '../../../model/ids.ts'
 import type { Offer } from '../../../model/offer.ts'
 import type { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal, RequestContext } from '../../../model/principal.ts'
+import type { Call } from '../../calls/call.ts'
 import type { TokenSource } from '../http/token-source.ts'
 
 export type Accounts = {
@@ -24,6 +25,8 @@ export type Account = {
   readonly principal: Principal
   /** A connection is replaced when this changes. */
   readonly version: string
+  /** Set if each call must bring a credential of its own. Resolves with the reason to refuse the call, or null. */
+  readonly admit?: (call: Call) => Promise<OperatingError | null>
   /** Called once for each connection. Throws an OperatingError if a value cannot be used. */
   open(): ConnectionCredentials
 }

@@ -101,6 +101,7 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
     let account = accounts.find(server, call.context)
     if (account instanceof OperatingError)
       account = await accounts.catchUp().then(() => accounts.find(server, call.context))
+    if (!(account instanceof OperatingError) && account.admit) account = (await account.admit(call)) ?? account
     const own = account instanceof OperatingError ? account : this.#use(account)
     if (own instanceof OperatingError) return { kind: 'rejected', error: own }
     own.context = call.context

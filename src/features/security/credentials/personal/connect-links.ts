@@ -27,7 +27,9 @@ export function addConnectLinks({ policyOf, owners, capabilitiesOf, publicUrl }:
     if (outcome.kind !== 'rejected' || outcome.error.code !== 'credential-required') return outcome
     const { server, method, context, client, origin } = call
     const account = owners.accountOf(context?.principal)
-    if (account === null) return outcome
+    // No page can give a caller the JWT that token exchange needs.
+    const needsJwt = policyOf(server)?.credentials?.hasTokenExchange && !outcome.error.details?.['credential']
+    if (account === null || needsJwt) return outcome
     const url = `${publicUrl()}/#/connections/${server}?for=${account}`
     const message = `${outcome.error.message}, or open ${url}`
     const capabilities = client?.capabilities ?? (origin === null ? undefined : capabilitiesOf(origin.session))

@@ -73,7 +73,10 @@ export function handlePersonalCredentials(operations: OperationRegistry, ports: 
         `this link was made for another user, and you are signed in as ${principal.id}; sign in as the user whose client showed it`,
       )
     await ignoreRefusal(state.barrier(catchUpMs))
-    const servers = loader.servers.filter(({ name }) => maySee(request, name))
+    // Token exchange leaves nothing to connect.
+    const servers = loader.servers.filter(
+      ({ name, credentials: use }) => maySee(request, name) && !(use?.hasTokenExchange && use.personal.length === 0),
+    )
     const connections = await Promise.all(servers.map((server) => connectionOf(ports, account, server)))
     return { connections: connections.sort((a, b) => a.server.localeCompare(b.server)) }
   })

@@ -13,6 +13,7 @@ import { toJsonText } from '../../../../std/json-text.ts'
 import { LightSignal, type Signal } from '../../../../std/signal.ts'
 import { within } from '../../../../std/within.ts'
 import type { Registry } from '../../../servers/registry/registry.ts'
+import { hasSubjectToken } from '../../identity/subject-token.ts'
 import type { PersonalCredentials } from './personal-credentials.ts'
 
 /** Opens a caller's connections to the personal servers whose listings it lacks, or has only from an earlier start. */
@@ -44,6 +45,7 @@ export class ListingLoader {
     const attempts = this.servers.flatMap(({ name, credentials: use }) => {
       const instances = runningInstances(name)
       if (instances.length === 0 || instances.includes(offers.get(`${account}/${name}`)?.instance ?? '')) return []
+      if (use?.hasTokenExchange && !hasSubjectToken(context)) return []
       const needed = [
         ...(use?.personal ?? []).map((each) => credentials.get(`${account}/${each}`)),
         ...(use?.hasPersonalLogin ? [logins.get(`${account}/${name}`)] : []),

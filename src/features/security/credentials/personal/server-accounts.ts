@@ -8,6 +8,7 @@ import type { RequestContext } from '../../../../model/principal.ts'
 import type { ModuleHandle } from '../../../../state/module-handle.ts'
 import type { Sealer } from '../../../../state/sealer.ts'
 import type { Clock } from '../../../../std/clock.ts'
+import { lacksJwt, type TokenExchange } from '../../identity/token-exchange.ts'
 import { forAccount, isUsable, openGrant, type Target } from '../grant.ts'
 import type { credentialsState } from '../state.ts'
 import { whyNoAccount } from './owners.ts'
@@ -28,6 +29,9 @@ export class ServerAccounts implements Accounts {
     const { personal, tokensOf } = this.#ports
     const principal = context?.principal
     const id = personal.owners.accountOf(principal)
+    const hasExchange = server.credentials?.hasTokenExchange === true
+    if (hasExchange && !principal?.id.startsWith('jwt:'))
+      return lacksJwt({ server: server.name, ...(context && { context }) })
     if (id === null || !principal)
       return new OperatingError('credential-required', `server ${server.name}: ${whyNoAccount(principal)}`)
 
@@ -41,17 +45,19 @@ export class ServerAccounts implements Accounts {
     const problem = target && server.credentials?.hasPersonalLogin ? this.#loginProblem(target) : null
     if (problem !== null) return problem
 
-    const login = personal.state.tables.logins.get(`${id}/${server.name}`) ?? 0
+    const exchange = target && hasExchange ? this.#ports.exchange.of(server, target, id) : undefined
+    const login = exchange?.version ?? personal.state.tables.logins.get(`${id}/${server.name}`) ?? 0
     return {
       id,
       principal,
       version: [login, ...Array.from(stored.values(), ({ version }) => version)].join(),
+      ...(exchange && { admit: exchange.admit }),
       open() {
         const values = Object.fromEntries([...stored].map(([name, each]) => [name, personal.open(id, name, each)]))
         return {
           server: { ...withCredentialValues(server, values), account: id },
           secrets: [...Object.values(server.secrets ?? {}), ...Object.values(values)],
-          tokens: target && tokensOf(target),
+          tokens: exchange?.tokens ?? (target && tokensOf(target)),
         }
       },
     }
@@ -112,6 +118,7 @@ export type ServerAccountPorts = {
   readonly grants: ModuleHandle<typeof credentialsState>
   readonly targetOf: (server: ConfiguredServer) => Target | undefined
   readonly tokensOf: (target: Target) => TokenSource
+  readonly exchange: Pick<TokenExchange, 'of'>
   readonly onAccessChanged: (listener: () => void) => () => void
   readonly sealer: Sealer
   readonly clock: Clock
