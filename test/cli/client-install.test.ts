@@ -35,7 +35,7 @@ beforeEach(() => {
   home = fs.mkdtempSync(path.join(tmpdir(), 'quorate-home-'))
   node.answers.set('GET /v1/tools', { body: { tools: [] } })
   node.answers.set('GET /v1/status', { body: {} })
-  node.answers.set('GET /v1/groups/support', { body: {} })
+  node.answers.set('GET /v1/groups', { body: { groups: [{ name: 'support' }] } })
 })
 afterEach(() => {
   vi.restoreAllMocks()
@@ -79,6 +79,26 @@ it('writes the file of a project, for a group', async () => {
   vi.spyOn(process, 'cwd').mockReturnValue(at('project'))
   await install('vscode --project --group support')
   expect(JSON.parse(read('project/.vscode/mcp.json')).servers['quorate-support'].url).toBe(`${url}/mcp/group/support`)
+})
+
+it('refuses a mistyped group, unless it is forced', async () => {
+  expect(await install('cursor --group suport')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/group "suport" not found.*did you mean support\?/),
+  })
+  expect(fs.existsSync(at(cursor))).toBe(false)
+  expect((await install('cursor --group suport --force')).stderr).toContain('group "suport" does not exist yet')
+  expect(read(cursor)).toContain('/mcp/group/suport')
+  expect(await install('cursor --group support')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warn') })
+})
+
+it.each([refuse(403, 'denied'), refuse(404, 'not-found')])('warns if it cannot list the groups: %#', async (answer) => {
+  node.answers.set('GET /v1/groups', answer)
+  expect(await install('cursor --group sales')).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('warning: cannot check that group "sales" exists'),
+  })
+  expect(read(cursor)).toContain('/mcp/group/sales')
 })
 
 /** Whether `after` is `before` with one piece of text inserted. */

@@ -14,6 +14,7 @@ beforeAll(async () => {
   node.answers.set('GET /v1/tools', { body: { tools: named('sql__query', 'sql__execute', 'sql__$(id)') } })
   node.answers.set('GET /v1/members', { body: { members: [{ id: 'n1' }, { id: 'edge' }] } })
   node.answers.set('GET /v1/workflows', { body: { workflows: named('report') } })
+  node.answers.set('GET /v1/groups', { body: { groups: named('support') } })
   node.answers.set('GET /v1/keys', refuse(403, 'denied'))
 })
 afterAll(() => node.close())
@@ -36,6 +37,7 @@ it.each([
   ['server add m -- npx --', ''],
   [`tool call --args '{"a": 1}' sql__`, 'sql__query sql__execute'],
   ['run list --workflow ', 'report'],
+  ['client install cursor --group s', 'support'],
   ['raft transfer e', 'edge'],
   ['key revoke ', ''],
   ['kv get ', ''],
@@ -62,6 +64,7 @@ it.each([
   ['server show memroy', 'GET /v1/servers/memroy', 'memroy', '; did you mean memory?'],
   ['server logs sql --node egde', 'GET /v1/servers/sql/logs', 'egde', '; did you mean edge?'],
   ['workflow show Report', 'GET /v1/workflows/Report', 'Report', '; did you mean report?'],
+  ['group show suport', 'GET /v1/groups/suport', 'suport', '; did you mean support?'],
   ['server show weather', 'GET /v1/servers/weather', 'weather', ''],
   ['key revoke ada', 'DELETE /v1/keys/ada', 'ada', ''],
 ])('suggests a name for: %s', async (line, route, typed, suggestion) => {

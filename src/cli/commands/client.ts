@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import path from 'node:path'
 import { Argument, Option, type Command } from 'commander'
+import { groupList } from '../../features/clients/groups/operations.ts'
 import { toolList } from '../../features/clients/tools/operations.ts'
 import { describeError, OperatingError } from '../../model/operating-error.ts'
 import { decodeText } from '../../std/decode-text.ts'
@@ -44,7 +45,7 @@ export function addClient(program: Command, context: CommandContext): void {
     )
     .addOption(new Option('--project', "write the current directory's file instead of your own").conflicts('file'))
     .option('--file <file>', "write this file, in the client's format")
-    .option('--force', 'replace a different entry of the same name')
+    .option('--force', 'replace a different entry of the same name, or accept an unknown group')
     .option('--dry-run', 'print the entry, and change nothing')
     .action((name: ClientName, options: Options) => context.run(() => install(context.terminal, name, options)))
   withExamples(
@@ -64,6 +65,7 @@ async function install(terminal: Terminal, clientName: ClientName, options: Opti
   const file = fileOf(terminal, client, options)
   const connection = connectionOf(terminal, client, options)
   const key = await keyOf(terminal, clientName, options)
+  if (group !== undefined) await checkGroup(terminal, options, group)
   const holdsKey = key !== null && 'value' in key
   const shown = client.entry(connection, holdsKey ? { value: '[redacted]' } : key)
   // Printed first, so that it can be added by hand to a file that cannot be edited.
@@ -140,10 +142,31 @@ async function keyOf(terminal: Terminal, name: ClientName, { keyFile }: Options)
   return { value: text.trim() }
 }
 
+/** Asks with the shell's credentials, because a client's key usually may not list groups. */
+async function checkGroup(terminal: Terminal, options: Options, group: string): Promise<void> {
+  const client = makeClient(terminal, nodeUrls(terminal, options).join(','))
+  try {
+    const { groups, next } = await client.call(groupList, { limit: 1000 }, { waitMs: checkWithinMs })
+    if (next !== undefined || groups.some(({ name }) => name === group)) return
+  } catch (error) {
+    if (!(error instanceof OperatingError) || error.code === 'cancelled') throw error
+    return warn(terminal, `cannot check that group "${group}" exists: ${describeError(error)}`)
+  } finally {
+    await client.close()
+  }
+  if (options.force !== true)
+    throw new OperatingError('not-found', `group "${group}" not found (--force writes the entry anyway)`)
+  warn(terminal, `group "${group}" does not exist yet; the client cannot connect until it does`)
+}
+
+function nodeUrls(terminal: Terminal, options: Options): string[] {
+  return urlsOf(terminal, options.url).map((url) => url.replace(/\/mcp\/.*/, '/mcp'))
+}
+
 /** A client reports little more than "failed", so try its credentials now. The cluster may also be started later. */
 async function checkAccess(terminal: Terminal, options: Options, { kind }: Connection, key: Key): Promise<void> {
   const env = key !== null && 'value' in key ? { ...terminal.env, [keyVariable]: key.value } : terminal.env
-  const nodes = urlsOf(terminal, options.url).map((url) => url.replace(/\/mcp\/.*/, '/mcp'))
+  const nodes = nodeUrls(terminal, options)
   // Only the bridge can use the login that this CLI has saved.
   const isAnonymous = key === null && kind === 'http'
   const client = isAnonymous

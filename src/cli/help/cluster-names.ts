@@ -1,6 +1,7 @@
 /** Fetches the names that an argument or option can take, for completion and suggestions. */
 import type { Argument, Command, Option } from 'commander'
 import type { ApiClient, CallOptions } from '../../api/client/client.ts'
+import { groupList } from '../../features/clients/groups/operations.ts'
 import { promptList, toolList } from '../../features/clients/tools/operations.ts'
 import { nodeList } from '../../features/cluster/membership/operations.ts'
 import { keyList } from '../../features/security/access/operations.ts'
@@ -20,6 +21,7 @@ const sources = {
   server: async (client, options) => names((await client.call(serverList, { all: true }, options)).servers),
   tool: async (client, options) => names((await client.call(toolList, {}, options)).tools),
   prompt: async (client, options) => names((await client.call(promptList, {}, options)).prompts),
+  group: async (client, options) => names((await client.call(groupList, page, options)).groups),
   workflow: async (client, options) => names((await client.call(workflowList, page, options)).workflows),
   run: async (client, options) => ids((await client.call(runList, { limit: 20 }, options)).runs),
   node: async (client, options) => ids((await client.call(nodeList, {}, options)).members),
