@@ -89,7 +89,10 @@ it('refuses a mistyped group, unless it is forced', async () => {
   expect(fs.existsSync(at(cursor))).toBe(false)
   expect((await install('cursor --group suport --force')).stderr).toContain('group "suport" does not exist yet')
   expect(read(cursor)).toContain('/mcp/group/suport')
-  expect(await install('cursor --group support')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('warn') })
+  expect(await install('cursor --group support')).toMatchObject({
+    code: 0,
+    stderr: expect.not.stringContaining('warn'),
+  })
 })
 
 it.each([refuse(403, 'denied'), refuse(404, 'not-found')])('warns if it cannot list the groups: %#', async (answer) => {

@@ -6,7 +6,7 @@ import { quoted } from '../../../operations/validation.ts'
 import { toJsonText } from '../../../std/json-text.ts'
 import { Conversation, type ConversationOptions } from './conversation.ts'
 import { portableSchema } from './core/portable-schema.ts'
-import { buildPrompt } from './core/prompt.ts'
+import { buildPrompt, truncate } from './core/prompt.ts'
 import type { Model } from './model.ts'
 import type { queryCheck } from './operations.ts'
 import type { OfferedTool } from './toolbox.ts'
@@ -20,6 +20,8 @@ export async function checkModel(
   const seen: Observations = { promptChars: prompt.length, code, replies: 0, wasCalled: false }
   let steps = 0
   const observed: Model = async (request) => {
+    const last = request.messages.at(-1)
+    if (last?.role === 'tool' && last.isError) seen.rejection = last.text
     const reply = await model(request)
     seen.replies += 1
     if (typeof reply === 'object') seen.warning ??= reply?.warning
@@ -57,6 +59,8 @@ type Observations = {
   replies: number
   wasCalled: boolean
   warning?: string | undefined
+  /** Why the model's latest invalid call was rejected. */
+  rejection?: string
 }
 
 /** Keeps the price of a check low where `query.contextCharsMax` is large. */
@@ -64,7 +68,8 @@ const promptCharsMax = 40_000
 const toolName = 'get_tracking_code'
 
 /** `end` is the model's answer, or why there is none. */
-function checksOf({ promptChars, code, replies, wasCalled, warning }: Observations, end: string | Error): Check[] {
+function checksOf(seen: Observations, end: string | Error): Check[] {
+  const { promptChars, code, replies, wasCalled, warning, rejection } = seen
   const failure = typeof end === 'string' ? null : end.message
   const answer = typeof end === 'string' ? quoted(end) : ''
   if (replies === 0) return [{ name: 'request', ok: false, detail: failure ?? '' }]
@@ -76,6 +81,10 @@ function checksOf({ promptChars, code, replies, wasCalled, warning }: Observatio
       detail: warning ?? `no sign that ${promptChars} characters were cut`,
     },
   ]
+  if (!wasCalled && rejection !== undefined) {
+    const detail = `the model made no valid call (${truncate(rejection, 300)}); ${failure ?? 'choose a more capable model'}`
+    return [...first, { name: 'tool-call', ok: false, detail }]
+  }
   if (!wasCalled) {
     const cause = String(end).includes(toolName)
       ? "the model wrote the call as text; turn on the endpoint's tool call parser"

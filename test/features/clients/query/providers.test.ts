@@ -167,6 +167,8 @@ it('gets an answer from a model that calls tools whenever it has any', async () 
 it.each([
   ['openai', [], 'request', 'the script has ended'],
   ['ollama', [calls([['get_tracking_code', '{"order":1}']]), repeatsResult], 'context', 'OLLAMA_CONTEXT_LENGTH'],
+  ['openai', [calls([['get_tracking_code', '{}']]), says('Sorry.')], 'tool-call', 'no valid call (invalid arguments'],
+  ['openai', [calls([['track', '{"order":1}']]), says('Sorry.')], 'tool-call', 'no valid call (tool "track" is not'],
   ['openai', [says('I cannot know.')], 'tool-call', 'supports tools'],
   ['openai', [says(`${'Well. '.repeat(50)}{"name":"get_tracking_code"}`)], 'tool-call', 'as text'],
   ['openai', [calls([['get_tracking_code', '{"order":1}']]), says('ABC')], 'tool-result', 'lacks'],
