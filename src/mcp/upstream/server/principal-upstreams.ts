@@ -97,6 +97,8 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
     const { accounts, server, clock } = this.#options
     // The refresh of a list names no principal, and each connection follows its own.
     if (call.method === refreshListMethod) return emptyResult
+    // A ping follows a change of credentials at once. The old connection would publish the old account's listings.
+    if (isListingPing(call)) await accounts.catchUp()
     // The credential may have been set through another node a moment ago.
     let account = accounts.find(server, call.context)
     if (account instanceof OperatingError)
@@ -152,9 +154,7 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
       return { kind: 'rejected', error: new OperatingError('server-unavailable', message, { retry: 'elsewhere' }) }
     }
     const isConnect = toolNameOf(call) === connectTool && !own.offer.tools.includes(JSON.stringify(connectTool))
-    // A node sends this ping to have the caller's listings published.
-    if (!isConnect && (call.method !== 'ping' || call.origin !== null))
-      return own.upstream.call(sent, listener, cancelled)
+    if (!isConnect && !isListingPing(call)) return own.upstream.call(sent, listener, cancelled)
     await this.#publish(own)
     const text = `The account is connected to ${server.name}. List the tools again to see its tools.`
     return isConnect ? { kind: 'result', result: toJsonText({ content: [{ type: 'text', text }] }) } : emptyResult
@@ -263,6 +263,11 @@ export class PrincipalUpstreams implements Pick<ServerUpstreams, keyof ServerUps
   #all(): PrincipalUpstream[] {
     return [...this.#open.values(), ...this.#leaving]
   }
+}
+
+/** A node sends this ping to have the caller's listings published. */
+function isListingPing({ method, origin }: Call): boolean {
+  return method === 'ping' && origin === null
 }
 
 const emptyResult: Outcome = { kind: 'result', result: toJsonText({}) }
