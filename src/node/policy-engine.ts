@@ -87,7 +87,12 @@ export function startPolicyEngine(parts: PolicyEngineParts, ports: PolicyEngineP
     },
     test({ principal, ...input }, request) {
       const { keys } = access.policies.current
-      return explain(policies(), catalog(), input, principal ? testedPrincipal(principal, keys) : request.principal)
+      return explain(
+        policies(),
+        catalog(request),
+        input,
+        principal ? testedPrincipal(principal, keys) : request.principal,
+      )
     },
     warnings: () => policyWarnings(policies(), catalog()),
   }

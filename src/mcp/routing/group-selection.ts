@@ -17,6 +17,7 @@ import { emptyObject, membersOf, objectAt, objectText, patched } from '../protoc
 import type { ListingEntry } from './listing.ts'
 import type { OwnEntry } from './listing-contents.ts'
 import type { ListingSource } from './public-lists.ts'
+import { isPlaceholder } from './personal-servers.ts'
 import { publicName } from './public-name.ts'
 
 export type Selection = {
@@ -71,7 +72,9 @@ function select(definition: GroupDefinition, source: ListingSource, isWhole: boo
     return [{ server, name, own: real.own, priority, text, fixed: tool.arguments }]
   })
   const [isIncluded, isExcluded] = [entryMatcher(definition.include), entryMatcher(definition.exclude)]
-  const isSelected = ({ own }: OwnEntry): boolean => (isWhole || isIncluded(server, own)) && !isExcluded(server, own)
+  // A placeholder lists only `connect_account`, which stands in for the tools that the definition names.
+  const takesAll = isWhole || (isPlaceholder(contents) && namesServer(definition, server))
+  const isSelected = ({ own }: OwnEntry): boolean => (takesAll || isIncluded(server, own)) && !isExcluded(server, own)
   // Under its original name, a renamed tool could be called without its fixed arguments.
   const tools = lists.tools.filter((entry) => isSelected(entry) && !renamed.some(({ own }) => own === entry.own))
   const views = new Set([...tools, ...renamed].flatMap(({ text }) => viewUrisOf(text).map(({ uri }) => uri)))

@@ -35,6 +35,16 @@ export function instanceOf(initialize: JsonText | null | undefined): string | un
   return typeof instance === 'string' ? instance : undefined
 }
 
+/** Whether these are a personal server's listings as a principal sees them before it has connected. */
+export function isPlaceholder(listings: { readonly initialize: JsonText | null } | undefined): boolean {
+  return (instanceOf(listings?.initialize) ?? '') !== ''
+}
+
+/** The personal servers whose tools this catalog does not know. */
+export function placeholdersIn({ servers }: Pick<Catalog, 'servers'>): ServerName[] {
+  return [...servers.values()].filter((each) => isPlaceholder(each)).map(({ server }) => server)
+}
+
 /**
  * Finds a tool or prompt by its public name. Any `server__name` of a personal server is found, listed or not, so that a
  * caller who has not connected learns how to. A curated group serves only what it lists.

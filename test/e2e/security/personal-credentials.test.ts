@@ -58,8 +58,12 @@ beforeAll(async () => {
           when: 'has(annotations.destructiveHint) && annotations.destructiveHint',
           deny: 'Too risky',
         },
+        { name: 'by-name', tools: ['search__only_nobody'], deny: 'Not this one' },
       ],
-      groups: { finder: { include: ['search__*'], discovery: 'search' } },
+      groups: {
+        finder: { include: ['search__*'], discovery: 'search' },
+        desk: { include: ['search__leak'], tools: { me: { tool: 'search__whoami' } } },
+      },
       auth: { ...issuer.auth, apiKeys, roles: { narrow: { tools: ['search__*', 'tracker__*'] } } },
     },
     servers: {
@@ -151,6 +155,24 @@ it("loads the caller's list for a group's search and for a stateless call", asyn
 
   await set('ada', 'key', 'ada-planted-1')
   expect(await accountOf('ada', 'search')).toBe('ada')
+})
+
+it('offers connect_account in a group that names single tools, until the caller has connected', async () => {
+  const [eve, ada] = [await connect('eve', '/group/desk'), await connect('ada', '/group/desk')]
+  const namesOf = async (client) => (await client.listTools()).tools.map(({ name }) => name).sort()
+  expect([await namesOf(eve), await namesOf(ada)]).toEqual([['connect_account'], ['leak', 'me']])
+  await expect(eve.callTool({ name: 'connect_account' })).rejects.toThrow('/#/connections/search')
+})
+
+it("tests policies on the caller's own list, and does not warn of tools that only users see", async () => {
+  expect((await send(n2, 'admin', 'GET /groups/desk')).body.warnings).toEqual([])
+  expect((await send(n2, 'admin', 'GET /policies')).body.warnings).toEqual([])
+  const test = () => send(n2, 'ops', 'POST /policies/test', { tool: 'search__only_ops' })
+  expect((await test()).text).toContain('connect your own account first')
+  await set('ops', 'key', 'ops-planted-9')
+  expect((await test()).body).toMatchObject({ decision: 'deny', policy: 'careful' })
+  await send(n2, 'ops', 'DELETE /credentials/key?personal=true')
+  expect([await accountOf('bob', 'search'), await accountOf('ada', 'search')]).toEqual(['bob', 'ada'])
 })
 
 it("stays within isolatedMax, and keeps one user's failure from the others", async () => {

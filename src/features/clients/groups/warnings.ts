@@ -5,6 +5,7 @@ import { parseObject } from '../../../mcp/protocol/json-rpc.ts'
 import { entryMatcher, includesServer } from '../../../mcp/routing/group-selection.ts'
 import type { Endpoint } from '../../../mcp/routing/links.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
+import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
 import type { GroupDefinition } from '../../../model/group.ts'
 import { isObject } from '../../../std/is-object.ts'
@@ -35,7 +36,8 @@ function* unmatchedPatterns(definition: GroupDefinition, { catalog }: Endpoint):
         if (includesServer({ include: [pattern] }, server)) return true
         return [tools, prompts].some(({ entries }) => entries.some(({ own }) => matches(server, own)))
       })
-      if (!isUsed) yield `${key}: ${pattern} matches no tool or prompt${nameHint(pattern, catalog)}`
+      if (!isUsed && !isPersonalName(pattern, catalog))
+        yield `${key}: ${pattern} matches no tool or prompt${nameHint(pattern, catalog)}`
     }
 }
 
@@ -44,7 +46,8 @@ function* toolWarnings({ tools }: GroupDefinition, { catalog, lists }: Endpoint)
     const entry = lists.tools.find(name)
     const real = entry?.fixed && catalog.servers.get(entry.server)?.tools.find(entry.own)
     if (real === undefined) {
-      yield `tools.${name}: no server lists ${tool}, so the tool is left out${nameHint(tool, catalog)}`
+      if (!isPersonalName(tool, catalog))
+        yield `tools.${name}: no server lists ${tool}, so the tool is left out${nameHint(tool, catalog)}`
       continue
     }
     const properties = propertiesOf(real)
@@ -53,6 +56,11 @@ function* toolWarnings({ tools }: GroupDefinition, { catalog, lists }: Endpoint)
       if (problem !== undefined) yield `tools.${name}.arguments.${argument}: ${tool} ${problem}`
     }
   }
+}
+
+/** A personal server lists its tools only to each user, so their names cannot be checked. */
+function isPersonalName(name: string, catalog: Endpoint['catalog']): boolean {
+  return placeholdersIn(catalog).some((server) => name.startsWith(`${server}__`))
 }
 
 function* literalExpressions({ tools }: GroupDefinition): Generator<string> {

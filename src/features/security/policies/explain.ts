@@ -2,6 +2,7 @@
 import type { z } from 'zod'
 import { principalVariable } from '../../../expressions/principal.ts'
 import type { Catalog } from '../../../mcp/routing/catalog.ts'
+import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Principal } from '../../../model/principal.ts'
 import type { View } from '../../../operations/operation.ts'
@@ -9,7 +10,7 @@ import { quoted } from '../../../operations/validation.ts'
 import { asJsonText } from '../../../std/json-text.ts'
 import type { KnownKey } from '../access/core/policy.ts'
 import { judge, type Finding } from './core/judge.ts'
-import type { PolicySet } from './core/policy-set.ts'
+import { mayName, type PolicySet } from './core/policy-set.ts'
 import { findTool } from './guards.ts'
 import type { policyTest } from './operations.ts'
 
@@ -34,7 +35,9 @@ export function policyWarnings(policies: PolicySet, catalog: Catalog): string[] 
       .slice(0, 10)
       .map(({ policy }) => `"${policy.name}"`)
       .join(', ')
-  const unused = names(({ name }) => counts.get(name) === 0)
+  // A personal server lists its tools only to each user.
+  const personal = placeholdersIn(catalog)
+  const unused = names((policy) => counts.get(policy.name) === 0 && !personal.some((server) => mayName(policy, server)))
   const unguarded = names(({ check }) => check !== null && findTool(catalog, check.tool) === undefined)
   return [
     ...(unused === '' ? [] : [`no listed tool matches the policies ${unused}; check their patterns`]),
@@ -59,7 +62,12 @@ export function explain(
   principal: Principal | null,
 ): View<typeof policyTest.output> {
   const entry = findTool(catalog, input.tool)
-  if (entry === undefined) throw new OperatingError('not-found', `unknown tool ${quoted(input.tool)}; see "tool list"`)
+  if (entry === undefined) {
+    const personal = placeholdersIn(catalog).find((server) => input.tool.startsWith(`${server}__`))
+    const advice =
+      personal === undefined ? 'see "tool list"' : `server ${personal} is personal, so connect your own account first`
+    throw new OperatingError('not-found', `unknown tool ${quoted(input.tool)}; ${advice}`)
+  }
   const rules = policies.forTool(entry.server, entry.own, catalog.servers.get(entry.server)?.tools)
   const findings = judge(rules, asJsonText(`{"arguments":${input.arguments?.text ?? '{}'}}`), principal)
   const [decisive] = (['deny', 'approval', 'check'] as const).flatMap((effect) =>

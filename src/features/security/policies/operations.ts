@@ -72,6 +72,7 @@ export const policyTest = defineOperation({
   }),
   permission: 'read',
   mutates: false,
+  readsCatalog: true,
   rawFields: ['arguments'],
   bodyRequired: true,
 })

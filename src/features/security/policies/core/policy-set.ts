@@ -101,7 +101,7 @@ export class PolicySet {
   }
 }
 
-function mayName({ tools }: PolicyConfig, server: ServerName): boolean {
+export function mayName({ tools }: PolicyConfig, server: ServerName): boolean {
   return tools.some((pattern) => !pattern.includes('__') || namesServer(pattern, server))
 }
 
