@@ -29,10 +29,10 @@ const exchanges = []
 const revoked = new Set()
 
 async function listen(handle) {
-  const server = createServer(async (req, res) => {
+  const server = createServer((req, res) => {
     const reply = (status, body) =>
       res.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body))
-    await handle({ req, res, reply, body: await text(req) })
+    void text(req).then((body) => handle({ req, res, reply, body }))
   }).listen(0, '127.0.0.1')
   await once(server, 'listening')
   return { url: `http://127.0.0.1:${server.address().port}`, stop: () => server.close().closeAllConnections() }

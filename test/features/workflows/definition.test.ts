@@ -132,7 +132,7 @@ describe('definitions', () => {
     ['  b: { tool: t, when: "${{ inputs.n }} > 1" }', /line 4: steps.b.when: .*whole value/],
     ['  b: { tool: t, until: { condition: "${{ true }} && ${{ true }}" } }', /until.condition: .*whole value/],
     ['  b: { tool: t, compensate: { tool: t, arguments: "id=${{ output }}" } }', /compensate.arguments: .*whole value/],
-    ['  b:\n    tool: t\n    when: ! inputs.dryRun', /line 6: steps.b.when: YAML drops/],
+    ['  b:\n    tool: t\n    when: ! inputs.dryRun', /line 6: .*quote a string that starts with "!"/],
     ['  b:\n    sleepMs: ${{ true ? 1 : 2 }}', /line 5: .*put the expression in quotes/],
     ['  b: { tool: t, arguments: { ids: [12345678901234567890] } }', /arguments.ids\[0\]: .*quotes/],
     ['  b: { tool: t, arguments: { max: .inf } }', /arguments.max: .*quotes/],

@@ -93,7 +93,8 @@ describe('dispatch', () => {
     const remote = scripted({ replicas: on('n3'), answer: () => done })
     expect(await remote.dispatch.call(call, caller)).toBe(done)
     expect(remote.tried).toEqual(['n3'])
-    expect(remote.ended).toEqual([{ call, tool: 'read', outcome: done, durationMs: 5, node: 'n3' }])
+    const attempts = [{ node: 'n3', outcome: done }]
+    expect(remote.ended).toEqual([{ call, tool: 'read', outcome: done, durationMs: 5, node: 'n3', attempts }])
   })
 
   it.each(['not-sent', 'rejected'] as const)('tries the next replica after %s', async (kind) => {

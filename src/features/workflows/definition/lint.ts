@@ -55,11 +55,10 @@ export function* lint(definition: Definition, sourceLine: SourceLine): Generator
   yield* lintSchema(inputs, ['inputs'])
   yield* lintLiterals(rest, [], sourceLine)
   for (const section of ['steps', 'finally'] as const)
-    for (const [name, step] of Object.entries(definition[section] ?? {}))
-      yield* lintStep(step, [section, name], sourceLine)
+    for (const [name, step] of Object.entries(definition[section] ?? {})) yield* lintStep(step, [section, name])
 }
 
-function* lintStep(step: StepDefinition, base: Path, sourceLine: SourceLine): Generator<Problem> {
+function* lintStep(step: StepDefinition, base: Path): Generator<Problem> {
   for (const kind of ['signal', 'approval'] as const) yield* lintSchema(step[kind]?.schema, [...base, kind, 'schema'])
   if (
     typeof step.value === 'string' &&
@@ -82,8 +81,6 @@ function* lintStep(step: StepDefinition, base: Path, sourceLine: SourceLine): Ge
     const path = [...base, ...field]
     if (isInterpolated(value))
       yield { path, message: 'text around "${{ }}" makes this a string; write the whole value as one expression' }
-    else if (sourceLine(path).includes(`${field.at(-1)}: ! `))
-      yield { path, message: 'YAML drops a leading "!"; put the expression in quotes' }
   }
 }
 
