@@ -202,7 +202,8 @@ describe('the scrub of the files', () => {
   it('finds and repairs a corrupt vote file', async () => {
     await flip(path.join(dataDir, 'vote'), 30)
     await rm(path.join(dataDir, 'vote'))
-    expect((await round(store, log)).damages).toMatchObject([{ mend: 'done' }])
+    // A round skips the comparison if it coincides with the file's delayed write.
+    await expect.poll(async () => (await round(store, log)).damages, { timeout: 30_000 }).toMatchObject([{ mend: 'done' }])
     await expectMended()
   })
 })
