@@ -1,6 +1,6 @@
 import { OperatingError } from './operating-error.ts'
 
-/** The highest feature level that this build supports. Level 1 (0.1.0) and level 2 (0.2.0) are frozen. */
+/** The highest feature level that this build supports. A level is frozen once a release has it. */
 export const supportedFeatureLevel = 3
 
 /** What a node announces in its handshake. The first release sends neither field. */
