@@ -203,7 +203,9 @@ describe('the scrub of the files', () => {
     await flip(path.join(dataDir, 'vote'), 30)
     await rm(path.join(dataDir, 'vote'))
     // A round skips the comparison if it coincides with the file's delayed write.
-    await expect.poll(async () => (await round(store, log)).damages, { timeout: 30_000 }).toMatchObject([{ mend: 'done' }])
+    await expect
+      .poll(async () => (await round(store, log)).damages, { timeout: 30_000 })
+      .toMatchObject([{ mend: 'done' }])
     await expectMended()
   })
 })
