@@ -48,6 +48,20 @@ describe('failover', () => {
     expect([first.seen.length, second.seen.length]).toEqual([1, 0])
   })
 
+  it('skips a node whose release lacks the operation, and says so if no node has it', async () => {
+    const unknownPath = (path) =>
+      refuse(404, 'not-found', { message: `unknown path "${path}"; GET /v1/openapi.json lists the routes` })
+    const answers = [unknownPath('/v1/kv/a'), { body: written }, unknownPath('/typo/v1/kv/a'), refuse(404, 'not-found')]
+    const [old, upgraded, mistyped, withoutKey] = await Promise.all(answers.map(nodeThat))
+    expect(await put(connect([old.url, upgraded.url]))).toEqual(written)
+    await expect(put(connect(old.url))).rejects.toMatchObject({
+      code: 'not-found',
+      message: expect.stringContaining(`${old.url} may run an older release`),
+    })
+    await expect(put(connect([mistyped.url, upgraded.url]))).rejects.toThrow('lists the routes')
+    await expect(put(connect([withoutKey.url, upgraded.url]))).rejects.toThrow('message of not-found')
+  })
+
   it('repeats a read after a lost connection', async () => {
     const [first, second] = await Promise.all([{ cut: true }, { body: written }].map(nodeThat))
     expect(await connect([first.url, second.url]).call(kvGet, { key: 'a' })).toEqual(written)

@@ -17,6 +17,13 @@ export function parseError(text: string): OperatingError | null {
   })
 }
 
+/** Explains a node's "unknown path" for a path that this release has. Null for any other error, such as a wrong URL prefix. */
+export function missingOperation(error: OperatingError, url: string, requestPath: string): OperatingError | null {
+  const unknownPath = `unknown path "${requestPath.replace(/\?.*/, '')}"`
+  if (error.code !== 'not-found' || !error.message.startsWith(unknownPath)) return null
+  return new OperatingError('not-found', `${unknownPath}: ${url} may run an older release; use an upgraded node`)
+}
+
 export function unexpectedResponse(url: string, what: string): OperatingError {
   return new OperatingError('internal', `${url} returned ${what}: is it a Quorate node?`)
 }

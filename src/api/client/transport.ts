@@ -5,12 +5,12 @@ import { openPool } from '../../net/http-client/http-pool.ts'
 import type { Environment } from '../../net/http-client/proxy-settings.ts'
 import { tlsHint, trusting } from '../../net/http-client/trust.ts'
 import { reportUnsent } from '../../net/http-client/unsent.ts'
-import { parseError, unexpectedResponse } from './errors.ts'
+import { missingOperation, parseError, unexpectedResponse } from './errors.ts'
 import type { EncodedRequest } from './request.ts'
 
 /**
  * Sends requests to one of several nodes. It tries the next node only when that cannot apply a change twice: the connection
- * was never established, the node itself answered 503, or the request changes nothing.
+ * was never established, the node itself answered 503 or lacks the operation, or the request changes nothing.
  *
  * Every failure is an OperatingError: the node's own, `timeout` if nothing was changed, or `outcome-unknown`.
  */
@@ -55,6 +55,11 @@ export class Transport {
         error = parseError(await readText(body)) ?? throwForeign(url, status, request)
         if (status === 503) {
           refusal = error
+          continue
+        }
+        const missing = missingOperation(error, url, request.path)
+        if (missing !== null) {
+          refusal ??= missing
           continue
         }
       } catch (thrown) {

@@ -68,7 +68,7 @@ const columns: readonly Column<CallView>[] = [
 ]
 
 const gapTexts = {
-  unreachable: 'did not answer, so its calls are not shown',
+  unreachable: 'did not answer or runs an older release, so its calls are not shown',
   disabled: 'records no calls; set calls.enabled: true',
   overflow: 'ends calls faster than they are read, so some are not shown; add a filter',
 }
