@@ -12,6 +12,7 @@ import { compose, type Stage } from '../std/stage.ts'
  */
 export class OperationRegistry {
   readonly #entries = new Map<string, Entry>()
+  readonly #byRoute = new Map<string, Operation>()
   readonly #owners = new Map<string, Owners>()
   #invoke: Invoke = runHandler
 
@@ -20,9 +21,11 @@ export class OperationRegistry {
     handler: NoInfer<Handler<Input, Output>>,
     precheck?: NoInfer<(input: z.output<Input>) => unknown>,
   ): void {
-    const clash = this.list().find((other) => other.name === operation.name || routeOf(other) === routeOf(operation))
+    const route = routeOf(operation)
+    const clash = this.find(operation.name) ?? this.#byRoute.get(route)
     if (clash !== undefined) throw new Error(`operation ${operation.name} has the same name or route as ${clash.name}`)
     this.#entries.set(operation.name, { operation, handler, precheck } as Entry)
+    this.#byRoute.set(route, operation)
   }
 
   /** Says who owns the objects that operations name in `owned.kind`. */
