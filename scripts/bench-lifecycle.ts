@@ -1,11 +1,15 @@
 /**
  * Restart time and idle cost of this build and the last release. Each round restarts a killed cluster of each build and waits
- * for the first acknowledged write. Then both clusters idle side by side.
+ * for the first acknowledged write, and then restarts one follower while 64 clients write through the others. At the end, both
+ * clusters idle side by side.
  * `--baseline` names another build's main.js. CPU and RSS need Linux.
  */
+import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { waitFor } from '../test/wait.ts'
+import { forkScript } from './lib/child-script.ts'
+import type { KvLoadPlan } from './lib/kv-load.ts'
 import { startLocalCluster, type LocalCluster } from './lib/local-cluster.ts'
 import { builtCli } from './lib/node-process.ts'
 import { cpuMs, residentBytes } from './lib/processes.ts'
@@ -34,6 +38,7 @@ const figures = [
   ['readyMs', 'restart to all nodes ready, ms'],
   ['startCpuMs', 'CPU per node until ready, ms'],
   ['readyMiB', 'RSS per node when ready, MiB'],
+  ['loadedMs', 'one node restarted under load, to its first write, ms'],
   ['idleCpuPercent', 'idle CPU per node, % of a core'],
   ['idleMiB', 'idle RSS per node, MiB'],
 ] as const
@@ -56,6 +61,27 @@ async function measureRestart(cluster: LocalCluster): Promise<Sample> {
     readyMs,
     startCpuMs: perNode(cluster, cpuMs),
     readyMiB: perNode(cluster, residentBytes) / 2 ** 20,
+  }
+}
+
+async function measureRestartUnderLoad(cluster: LocalCluster): Promise<Sample> {
+  const leader = await cluster.leader()
+  const follower = cluster.nodes.find(({ id }) => id !== leader) ?? cluster.node(leader)
+  const targets = cluster.nodes.filter((node) => node !== follower).map(({ url }) => new URL(url).host)
+  const sizes = { clients: 64, keys: 1000, bytes: 100, warmupMs: 2000, measureMs: writeTimeoutMs, callsMax: 1e9 }
+  const load = forkScript('kv-load')
+  try {
+    load.send({ protocol: 'http', operation: 'put', targets, ...sizes } satisfies KvLoadPlan)
+    await once(load, 'message')
+    await follower.kill('SIGKILL')
+    const startedAt = performance.now()
+    const [, loadedMs] = await Promise.all([
+      follower.restart(),
+      waitFor('a write', () => tryWrite(follower.url), writeTimeoutMs).then(() => performance.now() - startedAt),
+    ])
+    return { loadedMs }
+  } finally {
+    load.kill()
   }
 }
 
@@ -96,6 +122,7 @@ try {
     console.error(`round ${round + 1} of ${rounds}`)
     for (const { cluster, samples } of round % 2 === 0 ? sides : sides.toReversed()) {
       samples.push(await measureRestart(cluster))
+      if (nodes > 1) samples.push(await measureRestartUnderLoad(cluster))
       await killAll(cluster)
     }
   }

@@ -149,7 +149,9 @@ async function compare(measure: Measurement, beds: readonly WorkflowBed[]): Prom
     for (const { bed, rounds } of round % 2 === 0 ? sides : sides.toReversed()) rounds.push(await measure(bed))
   }
   return (sides[0]?.rounds[0] ?? []).map(([name, , target = ''], at) => {
-    const [own = 0, released] = sides.map(({ rounds }) => median(rounds.slice(1).flatMap((rows) => rows[at]?.[1] ?? [])))
+    const [own = 0, released] = sides.map(({ rounds }) =>
+      median(rounds.slice(1).flatMap((rows) => rows[at]?.[1] ?? [])),
+    )
     return [name, format(own), target, ...(released === undefined ? [] : [format(released), format(own / released)])]
   })
 }
