@@ -99,15 +99,14 @@ async function simulated(copy: string, options: readonly string[]): Promise<Fail
 }
 
 async function byTest(copy: string, test: string): Promise<Hunt['caught']> {
-  const run = ['node_modules/vitest/vitest.mjs', 'run', '--project', 'core', '--reporter', 'json', test]
+  const run = ['node_modules/vitest/vitest.mjs', 'run', '--reporter', 'json', test]
   const { code, output } = await node(copy, run)
   const line = output.split('\n').findLast((each) => each.startsWith('{'))
   if (line === undefined) throw new Error(`${test} ended with ${code}:\n${output.slice(-2000)}`)
   const report = JSON.parse(line) as { testResults: { assertionResults: { status: string; fullName: string }[] }[] }
-  const failed = report.testResults.flatMap(({ assertionResults }) =>
-    assertionResults.filter(({ status }) => status === 'failed'),
-  )
-  const [first] = failed
+  const results = report.testResults.flatMap(({ assertionResults }) => assertionResults)
+  if (results.length === 0) throw new Error(`${test} ran no test:\n${output.slice(-2000)}`)
+  const first = results.find(({ status }) => status === 'failed')
   return first === undefined ? null : { by: `test: ${first.fullName}`, after: 'its test' }
 }
 
