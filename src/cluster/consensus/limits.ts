@@ -80,7 +80,7 @@ export const appliedLagMs = 100
 export const takenProposalsMax = 1024
 export const takenBytesMax = 4 * MiB
 /** How long a leader waits for an append to carry a new commit index before it sends the index alone. */
-export const commitAnnounceMs = 2
+export const commitAnnounceMs = 5
 /** Committed entries that this node did not propose are posted at most once in this time, or at this count. */
 export const committedHoldMs = 10
 export const heldEntriesMax = 1024
