@@ -4,8 +4,8 @@
  * HTTP and gRPC. The systems take turns in each round, so that a slow minute affects them all. Results are medians over
  * the rounds, and ratios.
  *
- * `--baseline MAIN_JS` adds another build, and `--million` watches memory and disk instead. `--at leader,spread`
- * selects where the clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
+ * `--released` adds every release and `--baseline MAIN_JS` another build. `--million` watches memory and disk instead.
+ * `--at leader,spread` selects where the clients connect (`--spread` means `--at spread`). `--warmup SECONDS` is per system.
  */
 import { mkdtemp, rm, statfs } from 'node:fs/promises'
 import { availableParallelism, loadavg, tmpdir } from 'node:os'
@@ -17,6 +17,7 @@ import type { KvLoadMessage, KvLoadPlan, KvLoadResult } from './lib/kv-load.ts'
 import { startCeiling, startEtcdSystems, startQuorate, type KvSystem } from './lib/kv-systems.ts'
 import type { Operation } from './lib/kv-wire.ts'
 import { cpuMs, residentBytes } from './lib/processes.ts'
+import { releasedBuild, releases } from './lib/released-build.ts'
 import { median, printTable } from './lib/table.ts'
 
 type Measurement = KvLoadResult & { cpuMsPerCall: number; residentMiB: number }
@@ -50,6 +51,7 @@ const { values } = parseArgs({
     keys: { type: 'string', default: '1000' },
     against: { type: 'string' },
     baseline: { type: 'string' },
+    released: { type: 'boolean', default: false },
     spread: { type: 'boolean', default: false },
     at: { type: 'string' },
     warmup: { type: 'string', default: '20' },
@@ -91,17 +93,18 @@ async function main(): Promise<void> {
 function systemsToStart(dir: string): (() => Promise<KvSystem[]>)[] {
   const profile = values.profile === undefined ? undefined : path.resolve(values.profile)
   const nodeArgs = profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profile}`]
-  const { baseline, against, million } = values
+  const { baseline, released, against, million } = values
   const quorate = async (): Promise<KvSystem[]> => [
     await startQuorate({ name: 'quorate', dir: path.join(dir, 'quorate'), nodeArgs }),
   ]
   if (million) return [quorate]
-  const before = async (cli: string): Promise<KvSystem[]> => [
-    await startQuorate({ name: 'baseline', dir: path.join(dir, 'baseline'), cli }),
+  const other = async (name: string, cli: string): Promise<KvSystem[]> => [
+    await startQuorate({ name, dir: path.join(dir, name), cli }),
   ]
   return [
     quorate,
-    ...(baseline === undefined ? [] : [() => before(path.resolve(baseline))]),
+    ...(baseline === undefined ? [] : [() => other('baseline', path.resolve(baseline))]),
+    ...(released ? releases : []).map((release) => async () => other(release.version, (await releasedBuild(release)).cli)),
     async () => [await startCeiling(path.join(dir, 'ceiling'))],
     ...(against === undefined ? [] : [() => startEtcdSystems(path.join(dir, 'etcd'))]),
   ]
