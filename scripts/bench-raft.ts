@@ -104,7 +104,9 @@ function systemsToStart(dir: string): (() => Promise<KvSystem[]>)[] {
   return [
     quorate,
     ...(baseline === undefined ? [] : [() => other('baseline', path.resolve(baseline))]),
-    ...(released ? releases : []).map((release) => async () => other(release.version, (await releasedBuild(release)).cli)),
+    ...(released ? releases : []).map(
+      (release) => async () => other(release.version, (await releasedBuild(release)).cli),
+    ),
     async () => [await startCeiling(path.join(dir, 'ceiling'))],
     ...(against === undefined ? [] : [() => startEtcdSystems(path.join(dir, 'etcd'))]),
   ]
