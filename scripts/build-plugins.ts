@@ -9,8 +9,9 @@ import type { Plugin } from 'esbuild'
 export function loadOnFirstUse(name: string, target = name): Plugin {
   const namespace = `lazy-${name}`
   const exported = Object.keys(createRequire(import.meta.url)(name) as object)
-  const contents = `for (const key of ${JSON.stringify(exported)})
-    Object.defineProperty(exports, key, { enumerable: true, get: () => require('${target}')[key] })`
+  const contents = `let loaded
+  for (const key of ${JSON.stringify(exported)})
+    Object.defineProperty(exports, key, { enumerable: true, get: () => (loaded ??= require('${target}'))[key] })`
   return {
     name: namespace,
     setup(build) {
