@@ -7,6 +7,7 @@
  * minute affects them all. Results are medians over the rounds, with ratios to direct and to the relay. A `stateless`
  * path makes the same calls with MCP 2026-07-28, and has a ratio to sessions.
  *
+ * - `--warmup SECONDS` is the load on each path before the rounds, which would otherwise measure the JIT compiler.
  * - `--released` also runs each path through the last release (lib/released-build.ts) and reports the ratio.
  * - `--recording` also runs each path through nodes with `calls.enabled: false`. The ratio is the cost of recording calls.
  * - `--policies` also runs each path through nodes with 100 policies, of which one, or none, names the tool.
@@ -18,7 +19,7 @@ import { parseArgs } from 'node:util'
 import { measureDropped } from './lib/calls-dropped.ts'
 import { measureIdle } from './lib/calls-idle.ts'
 import { measureLeak } from './lib/calls-leak.ts'
-import { pathNamed, startBed, type CallPath, type CallsBed } from './lib/calls-bed.ts'
+import { measure, pathNamed, startBed, type CallPath, type CallsBed } from './lib/calls-bed.ts'
 import { comparePaths, type PathSummary } from './lib/calls-comparison.ts'
 import { releasedBuild } from './lib/released-build.ts'
 import { printTable } from './lib/table.ts'
@@ -37,6 +38,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '5' },
     seconds: { type: 'string', default: '3' },
+    warmup: { type: 'string', default: '15' },
     sessions: { type: 'string', default: '1,16,64,256' },
     paths: { type: 'string', default: '' },
     bytes: { type: 'string', default: '100' },
@@ -108,6 +110,16 @@ function withBaselines(path: CallPath, baselines: ReadonlyMap<string, CallsBed>)
 }
 
 async function measureAll(paths: readonly CallPath[]): Promise<void> {
+  for (const path of paths.filter((each) => !hasProcesses(each))) {
+    console.error(`${path.name} warms up`)
+    await measure(path, {
+      bytes,
+      sessions: 64,
+      warmupMs,
+      measureMs: atLeastOne('warmup', values.warmup) * 1000,
+      callsMax,
+    })
+  }
   const summaries: PathSummary[] = []
   for (const sessions of sessionCounts) {
     const able = paths.filter((path) => !hasProcesses(path) || sessions <= processesMax)
