@@ -1,7 +1,7 @@
 /**
  * Restart time and idle cost of this build and the last release. Each round restarts a killed cluster of each build and waits
- * for the first acknowledged write, and then restarts one follower while 64 clients write through the others. At the end, both
- * clusters idle side by side.
+ * for the first acknowledged write. Then both clusters idle side by side. Last, because it fills the logs, a follower restarts in
+ * each round while 64 clients write through the other nodes.
  * `--baseline` names another build's main.js. CPU and RSS need Linux.
  */
 import { once } from 'node:events'
@@ -122,7 +122,6 @@ try {
     console.error(`round ${round + 1} of ${rounds}`)
     for (const { cluster, samples } of round % 2 === 0 ? sides : sides.toReversed()) {
       samples.push(await measureRestart(cluster))
-      if (nodes > 1) samples.push(await measureRestartUnderLoad(cluster))
       await killAll(cluster)
     }
   }
@@ -130,6 +129,11 @@ try {
   for (const { cluster } of sides) await Promise.all(cluster.nodes.map((node) => node.restart()))
   await sleep(settle * 1000)
   await Promise.all(sides.map(async ({ cluster, samples }) => samples.push(await measureIdle(cluster))))
+  for (let round = 0; round < rounds && nodes > 1; round += 1) {
+    console.error(`round ${round + 1} of ${rounds} under load`)
+    for (const { cluster, samples } of round % 2 === 0 ? sides : sides.toReversed())
+      samples.push(await measureRestartUnderLoad(cluster))
+  }
   printTable(
     [
       `${nodes} nodes, ${rounds} restarts`,
