@@ -129,7 +129,7 @@ try {
   for (const { cluster } of sides) await Promise.all(cluster.nodes.map((node) => node.restart()))
   await sleep(settle * 1000)
   await Promise.all(sides.map(async ({ cluster, samples }) => samples.push(await measureIdle(cluster))))
-  for (let round = 0; round < rounds && nodes > 1; round += 1) {
+  for (let round = 0; round < (nodes > 1 ? rounds : 0); round += 1) {
     console.error(`round ${round + 1} of ${rounds} under load`)
     for (const { cluster, samples } of round % 2 === 0 ? sides : sides.toReversed())
       samples.push(await measureRestartUnderLoad(cluster))
