@@ -11,9 +11,10 @@ import { repositoryRoot } from './node-process.ts'
 export const releases = [
   { commit: '04d2e67', version: '0.1.0', featureLevel: 1 },
   { commit: '312fc2c', version: '0.2.0', featureLevel: 2 },
+  { commit: '8584ac9', version: '0.3.0', featureLevel: 3 },
 ] as const
 
-export const [firstRelease, lastRelease] = releases
+export const [firstRelease, secondRelease, lastRelease] = releases
 
 /**
  * Builds a release from git with its own lock file, and keeps the result in node_modules/.cache, or in `RELEASED_BUILDS_DIR`

@@ -1,7 +1,7 @@
 import { OperatingError } from './operating-error.ts'
 
 /** The highest feature level that this build supports. A level is frozen once a release has it. */
-export const supportedFeatureLevel = 3
+export const supportedFeatureLevel = 4
 
 /** What a node announces in its handshake. The first release sends neither field. */
 export type LevelSupport = {

@@ -1,6 +1,6 @@
 import type { ConfiguredServer, ServerEndpoint } from './configured-server.ts'
 import type { ServerName } from './ids.ts'
-import { withoutUnsetLevel3Keys } from './level-3-keys.ts'
+import { withoutUnsetNewKeys } from './key-levels.ts'
 import { isSecretName, redacted, redactText } from './secrets.ts'
 
 /** A server's definition without its command, URLs and credentials. It is plain JSON that every node may know. */
@@ -17,7 +17,7 @@ export type PolicyLookup = (server: ServerName) => ServerPolicy | undefined
 
 export function toPolicy({ link, endpoints, secrets: _secrets, ...settings }: ConfiguredServer): ServerPolicy {
   return {
-    ...withoutUnsetLevel3Keys(settings),
+    ...withoutUnsetNewKeys(settings),
     transport: link.kind,
     endpoints: endpoints.map(({ weight, tier }) => ({ weight, tier })),
     metadata: withoutSecrets(settings.metadata),

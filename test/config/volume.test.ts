@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { parseServerEntry } from '../../src/config/server-entry.ts'
-import { level3KeysIn } from '../../src/model/level-3-keys.ts'
+import { levelNeededBy } from '../../src/model/key-levels.ts'
 import { toPolicy } from '../../src/model/server-policy.ts'
 
 const parse = (entry) => parseServerEntry('s', { command: 'x', ...entry }).server
@@ -13,7 +13,7 @@ it('gives a server with a volume one exclusive replica, and keeps references to 
     volume: { bytesMax: 256 * 2 ** 20 },
     placement: { replicas: 1, exclusive: true },
   })
-  expect(level3KeysIn(server)).toEqual(['volume'])
+  expect(levelNeededBy(server)).toEqual({ level: 3, keys: ['volume'] })
   expect(parse({ volume: { bytesMax: '1GiB' } }).volume).toEqual({ bytesMax: 2 ** 30 })
   expect(toPolicy(parse({ volume: false }))).not.toHaveProperty('volume')
 })

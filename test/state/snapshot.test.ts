@@ -140,7 +140,7 @@ describe('a state snapshot', () => {
   it('in a later format is refused with an explanation', () => {
     const bytes = bytesOf(new ClusterState().capture())
     expect(bytes[6]).toBe(5)
-    bytes[6] = 8
-    expect(decodeSnapshot(bytes)).toEqual({ malformed: expect.stringContaining('needs feature level 4') })
+    bytes[6] = 9
+    expect(decodeSnapshot(bytes)).toEqual({ malformed: expect.stringContaining('needs feature level 5') })
   })
 })

@@ -5,14 +5,14 @@ import { expect, it, onTestFinished } from 'vitest'
 import { scriptCommand } from '../../../scripts/lib/child-script.ts'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild, secondRelease } from '../../../scripts/lib/released-build.ts'
 import { api, waitForRun } from '../../../scripts/lib/workflow-api.ts'
 import { waitFor } from '../../wait.ts'
 
 it('keeps large run values and keyed answers through an upgrade from 0.2.0', { timeout: 600_000 }, async () => {
   const folder = mkdtempSync(path.join(tmpdir(), 'quorate-blobs-'))
   const servers = { fx: { ...scriptCommand('effects-server', folder), placement: { where: { node: 'n3' } } } }
-  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild()).cli })
+  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild(secondRelease)).cli })
   onTestFinished(async () => {
     await cluster.stop()
     rmSync(folder, { recursive: true })

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
-import { releasedBuild } from '../../../scripts/lib/released-build.ts'
+import { releasedBuild, secondRelease } from '../../../scripts/lib/released-build.ts'
 import { editConfig, fixture } from '../server-api.ts'
 import { send, sendUntil } from './principals.ts'
 
@@ -15,7 +15,7 @@ const endsWith = (node, flag, code) =>
 
 it('enforces policies on the upgraded node and warns during a rolling upgrade, and on all nodes afterwards', async () => {
   const servers = { echo: { ...fixture('echo'), placement: { where: { node: 'n3' } } } }
-  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild()).cli })
+  const cluster = await startLocalCluster({ nodes: 3, servers, cli: (await releasedBuild(secondRelease)).cli })
   onTestFinished(() => cluster.stop())
   const [n1, n2, n3] = cluster.nodes
   editConfig(n1, (config) => (config.policies = policies))

@@ -1,5 +1,5 @@
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
-import { level3KeysIn } from '../../../model/level-3-keys.ts'
+import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { redacted } from '../../../model/secrets.ts'
 import { inputDepthMax, isDeeperThan } from '../../../state/machine/frozen-json.ts'
@@ -203,8 +203,9 @@ export class RegistryChanges {
   /** `disabled` is stored apart from the entry, so a disabled entry is validated in full too. */
   async #prepare(name: string, { disabled, ...entry }: Entry): Promise<Prepared> {
     const checked = checkEntry(name, entry, this.#registry)
-    const newKeys = level3KeysIn(checked.server)
-    if (newKeys.length > 0) await this.#registry.state.requireLevel(3, `server "${name}": ${newKeys.join(', ')}`)
+    const needed = levelNeededBy(checked.server)
+    if (needed !== null)
+      await this.#registry.state.requireLevel(needed.level, `server "${name}": ${needed.keys.join(', ')}`)
     const registration = await toRegistration(checked, this.#registry)
     const { config, warnings, written, server } = checked
     return { registration, disabled: disabled === true || config.disabled, warnings, written, server }

@@ -3,7 +3,8 @@ import { resolveServer } from '../../../config/servers.ts'
 import type { LinkSource } from '../../../mcp/upstream/connection/link.ts'
 import type { ConfiguredServer } from '../../../model/configured-server.ts'
 import type { NodeId, ServerName } from '../../../model/ids.ts'
-import { level3KeysIn } from '../../../model/level-3-keys.ts'
+import { supportedFeatureLevel } from '../../../model/feature-level.ts'
+import { levelNeededBy } from '../../../model/key-levels.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { toPolicy, type ServerPolicy } from '../../../model/server-policy.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -78,8 +79,9 @@ export class Registry implements RegistrationContext {
 
   /** Why the cluster cannot take this definition yet, or null. Until it can, the node neither declares nor runs it. */
   awaitedUpgrade(definition: object): string | null {
-    const keys = this.state.featureLevel < 3 ? level3KeysIn(definition) : []
-    return keys.length === 0 ? null : `${keys.join(', ')} needs feature level 3; run "quorate upgrade status"`
+    const needed = this.state.featureLevel < supportedFeatureLevel ? levelNeededBy(definition) : null
+    if (needed === null || needed.level <= this.state.featureLevel) return null
+    return `${needed.keys.join(', ')} needs feature level ${needed.level}; run "quorate upgrade status"`
   }
 
   /** Why the node cannot run sandboxes, or null if it can. */

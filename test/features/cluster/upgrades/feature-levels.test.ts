@@ -89,6 +89,6 @@ it('skips a known command with invalid fields, and halts on a level that it does
   await levels.reconcile(5000)
   commit(pack([2, null, 1, '', '1', null]))
   expect(failures).toEqual([])
-  commit(pack([2, null, 21, 'feature-level', 'raise', '4']))
-  expect(failures[0]?.message).toContain('does not support feature level 4')
+  commit(pack([2, null, 21, 'feature-level', 'raise', '5']))
+  expect(failures[0]?.message).toContain('does not support feature level 5')
 })
