@@ -3,11 +3,15 @@
  * call and be stored with a run. Where a `Principal | null` is expected, null means that authentication is off.
  */
 export type Principal = {
-  /** Stable and unique across identity sources, for example `key:ci`. Ownership checks compare this field. */
+  /** Stable and unique across identity sources, for example `key:ci`. To key data by caller, see `callerKeys`. */
   readonly id: string
   /** Tells an API key from earlier and later keys of the same name. */
   readonly keyId?: string
+  /** Tells a token's subject from the same subject at another issuer. */
+  readonly issuer?: string
   readonly roles: readonly string[]
+  /** The claims of the caller's token that `auth.jwt.claims` lists. */
+  readonly claims?: Readonly<Record<string, unknown>>
   /** When the caller's token expires. Subscriptions end then; calls in flight and runs continue. */
   readonly expiresAt?: number
   /** What the library's `authenticate` hook returned. In-process tools see it as session data. */

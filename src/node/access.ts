@@ -8,6 +8,7 @@ import type { Authenticate } from '../features/security/access/hook.ts'
 import { OpenResponses } from '../features/security/access/open-responses.ts'
 import { PolicyStore } from '../features/security/access/policy-store.ts'
 import { RateLimiter } from '../features/security/access/rate-limiter.ts'
+import { KeyRevocations } from '../features/security/access/revocations.ts'
 import { StalenessGate } from '../features/security/access/staleness-gate.ts'
 import { StartGate } from '../features/security/access/start-gate.ts'
 import { accessState } from '../features/security/access/state.ts'
@@ -32,6 +33,16 @@ export function makeAuthorizer(
     clock,
   })
   return new Authorizer(policies, () => catalog.current(), operations)
+}
+
+export function makeRevocations(
+  parts: Pick<NodeBase, 'access' | 'catchUp' | 'stops' | 'clock' | 'random' | 'log'>,
+): KeyRevocations {
+  const { access, catchUp, stops, clock, random, log } = parts
+  const isCaughtUp = (): boolean => catchUp.isDone
+  const revocations = new KeyRevocations({ policies: access.policies, isCaughtUp, clock, random, log })
+  stops.add('revocations', () => revocations.stop())
+  return revocations
 }
 
 export function startAccess(

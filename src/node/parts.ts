@@ -1,4 +1,5 @@
 import type { BlobStore } from '../blobs/store.ts'
+import type { Revocations } from '../model/caller.ts'
 import type { Clock } from '../std/clock.ts'
 import type { Random } from '../std/random.ts'
 import type { NodeId } from '../model/ids.ts'
@@ -69,6 +70,7 @@ export type NodeBase = {
   readonly tracer: Tracer
   readonly operations: OperationRegistry
   readonly access: Authorizer
+  readonly revocations: Revocations
   readonly storedCredentials: StoredCredentials
 }
 

@@ -20,7 +20,7 @@ import { wireMembership } from './membership.ts'
 import { wireGateway } from './gateway.ts'
 import { wireApi } from './api.ts'
 import { startFeatures } from './features.ts'
-import { makeAuthorizer, startAccess } from './access.ts'
+import { makeAuthorizer, makeRevocations, startAccess } from './access.ts'
 import { ignoreRefusal } from '../mcp/calls/ignore-refusal.ts'
 import type { readServerCertificate } from '../config/certificates.ts'
 import { watchCertificate } from './https.ts'
@@ -125,6 +125,7 @@ export async function startServices(foundation: Foundation, options: NodeOptions
     tracer,
     operations,
     access,
+    revocations: makeRevocations({ access, catchUp, stops, clock, random, log }),
     storedCredentials: makeStoredCredentials({ consensus, cluster, catalog, access, log }),
   }
   if (certificate !== null) watchCertificate(base, http, certificate)

@@ -33,7 +33,7 @@ export class JwtVerifier {
     if (typeof subject !== 'string' || subject === '') throw invalid('it has no "sub" or "client_id" claim')
     if (claims['cnf'] !== undefined) throw invalid('sender-constrained tokens are not supported')
     const roles = [...new Set([...rolesIn(claims, this.config.rolesClaim), ...this.config.defaultRoles])]
-    const principal = { id: `jwt:${subject}`, roles, expiresAt }
+    const principal = { id: `jwt:${subject}`, issuer: this.config.issuer, roles, expiresAt }
     const named = [claims[this.config.audienceClaim ?? 'aud']].flat().filter((each) => typeof each === 'string')
     const isConfigured = [this.config.audience].flat().some((each) => named.includes(each))
     const token = { principal, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }

@@ -1,4 +1,5 @@
 import type { JwtConfig } from '../../../../config/sections/auth.ts'
+import { credentialKey } from '../../../../model/caller.ts'
 import { systemContext, type Principal } from '../../../../model/principal.ts'
 import type { ReadonlyTables } from '../../../../state/machine/module.ts'
 import { sha256Hex } from '../../../../std/hash.ts'
@@ -24,6 +25,7 @@ export class Policy {
   readonly #principalByHash = new Map<string, Principal>()
   /** The roles of active keys, by principal id. */
   readonly #keyRoles = new Map<string, readonly string[]>()
+  #activeKeys: Map<string, Principal> | undefined
   readonly #grantsByRoles = new Map<string, Grants>()
   readonly #grantsByPrincipal = new WeakMap<Principal, Grants>()
 
@@ -52,6 +54,28 @@ export class Policy {
     return this.#principalByHash.get(hash)
   }
 
+  /** The principals of the active API keys, by credential key. */
+  get activeKeys(): ReadonlyMap<string, Principal> {
+    return (this.#activeKeys ??= new Map([...this.#principalByHash.values()].map((key) => [credentialKey(key), key])))
+  }
+
+  /** Whether the principal's own API key is no longer valid, even if another key has its name now. */
+  hasEnded(principal: Principal | null | undefined): boolean {
+    return principal?.keyId !== undefined && !this.activeKeys.has(credentialKey(principal))
+  }
+
+  /**
+   * A stored principal as it is now. It has only the roles that the keys of its name still hold, so a run or a schedule
+   * survives the rotation of its key, but not its revocation. A token's roles cannot be looked up again, and stay.
+   */
+  refresh(principal: Principal): Principal {
+    const { id, roles, issuer } = principal
+    if (id.startsWith('jwt:') && issuer === undefined && this.jwt) return { ...principal, issuer: this.jwt.issuer }
+    if (!id.startsWith('key:')) return principal
+    const held = roles.filter((role) => this.#keyRoles.get(id)?.includes(role))
+    return held.length === roles.length ? principal : { ...principal, roles: held }
+  }
+
   /** With authentication on, a missing principal has no rights. */
   grantsOf(principal: Principal | null | undefined): Grants {
     if (!this.isEnabled || principal?.id === systemContext.principal?.id) return allGrants
@@ -61,10 +85,10 @@ export class Policy {
     return grants
   }
 
-  #resolve({ id, roles }: Principal): Grants {
-    // A principal that is stored with a run or a schedule must not outlive its key.
-    const held = id.startsWith('key:') ? roles.filter((role) => this.#keyRoles.get(id)?.includes(role)) : roles
-    const names = held.filter((role) => this.roles.has(role)).sort()
+  #resolve(principal: Principal): Grants {
+    const names = this.refresh(principal)
+      .roles.filter((role) => this.roles.has(role))
+      .sort()
     const grants =
       this.#grantsByRoles.get(names.join()) ?? new Grants(names.flatMap((name) => this.roles.get(name) ?? []))
     if (this.#grantsByRoles.size < cachedRoleSetsMax) this.#grantsByRoles.set(names.join(), grants)

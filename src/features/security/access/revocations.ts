@@ -1,0 +1,66 @@
+import { credentialIn, isOfApiKey, type RevocationListener, type Revocations } from '../../../model/caller.ts'
+import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
+import type { Policy } from './core/policy.ts'
+import type { PolicyStore } from './policy-store.ts'
+
+/**
+ * Tells this node's features which API keys have ended. It keeps no list of them: a key has ended if it is not active, so a node
+ * that was down needs no history.
+ *
+ * An unknown key may also be one that another node created a moment ago. So listeners first hear of the keys that this node has
+ * seen active, which needs no quorum, and of all others only after a read barrier.
+ */
+export class KeyRevocations implements Revocations {
+  readonly #ports: Ports
+  readonly #listeners = new Set<RevocationListener>()
+  readonly #loop: ReconcileLoop
+  /** The keys that were active at the last pass. */
+  #active: ReadonlySet<string> = new Set()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#loop = new ReconcileLoop(() => this.#pass(), ports)
+    ports.policies.onChanged(() => this.#loop.trigger())
+  }
+
+  onRevoked(listener: RevocationListener): () => void {
+    this.#listeners.add(listener)
+    if (this.#ports.policies.current.isEnabled) this.#loop.trigger(catchUpPollMs)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  stop(): void {
+    this.#loop.stop()
+  }
+
+  async #pass(): Promise<void> {
+    const { policies, isCaughtUp, clock } = this.#ports
+    const { isEnabled, activeKeys, validUntil } = policies.current
+    if (!isEnabled) return
+    if (!isCaughtUp()) return this.#loop.trigger(catchUpPollMs)
+    // The expiry of a key changes no state.
+    if (validUntil !== Infinity) this.#loop.trigger(Math.min(Math.max(1, validUntil - clock.now()), waitMaxMs))
+    const ended = new Set([...this.#active].filter((key) => !activeKeys.has(key)))
+    if (ended.size > 0) await this.#notify((key) => ended.has(credentialIn(key)))
+    this.#active = new Set(activeKeys.keys())
+    await policies.state.barrier()
+    await this.#notify((key) => isOfApiKey(key) && !policies.current.activeKeys.has(credentialIn(key)))
+  }
+
+  /** A listener that fails does not keep the others from running. */
+  async #notify(hasEnded: (key: string) => boolean): Promise<void> {
+    const results = await Promise.allSettled([...this.#listeners].map(async (listener) => await listener(hasEnded)))
+    for (const result of results) if (result.status === 'rejected') throw result.reason
+  }
+}
+
+type Ports = LoopPorts & {
+  readonly policies: Pick<PolicyStore, 'onChanged'> & {
+    readonly current: Pick<Policy, 'isEnabled' | 'activeKeys' | 'validUntil'>
+    readonly state: { barrier(): Promise<void> }
+  }
+  readonly isCaughtUp: () => boolean
+}
+
+const catchUpPollMs = 500
+const waitMaxMs = 3_600_000

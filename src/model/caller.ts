@@ -1,0 +1,106 @@
+/**
+ * Who a request is from, and the keys under which features keep what belongs to that caller.
+ *
+ * A caller is a principal (its name, the credential that proved it, its roles and its claims) and the headers that it forwards.
+ * Every `RequestContext` is one, so nothing is allocated for an ordinary call, and nothing but the context travels or is stored.
+ *
+ * A caller has two identities. Its name, such as `key:ci`, is for people, and outlives the rotation of a key. Its credential
+ * is one API key, or one subject of one issuer: a new key of an old name is another credential. A token that the cluster issues
+ * carries the principal of the key or user behind it, so it is the same caller.
+ *
+ * Data belongs to the credential, and ends with it. Only what must survive a rotation belongs to the name. `callerKeys` lists
+ * which is which; features take their keys from there and never compare `principal.id`.
+ */
+import { sha256Hex } from '../std/hash.ts'
+import type { HeaderValues } from './caller-headers.ts'
+import type { Principal, RequestContext } from './principal.ts'
+
+export type Caller = {
+  /** Null if authentication is off. */
+  readonly principal: Principal | null
+  /** The headers that the server receives from this caller. */
+  readonly forwardedHeaders?: HeaderValues | undefined
+}
+
+/** The caller of a call, with the headers that it forwards. */
+export function callerOf(call: {
+  readonly context?: RequestContext | undefined
+  readonly forwardedHeaders?: HeaderValues | undefined
+}): Caller {
+  return { principal: call.context?.principal ?? null, forwardedHeaders: call.forwardedHeaders }
+}
+
+/** Without authentication a key is null, unless it covers forwarded headers. */
+export const callerKeys = {
+  process: credentialKeyOf,
+  home: credentialKeyOf,
+  stepFiles: credentialKeyOf,
+  /** Personal credentials, logins and exchanged tokens. */
+  account: credentialKeyOf,
+  listing: credentialKeyOf,
+  task: credentialKeyOf,
+  recentCall: credentialKeyOf,
+  heldCall: keyWithHeadersOf,
+  storedAnswer: keyWithHeadersOf,
+
+  session: nameOf,
+  /** Runs and schedules, and the idempotency keys that start them. */
+  run: nameOf,
+  rateLimit: nameOf,
+  /** The choice of a replica or an endpoint, and the share of a queue. */
+  affinity: nameOf,
+} as const
+
+/** The caller as records and messages name it. Releases before feature level 4 also keyed held calls and answers by it. */
+export function nameOf(caller: Caller | undefined): string | null {
+  return caller?.principal?.id ?? null
+}
+
+/** An opaque key of 33 characters for the caller's credential. It is the same on every node, and safe in a file name. */
+export function credentialKeyOf(caller: Caller | undefined): string | null {
+  const principal = caller?.principal
+  if (!principal) return null
+  let key = credentialKeys.get(principal)
+  if (key === undefined) credentialKeys.set(principal, (key = credentialKey(principal)))
+  return key
+}
+
+/** Stored accounts and homes depend on this form. `assumedIssuer` stands in for a principal that was stored without its own. */
+export function credentialKey({ id, keyId = '', issuer }: Principal, assumedIssuer = ''): string {
+  const proof = id.startsWith('jwt:') ? (issuer ?? assumedIssuer) : keyId
+  return `${id.startsWith('key:') ? apiKeyPrefix : 'p'}${sha256Hex(JSON.stringify([id, proof])).slice(0, 32)}`
+}
+
+/** Whether a key of `callerKeys` is that of an API key. No other credential can be revoked. */
+export function isOfApiKey(key: string): boolean {
+  return key.startsWith(apiKeyPrefix)
+}
+
+/** The credential that a key of `callerKeys` belongs to, unless that key is a name. */
+export function credentialIn(key: string): string {
+  return key.slice(0, credentialKeyLength)
+}
+
+/** Tells the features that keep something for a caller when its API key is revoked, expires or leaves the files. */
+export type Revocations = {
+  /**
+   * The listener ends whatever it holds under a key for which `hasEnded` is true. It is called when this node learns that a key
+   * has ended, and soon after it subscribes, once the node has caught up. So it must be idempotent. If it throws or rejects, it is called
+   * again. Returns a function that unsubscribes.
+   */
+  onRevoked(listener: RevocationListener): () => void
+}
+
+/** `hasEnded` takes a key of `callerKeys`, other than a name. */
+export type RevocationListener = (hasEnded: (key: string) => boolean) => unknown
+
+const apiKeyPrefix = 'k'
+const credentialKeyLength = 33
+const credentialKeys = new WeakMap<Principal, string>()
+
+/** A server may answer each tenant differently, so one credential with other headers gets another key. */
+function keyWithHeadersOf(caller: Caller | undefined): string | null {
+  const credential = credentialKeyOf(caller)
+  const headers = Object.entries(caller?.forwardedHeaders ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))
+  return headers.length === 0 ? credential : `${credential ?? ''}+${sha256Hex(JSON.stringify(headers)).slice(0, 32)}`
+}
