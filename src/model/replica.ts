@@ -31,3 +31,25 @@ export const sleepingReason = 'sleeping'
 export function isSleeping({ status, reason }: Pick<Replica, 'status' | 'reason'>): boolean {
   return status === 'ready' && reason === sleepingReason
 }
+
+/**
+ * What is known of a replica's node. A `draining` node still accepts calls. A `closed` one does not: it is drained, or its
+ * drain only waits for the calls in flight.
+ */
+export type NodeCondition = 'serving' | 'draining' | 'closed' | 'unreachable'
+
+/**
+ * Whether a replica would accept a call now, if need be by waking up. Routing, the admission of forwarded calls, the status,
+ * the alerts, the metrics, the planner and the drain all ask this, so that they cannot disagree. `refusalOf` gives the reason.
+ */
+export function acceptsCalls(replica: Pick<Replica, 'status' | 'reason'>, node: NodeCondition): boolean {
+  return refusalOf(replica, node) === null
+}
+
+/** Why the replica accepts no call, or null if it does. A replica that fails its health checks still accepts calls. */
+export function refusalOf({ status, reason }: Pick<Replica, 'status' | 'reason'>, node: NodeCondition): string | null {
+  if (node === 'unreachable') return 'its node is unreachable'
+  if (node === 'closed') return 'its node is drained'
+  if (status === 'ready') return null
+  return reason || (status === 'starting' ? 'it is starting' : 'it has failed')
+}
