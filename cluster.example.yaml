@@ -1,4 +1,4 @@
-# Quorate configuration reference: every key with its default and unit. See also docs/configuration.md.
+# Quorate configuration reference: every key with its default and unit. See also docs/operate/configure.md.
 #
 # `npm start` runs this file through `quorate dev`, which derives nodes n1, n2 and n3 from it (ports 10 apart, data in
 # ./data, a generated secret in ./data/dev-secret). For your own node, copy the file, replace cluster.secret with
@@ -20,7 +20,7 @@ cluster:
   # with a token (tokenFile) or with the secret after an operator runs `quorate raft add-learner ID`.
   bootstrapExpect: # default: none; unit: nodes
   # Holds the cluster at this feature level during an upgrade, so that nodes can still be downgraded. Setting it on one
-  # node is enough. `quorate upgrade finalize` overrides it. See docs/upgrades.md.
+  # node is enough. `quorate upgrade finalize` overrides it. See docs/operate/upgrade.md.
   featureLevelMax: # default: none; unit: levels
   # Authenticates peers: at least 32 bytes, identical on all nodes. `start` rejects this example value. Generate one
   # with `openssl rand -hex 32`.
@@ -138,7 +138,7 @@ workflows:
   # Above this number of step records in all runs, the oldest finished runs are deleted.
   retainedStepsMax: 100000 # default: 100000; unit: steps
 
-# The record of recent calls, in each node's memory. See docs/calls.md.
+# The record of recent calls, in each node's memory. See docs/operate/monitor.md#recent-calls-and-logs.
 calls:
   enabled: true # default: true
   # Also keep arguments and results, masked and truncated. Their caller and operators can read them.
@@ -146,7 +146,7 @@ calls:
   # How many successful, failed and refused calls to keep of each.
   recentMax: 1000 # default: 1000; unit: calls
 
-# Built-in alerts. Give every node the same values. See docs/alerts.md.
+# Built-in alerts. Give every node the same values. See docs/operate/monitor.md#alerts.
 alerts:
   enabled: true # default: true
   # How often the rules are evaluated.
@@ -227,7 +227,7 @@ alerts:
     timeoutMs: 10000 # default: 10000; unit: ms
     repeatIntervalMs: 14400000 # default: 14400000; unit: ms
 
-# Distributed tracing. See docs/tracing.md.
+# Distributed tracing. See docs/operate/monitor.md#tracing.
 tracing:
   # Trace every call, and set _meta.traceparent in the params that its server receives. Implied by otlp.url.
   enabled: false # default: false
@@ -318,7 +318,7 @@ gather:
   # Total size of one gather.
   bytesMax: 33554432 # default: 33554432; unit: bytes
 
-# Curated servers at /mcp/group/{name}; see docs/groups.md. For example:
+# Curated servers at /mcp/group/{name}; see docs/clients/groups.md. For example:
 #   support:
 #     instructions: Use these for customer tickets.
 #     include: ['files__read_*']
@@ -372,9 +372,9 @@ mcpServers:
     # Working directory. If omitted, the node's own.
     cwd: # default: none
     # Confines the command with bubblewrap: true, or a map such as
-    # { read: [./notes], write: [./scratch], allowHosts: [api.example.org], memory: 512MiB }. See docs/sandbox.md.
+    # { read: [./notes], write: [./scratch], allowHosts: [api.example.org], memory: 512MiB }. See docs/servers/sandbox.md.
     sandbox: # default: none
-    # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or { bytesMax: 256MiB }. See docs/volumes.md.
+    # A replicated directory at ${QUORATE_VOLUME} that follows the server: true, or { bytesMax: 256MiB }. See docs/servers/volumes.md.
     volume: # default: none
     # A disabled server is not started, and its variables may be unset.
     disabled: false # default: false
@@ -423,7 +423,7 @@ mcpServers:
       exclusive: false # default: false
       # How long an exclusive replica may keep running without a quorum.
       leaseMs: 10000 # default: 10000; unit: ms
-    # How a changed definition replaces the running one; see docs/rollouts.md. If omitted:
+    # How a changed definition replaces the running one; see docs/servers/updates.md. If omitted:
     # {parallel: 1, healthyMs: 5000, drainMs: 30000, onFailure: rollback}
     rollout: null # default: none
     # The server's MCP era: auto detects it, modern is 2026-07-28, legacy is any earlier revision.
@@ -464,17 +464,17 @@ mcpServers:
     endpoints: [] # default: []
     # Headers sent with every request: {Authorization: "Bearer ${REMOTE_TOKEN}"}
     headers: {} # default: {}
-    # Headers of the client's request that are passed on: [X-Tenant]. See docs/caller-identity.md.
+    # Headers of the client's request that are passed on: [X-Tenant]. See docs/security/server-credentials.md#caller-identity.
     forwardHeaders: null # default: none
     # Headers that say who is calling: {X-User: principal, X-Roles: roles}
     identityHeaders: null # default: none
-    # OAuth client: {grant, owner, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/credentials.md.
+    # OAuth client: {grant, owner, clientId, clientSecret, issuer, scopes}. `server login` usually needs none. See docs/security/server-credentials.md.
     oauth: null # default: none
-    # off, report or withhold: what happens to a new or changed tool until it is approved. See docs/pinning.md.
+    # off, report or withhold: what happens to a new or changed tool until it is approved. See docs/servers/pinning.md.
     pinning: off # default: off
     disabled: true
 
-# Any key or issuer turns authentication on for the whole cluster, permanently. See docs/authentication.md.
+# Any key or issuer turns authentication on for the whole cluster, permanently. See docs/security/authentication.md.
 auth:
   # For example [{name: ci, key: "${CI_KEY}", roles: [client]}]. An entry may give sha256 instead of key.
   apiKeys: [] # default: []
@@ -487,7 +487,7 @@ auth:
   # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.
   staleMaxMs: null # default: none; unit: milliseconds
 
-# Rules that deny, hold or check tool calls (docs/policies.md), for example
+# Rules that deny, hold or check tool calls (docs/security/policies-and-approvals.md), for example
 # [{name: big-refunds, tools: [pay__refund], when: 'arguments.amount > 100', approval: {roles: [finance]}}]
 policies: null # default: none
 

@@ -2,7 +2,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 
-// The layering of docs/ARCHITECTURE.md as data: which folders each folder of src/ may import, which packages it may use
+// The layering of docs/internals/architecture.md as data: which folders each folder of src/ may import, which packages it may use
 // (any, if none are listed), and whether it is pure (no clock, timer, randomness, promise or node: module).
 type Folder = { imports: readonly string[]; packages?: readonly string[]; pure?: true }
 
@@ -236,8 +236,8 @@ describe('source layout', () => {
     expect(violations.map((file) => path.relative(root, file))).toEqual([])
   })
 
-  it('describes every folder of src/ in docs/ARCHITECTURE.md', () => {
-    const page = readFileSync(path.join(root, 'docs/ARCHITECTURE.md'), 'utf8')
+  it('describes every folder of src/ in docs/internals/architecture.md', () => {
+    const page = readFileSync(path.join(root, 'docs/internals/architecture.md'), 'utf8')
     expect([...new Set(files.map(folderOf))].filter((folder) => !page.includes(`\`${folder}/\``))).toEqual([])
   })
 

@@ -9,7 +9,7 @@ import { repositoryRoot } from './node-process.ts'
 
 /** The text of each generated page, by its path. */
 export function referencePages(): Record<string, string> {
-  return { 'docs/errors.md': errorsPage(), 'docs/metrics.md': metricsPage() }
+  return { 'docs/reference/errors.md': errorsPage(), 'docs/reference/metrics.md': metricsPage() }
 }
 
 const notice = '<!-- Generated from the source by "npm run docs". -->'
@@ -79,7 +79,7 @@ function metricsPage(): string {
 ${notice}
 
 Each node serves its own metrics at \`/metrics\`, in the Prometheus text format. Scrape every node. Counters start at zero when
-a node starts. For ready-made rules and a dashboard, see the [deployment examples](deployment-examples.md).
+a node starts. For ready-made rules and a dashboard, see the [deployment examples](../operate/deploy.md#run-under-a-supervisor).
 
 \`\`\`sh
 curl http://127.0.0.1:6270/metrics

@@ -1,4 +1,4 @@
-/** Compiles a CEL expression. This is the entry point for features; docs/expressions.md describes the language. */
+/** Compiles a CEL expression. This is the entry point for features; docs/reference/expressions.md describes the language. */
 import type { ASTNode } from '@marcbachmann/cel-js'
 import { isObject } from '../std/is-object.ts'
 import { Budget, ValueError } from './budget.ts'

@@ -1,6 +1,6 @@
 /**
  * The budget that every parser of outside data shares. Bytes alone do not bound a parser: 20 MB of `[{},{},...]` become 450 MB
- * of objects. JSON text is therefore measured, in one pass, before anything is built. docs/limits.md describes the limits.
+ * of objects. JSON text is therefore measured, in one pass, before anything is built. docs/reference/limits.md describes the limits.
  */
 import { ExactNumber, stringifyExact } from './exact-json.ts'
 import { closeBrace, closeBracket, closingQuote, comma, openBrace, openBracket, quote } from './json-syntax.ts'

@@ -1,32 +1,13 @@
-import { existsSync, readFileSync, readdirSync } from 'node:fs'
+import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { captures, isBroken, linksOf, pagesIn } from '../markdown.ts'
 import { parse } from './command-tree.ts'
 
 const resolve = (file: string) => path.join(repositoryRoot, file)
 const read = (file: string) => readFileSync(resolve(file), 'utf8')
-const captures = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map(([, found = '']) => found)
-const prose = (page: string) => read(page).replaceAll(/^ *```[^]*?^ *```/gm, '')
-
-const docs = readdirSync(resolve('docs')).filter((name) => name.endsWith('.md'))
-const pages = ['README.md', ...docs.map((name) => `docs/${name}`)]
-
-function linksOf(page: string) {
-  return captures(prose(page).replaceAll(/`[^`\n]*`/g, ''), /\]\((?![a-z]+:)([^)\s]+)\)/g).map((link) => {
-    const [file = '', anchor] = link.split('#')
-    return { file: file === '' ? page : path.join(path.dirname(page), file), anchor }
-  })
-}
-
-function anchorsOf(page: string) {
-  return captures(prose(page), /^#+ (.*)/gm).map((title) =>
-    title
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  )
-}
+const pages = pagesIn(repositoryRoot)
 
 /** A test may be named without its suffix, as on the command line of vitest. */
 function exists(file: string) {
@@ -35,10 +16,7 @@ function exists(file: string) {
 
 describe.each(pages)('%s', (page) => {
   it('links to files and headings that exist', () => {
-    const broken = linksOf(page).filter(
-      ({ file, anchor }) => !existsSync(resolve(file)) || (anchor !== undefined && !anchorsOf(file).includes(anchor)),
-    )
-    expect(broken).toEqual([])
+    expect(linksOf(repositoryRoot, page).filter((link) => isBroken(repositoryRoot, link))).toEqual([])
   })
 
   it('names paths and npm scripts that exist', () => {
@@ -51,8 +29,24 @@ describe.each(pages)('%s', (page) => {
 
 it('reaches every page from the README', () => {
   const reached = new Set(['README.md'])
-  for (const page of reached) for (const { file } of linksOf(page)) if (pages.includes(file)) reached.add(file)
-  expect(pages.filter((page) => !reached.has(page))).toEqual([])
+  for (const page of reached)
+    for (const { file } of linksOf(repositoryRoot, page)) if (pages.includes(file)) reached.add(file)
+  expect(pages.filter((page) => page.startsWith('docs/') && !reached.has(page))).toEqual([])
+})
+
+it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
+  const files = ['src', 'scripts', 'examples'].flatMap((folder) =>
+    readdirSync(resolve(folder), { recursive: true, encoding: 'utf8' }).map((name) => `${folder}/${name}`),
+  )
+  const links = ['cluster.example.yaml', ...files.filter((file) => statSync(resolve(file)).isFile())].flatMap((from) =>
+    [...read(from).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(([, file = '', anchor]) => ({
+      from,
+      file,
+      anchor,
+    })),
+  )
+  expect(links.length).toBeGreaterThan(15)
+  expect(links.filter((link) => isBroken(repositoryRoot, link))).toEqual([])
 })
 
 /** Skips synopses, which have [optional] parts or a|b alternatives. */

@@ -1,4 +1,4 @@
-# Three nodes with TLS and authentication. Prepare this directory as docs/deployment-examples.md describes.
+# Three nodes with TLS and authentication. Prepare this directory as docs/operate/deploy.md#run-under-a-supervisor describes.
 name: quorate
 
 x-node: &node

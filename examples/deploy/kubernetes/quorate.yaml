@@ -1,5 +1,5 @@
 # Three nodes with TLS and authentication: the chart in ../helm with its defaults, for use without Helm.
-# Create the two Secrets first; see docs/deployment-examples.md.
+# Create the two Secrets first; see docs/operate/deploy.md#run-under-a-supervisor.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-# Put the cluster's ca.pem and a key with the viewer role beside this file. See docs/deployment-examples.md.
+# Put the cluster's ca.pem and a key with the viewer role beside this file. See docs/operate/deploy.md#run-under-a-supervisor.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

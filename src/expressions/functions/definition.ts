@@ -1,4 +1,4 @@
-/** How a CEL function is declared. To add one, list it in a file of this folder and describe it in docs/expressions.md. */
+/** How a CEL function is declared. To add one, list it in a file of this folder and describe it in docs/reference/expressions.md. */
 import type { Budget } from '../budget.ts'
 
 export type CelFunction = {

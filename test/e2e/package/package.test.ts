@@ -8,6 +8,7 @@ import { StdioClientTransport } from '@modelcontextprotocol/sdk/client/stdio.js'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { repositoryRoot } from '../../../scripts/lib/node-process.ts'
+import { isBroken, linksOf, pagesIn } from '../../markdown.ts'
 import { waitFor } from '../../wait.ts'
 import { installPacked } from '../packed-package.ts'
 import { compilePrograms, runProgram } from '../packed-programs.ts'
@@ -36,6 +37,12 @@ describe('the package that is packed from an unbuilt clone', () => {
     expect(components.map(({ name }) => name).filter((name) => dependencies.includes(name))).toEqual(['zod'])
     const licences = read('dist/LICENSES.txt')
     expect(components.filter(({ name, version }) => !licences.includes(`${name} ${version} (`))).toEqual([])
+  })
+
+  it('contains every file that its manual links to', () => {
+    expect(pagesIn(installed)).toEqual(expect.arrayContaining(['README.md', 'docs/start/tutorial.md']))
+    const links = pagesIn(installed).flatMap((page) => linksOf(installed, page))
+    expect(links.filter((link) => isBroken(installed, link))).toEqual([])
   })
 
   it.each([
@@ -149,10 +156,10 @@ describe('programs that import the packed library', () => {
   it('the server in the manual runs over stdio and ends with its input', async () => {
     const client = new Client({ name: 'tester', version: '1.0.0' })
     onTestFinished(() => client.close())
-    await client.connect(new StdioClientTransport({ command: process.execPath, args: ['library.md.js'], cwd: app }))
+    await client.connect(new StdioClientTransport({ command: process.execPath, args: ['servers.md.js'], cwd: app }))
     expect(textOf(await client.callTool({ name: 'divide', arguments: { a: 1, b: 4 } }))).toBe('{"quotient":0.25}')
     expect((await client.readResource({ uri: 'math://square/9' })).contents[0].text).toBe('81')
-    const running = runProgram(app, 'library.md.js')
+    const running = runProgram(app, 'servers.md.js')
     running.child.stdin.end()
     expect((await running).stdout).toBe('')
   })

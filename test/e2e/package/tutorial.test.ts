@@ -30,7 +30,7 @@ afterAll(async () => {
 it('works as it is written', async () => {
   const { http, peer, raft } = await roomyAddresses()
   const port = Number(http.split(':')[1])
-  const page = readFileSync(path.join(repositoryRoot, 'docs/getting-started.md'), 'utf8').replaceAll(
+  const page = readFileSync(path.join(repositoryRoot, 'docs/start/tutorial.md'), 'utf8').replaceAll(
     /:62[78]0\b/g,
     (given) => `:${port + Number(given.slice(1)) - 6270}`,
   )

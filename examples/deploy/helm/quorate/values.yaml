@@ -1,4 +1,4 @@
-# Create the two Secrets first; see docs/deployment-examples.md. Objects are named after the release.
+# Create the two Secrets first; see docs/operate/deploy.md#run-under-a-supervisor. Objects are named after the release.
 
 # The size of a new cluster. Lowering it later does not change the membership: run `quorate node remove` first.
 replicas: 3

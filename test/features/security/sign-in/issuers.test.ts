@@ -1,4 +1,4 @@
-/** Runs each block of docs/issuers.md against a stand-in for its provider, and checks which tokens a node accepts. */
+/** Runs each block of docs/reference/security/issuers.md against a stand-in for its provider, and checks which tokens a node accepts. */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -16,7 +16,7 @@ import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 import { clientSecret, providers, startStandIn } from './stand-ins.ts'
 
-const page = readFileSync(new URL('../../../../docs/issuers.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../../../docs/reference/security/issuers.md', import.meta.url), 'utf8')
 
 async function setUp(name, edit = () => {}, publicUrl = null) {
   const standIn = await startStandIn(providers[name])
