@@ -1,0 +1,62 @@
+/**
+ * The port between a replica and its connections. The replica decides when a server starts, restarts, sleeps and stops, what is
+ * published about it, and whether a call is admitted. The connections carry calls, and report what happens to them.
+ */
+import type { SessionId } from '../../../model/ids.ts'
+import type { Isolation } from '../../../model/isolation.ts'
+import type { Offer } from '../../../model/offer.ts'
+import type { JsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
+import type { Call, CallListener, Outcome } from '../../calls/call.ts'
+import type { Mask } from '../mask.ts'
+import type { EndpointState } from './endpoint-set.ts'
+
+/** All connections of one definition of a server: the main one, which supplies the listings, and those of single clients. */
+export type Connections = {
+  /** Makes one attempt to connect, unless one is connected or under way. It ends with a `ready` or a `failed` status. */
+  open(): void
+  /** Closes everything until the next `open`, and reports nothing. Returns false instead if a client would lose state. */
+  closeIfUnused(): boolean
+  /** Closes everything for good. Resolves when no process, socket or timer is left. */
+  stop(): Promise<void>
+  /** Called only while the last status is `ready`. */
+  call(call: Call, listener: CallListener, cancelled: Signal): Promise<Outcome>
+  /** The outcome of a call that needs no connection, such as a list, a ping or a denied tool. Null for any other call. */
+  answerClosed(call: Call): Promise<Outcome> | null
+  /** Checks the server now. Resolves with null if it passed, or else with the cause. */
+  checkHealth(): Promise<string | null>
+  /** The session is pinned to this node, so its subscriptions are restored here. */
+  adopt(session: SessionId): void
+  /** The session is pinned to another node. */
+  release(session: SessionId): void
+  notify(session: SessionId, notification: { readonly method: string; readonly params: JsonText | null }): void
+  sessionsEnded(ended: ReadonlySet<SessionId>): void
+  /** Filters the server's listings down to what clients may see. */
+  allowed(offer: Offer): Offer
+  /** The masks of the connections that this principal's calls use. */
+  masksOf(principal: string | null): readonly Mask[]
+  /** Only for a server with several endpoints. */
+  states?(): readonly EndpointState[]
+  /** Why the server's lists are incomplete or out of date, masked. */
+  readonly listProblems: readonly string[]
+  readonly perSessionCount: number
+}
+
+/**
+ * What the connections report through `onStatus`.
+ *
+ * - `starting`: an attempt is under way, or the connections are closed.
+ * - `ready`: connected. It is reported again when the listings or the health change.
+ * - `failed`: the attempt or the connection has ended. It is reported for every attempt, and the replica decides on the next.
+ */
+export type ConnectionStatus = {
+  readonly status: 'starting' | 'ready' | 'failed'
+  /** One masked sentence, with the server's last words if it had any. A ready server has one only while it is unhealthy. */
+  readonly reason: string
+  /** The last listings, filtered. */
+  readonly offer: Offer | null
+  /** Which sessions share a connection. */
+  readonly isolation: Isolation
+  /** A `starting` server is connected, but must not be called until its tools are pinned. */
+  readonly isWithheld?: true
+}
