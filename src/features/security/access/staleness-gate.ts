@@ -1,5 +1,6 @@
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { Clock, Timer } from '../../../std/clock.ts'
+import { Freshness } from '../../../std/freshness.ts'
 import type { Log } from '../../../std/log/log.ts'
 import type { PolicyStore } from './policy-store.ts'
 
@@ -11,8 +12,8 @@ export class StalenessGate {
   readonly #policies: PolicyStore
   readonly #ports: Ports
   readonly #unwatch: () => void
+  readonly #freshness: Freshness
   #limitMs = 0
-  #confirmedAt = -Infinity
   #isFailing = false
   #wasClosed = false
   #isStopped = false
@@ -22,6 +23,7 @@ export class StalenessGate {
   constructor(policies: PolicyStore, ports: Ports) {
     this.#policies = policies
     this.#ports = ports
+    this.#freshness = new Freshness(ports.clock)
     this.#unwatch = policies.onChanged(() => this.#followLimit())
     this.#followLimit()
   }
@@ -48,7 +50,7 @@ export class StalenessGate {
   }
 
   get #isStale(): boolean {
-    return this.#limitMs > 0 && this.#ports.clock.monotonic() - this.#confirmedAt >= this.#limitMs
+    return this.#limitMs > 0 && this.#freshness.ageMs >= this.#limitMs
   }
 
   #followLimit(): void {
@@ -70,13 +72,12 @@ export class StalenessGate {
   }
 
   async #read(): Promise<void> {
-    const { clock, log } = this.#ports
-    const startedAt = clock.monotonic()
-    this.#isFailing = await this.#policies.state.barrier(readMs).then(
+    const { log } = this.#ports
+    const confirmed = this.#freshness.confirm(() => this.#policies.state.barrier(readMs))
+    this.#isFailing = await confirmed.then(
       () => false,
       () => true,
     )
-    if (!this.#isFailing) this.#confirmedAt = startedAt
     const { isClosed } = this
     if (isClosed && !this.#wasClosed) log.warn('access-rules-stale', { staleMaxMs: this.#limitMs })
     if (!this.#isFailing && this.#wasClosed) log.info('access-rules-confirmed', {})

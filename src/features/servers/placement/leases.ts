@@ -1,18 +1,19 @@
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { ReconcileLoop, type LoopPorts } from '../../../state/reconcile-loop.ts'
 import type { Timer } from '../../../std/clock.ts'
+import { Freshness } from '../../../std/freshness.ts'
 import { isCounted, type Assignment } from './core/model.ts'
 import type { placementState } from './state.ts'
 
 /**
  * This node's leases on exclusive replicas. A lease runs from the start of a linearizable read that still finds the
  * assignment. Such a read began before any revocation was committed, so a leader that waits `leaseWaitMs` after seeing a
- * revocation has outlasted the lease. Renewals write nothing to the log, and only clock rates matter.
+ * revocation has outlasted the lease. Renewals write nothing to the log, and clocks need not agree.
  */
 export class Leases {
   readonly #options: LeaseOptions
   readonly #loop: ReconcileLoop
-  readonly #held = new Map<string, { readonly epoch: number; readonly endsAt: number; readonly timer: Timer }>()
+  readonly #held = new Map<string, Lease>()
   #isStopped = false
 
   constructor(options: LeaseOptions) {
@@ -24,7 +25,7 @@ export class Leases {
 
   remainingMs(server: string, epoch: number): number {
     const lease = this.#held.get(server)
-    return lease?.epoch === epoch ? Math.max(0, lease.endsAt - this.#options.clock.monotonic()) : 0
+    return lease?.epoch === epoch ? Math.max(0, lease.leaseMs - lease.read.ageMs) : 0
   }
 
   stop(): void {
@@ -38,18 +39,17 @@ export class Leases {
     const intervalMs = Math.min(...this.#assigned().map(([, { leaseMs }]) => leaseMs)) / renewalsPerLease
     if (intervalMs === Infinity) return
     this.#loop.trigger(intervalMs)
-    const startedAt = clock.monotonic()
-    await placement.barrier(Math.ceil(2 * intervalMs))
+    const read = new Freshness(clock)
+    await read.confirm(() => placement.barrier(Math.ceil(2 * intervalMs)))
     if (this.#isStopped) return
     const assigned = this.#assigned()
     for (const [server, { epoch, leaseMs }] of assigned) {
-      const endsAt = startedAt + leaseMs
       this.#held.get(server)?.timer.cancel()
-      const timer = clock.after(Math.max(0, endsAt - clock.monotonic()), () => {
+      const timer = clock.after(Math.max(0, leaseMs - read.ageMs), () => {
         this.#held.delete(server)
         changed([server])
       })
-      this.#held.set(server, { epoch, endsAt, timer })
+      this.#held.set(server, { epoch, leaseMs, read, timer })
     }
     changed(assigned.map(([server]) => server))
   }
@@ -72,6 +72,9 @@ export type LeaseOptions = LoopPorts & {
   /** The leases of these servers were granted, renewed or have ended. */
   readonly changed: (servers: readonly string[]) => void
 }
+
+/** `read` is the latest read that found the assignment. */
+type Lease = { readonly epoch: number; readonly leaseMs: number; readonly read: Freshness; readonly timer: Timer }
 
 const renewalsPerLease = 5
 

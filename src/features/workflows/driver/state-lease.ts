@@ -2,6 +2,7 @@
  * Bounds how stale this node's state can be. A node that was frozen finds old requests in its buffers before it finds the log
  * entries that supersede them, so it must not act on a request until it has caught up.
  */
+import { Freshness } from '../../../std/freshness.ts'
 import type { RuntimeOptions } from './options.ts'
 
 /** Well below the time after which an owner gives up on an unreachable node. */
@@ -12,30 +13,24 @@ const barriersMax = 3
 type Options = Pick<RuntimeOptions, 'state' | 'clock'>
 
 export class StateLease {
-  readonly #options: Options
-  /** When the latest completed barrier began. The monotonic clock may stand still while a machine is suspended. */
-  #since = { monotonic: -Infinity, wall: -Infinity }
+  readonly #state: Options['state']
+  readonly #freshness: Freshness
   #renewing: Promise<void> | undefined
 
-  constructor(options: Options) {
-    this.#options = options
+  constructor({ state, clock }: Options) {
+    this.#state = state
+    this.#freshness = new Freshness(clock)
   }
 
   get isFresh(): boolean {
-    const { clock } = this.#options
-    return Math.max(clock.monotonic() - this.#since.monotonic, clock.now() - this.#since.wall) < leaseMs
+    return this.#freshness.ageMs < leaseMs
   }
 
   /** Resolves once this node has applied everything that was committed `leaseMs` ago. Rejects without a quorum. */
   async renew(): Promise<void> {
     for (let count = 0; count < barriersMax && !this.isFresh; count++)
-      await (this.#renewing ??= this.#passBarrier().finally(() => (this.#renewing = undefined)))
-  }
-
-  async #passBarrier(): Promise<void> {
-    const { clock, state } = this.#options
-    const since = { monotonic: clock.monotonic(), wall: clock.now() }
-    await state.barrier()
-    this.#since = since
+      await (this.#renewing ??= this.#freshness
+        .confirm(() => this.#state.barrier())
+        .finally(() => (this.#renewing = undefined)))
   }
 }

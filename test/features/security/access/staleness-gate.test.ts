@@ -38,3 +38,14 @@ it("applies another node's limit from the last confirmation, also with authentic
   gate.stop()
   expect(vi.getTimerCount()).toBe(0)
 })
+
+it('counts the time for which the machine was suspended', async () => {
+  const { gate, barrier } = await gateUnder({ staleMaxMs: 60_000 })
+  await vi.advanceTimersByTimeAsync(1000)
+  expect(gate.wait()).toBeNull()
+  barrier.mockRejectedValue(new Error('no leader'))
+  // Only the wall clock moves.
+  vi.setSystemTime(Date.now() + 60_000)
+  await expect(gate.wait()).rejects.toMatchObject({ code: 'no-leader' })
+  gate.stop()
+})
