@@ -252,6 +252,8 @@ mcp:
   sessionsMax: 10000 # default: 10000; unit: sessions
   # Session idle timeout. A session with an open stream or a running call is not idle.
   sessionIdleMs: 1800000 # default: 1800000; unit: ms
+  # The length that the servers' instructions share on /mcp and on groups. Some clients cut longer instructions.
+  instructionsMax: 4096 # default: 4096; unit: characters
   # Built-in tools, published as the server `quorate`: off, read (monitoring only) or all (also management).
   builtinTools: all # default: off
 
@@ -323,7 +325,7 @@ gather:
 #     instructions: Use these for customer tickets.
 #     include: ['files__read_*']
 #     tools:
-#       find_ticket: { tool: sql__query, description: Finds a ticket, arguments: { database: support } }
+#       find_ticket: { tool: sql__query, arguments: { database: support }, defaults: { limit: 50 } }
 #     discovery: list
 groups: {} # default: {}
 
@@ -464,7 +466,8 @@ mcpServers:
     endpoints: [] # default: []
     # Headers sent with every request: {Authorization: "Bearer ${REMOTE_TOKEN}"}
     headers: {} # default: {}
-    # Headers of the client's request that are passed on: [X-Tenant]. See docs/security/server-credentials.md#caller-identity.
+    # Headers of the client's request that are passed on: [X-Tenant], or renamed: {X-Token: Authorization}.
+    # See docs/security/server-credentials.md#caller-identity.
     forwardHeaders: null # default: none
     # Headers that say who is calling: {X-User: principal, X-Roles: roles}
     identityHeaders: null # default: none
@@ -478,11 +481,11 @@ mcpServers:
 auth:
   # For example [{name: ci, key: "${CI_KEY}", roles: [client]}]. An entry may give sha256 instead of key.
   apiKeys: [] # default: []
-  # An OAuth issuer: {issuer, audience, audienceClaim, jwksUrl, rolesClaim, defaultRoles, scopes}
+  # An OAuth issuer: {issuer, audience, audienceClaim, jwksUrl, rolesClaim, defaultRoles, scopes, claims}
   jwt: null # default: none
   # The client with which the dashboard and "quorate login" sign in at that issuer: {clientId, clientSecret}
   login: null # default: none
-  # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, operations, rateLimit}}
+  # Roles besides admin, operator, viewer and client: {NAME: {tools, resources, prompts, groups, operations, rateLimit}}
   roles: {} # default: {}
   # A node that has not reached a quorum for this long refuses requests, because it may have missed a revocation. 0: no limit.
   staleMaxMs: null # default: none; unit: milliseconds

@@ -1,9 +1,10 @@
 /** The variable `principal` of policies and groups. This file does not load the evaluator. */
 import type { Principal } from '../model/principal.ts'
 
-export type PrincipalVariable = Required<Pick<Principal, 'id' | 'roles' | 'data'>>
+export type PrincipalVariable = Required<Pick<Principal, 'id' | 'roles' | 'claims' | 'data'>>
 
 /** Without authentication it is `anonymous` with no roles, so that `"x" in principal.roles` is false and does not fail. */
 export function principalVariable(principal: Principal | null | undefined): PrincipalVariable {
-  return { id: principal?.id ?? 'anonymous', roles: principal?.roles ?? [], data: principal?.data ?? {} }
+  const { id = 'anonymous', roles = [], claims = {}, data = {} } = principal ?? {}
+  return { id, roles, claims, data }
 }

@@ -1,4 +1,4 @@
-import type { IdentityField } from './caller-headers.ts'
+import type { ForwardHeaders, IdentityField } from './caller-headers.ts'
 import type { CredentialUse } from './credential-references.ts'
 import type { ServerName } from './ids.ts'
 import type { ServerRateLimit } from './rate-limit.ts'
@@ -36,7 +36,7 @@ export type ConfiguredServer = {
   readonly sandbox?: SandboxSettings | null
   readonly volume?: VolumeSettings | null
   /** The headers of a client's request that an HTTP server receives. */
-  readonly forwardHeaders?: readonly string[] | null
+  readonly forwardHeaders?: ForwardHeaders | null
   readonly identityHeaders?: Readonly<Record<string, IdentityField>> | null
   /** Set if `link` or `endpoints` refer to stored credentials. */
   readonly credentials?: CredentialUse

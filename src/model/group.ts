@@ -15,6 +15,8 @@ export type GroupTool = {
   readonly title: string | null
   readonly description: string | null
   readonly arguments: FixedArguments
+  /** For arguments that the caller omits. From feature level 4. */
+  readonly defaults?: FixedArguments | undefined
 }
 
 /** JSON values, whose strings may contain `${{ }}` expressions. */

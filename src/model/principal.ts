@@ -27,6 +27,11 @@ export type RequestContext = {
   readonly tracestate?: string
   /** The remote address of the client connection. */
   readonly address?: string
+  /**
+   * The group at whose endpoint the request arrived, if a role of the principal is held to it. A run that a tool of the group
+   * starts keeps it. A built-in tool does not, because its caller chooses what it calls.
+   */
+  readonly group?: string
   /** Set on the calls of a workflow step. `depth` is the nesting level of its run; absent means 0. */
   readonly workflow?: { readonly run: string; readonly step: string; readonly depth?: number }
   /** Set on the calls of a run with secret inputs. The node that makes them may not have applied the run yet. */

@@ -121,7 +121,10 @@ function replicateSettings(parts: Parts<'consensus' | 'catchUp' | 'reloader' | '
   }, parts)
   stops.add('access-settings', () => loop.stop())
   consensus.onNews(() => loop.trigger(500))
-  consensus.levels.onRaised(() => loop.trigger())
+  consensus.levels.onRaised(() => {
+    policies.levelRaised()
+    loop.trigger()
+  })
   consensus.sealer.onUnlocked(() => loop.trigger())
   policies.onChanged(() => {
     loop.trigger()

@@ -63,6 +63,6 @@ export function wireGateway(
       clock,
       log,
     },
-    { sessionIdleMs: config.mcp.sessionIdleMs },
+    { sessionIdleMs: config.mcp.sessionIdleMs, instructionsMax: config.mcp.instructionsMax },
   )
 }

@@ -23,6 +23,7 @@ export function wireGroups(
   }, parts)
   parts.stops.add('groups', () => loop.stop())
   consensus.onNews(() => loop.trigger(500))
+  consensus.levels.onRaised(() => store.levelRaised())
   parts.reloader.handle(['groups'], (next) => () => store.reload(next.groups))
   handleGroups(parts.operations, store, () => catalog.current())
   show()

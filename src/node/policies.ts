@@ -103,6 +103,10 @@ function replicatePolicies(
   }
   consensus.onNews(() => policies.isPublished || loop.trigger())
   policies.state.watch(changed)
+  consensus.levels.onRaised(() => {
+    policies.levelRaised()
+    changed()
+  })
   reloader.handle(['policies'], (config) => () => {
     policies.reload(config.policies)
     changed()

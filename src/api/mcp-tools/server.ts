@@ -4,6 +4,7 @@ import type { Catalog } from '../../mcp/routing/catalog.ts'
 import { builtinServerName } from '../../model/builtin-server.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { OperatingError } from '../../model/operating-error.ts'
+import type { RequestContext } from '../../model/principal.ts'
 import type { Replica } from '../../model/replica.ts'
 import type { Clock } from '../../std/clock.ts'
 import { jsonAt, jsonScalarAt, sliceJson, toJsonText, withJsonMember, type JsonText } from '../../std/json-text.ts'
@@ -148,7 +149,8 @@ export class BuiltinServer implements Upstreams {
       const params = withJsonMember(toJsonText(update), 'progressToken', progressToken)
       deliver(notificationText('notifications/progress', params))
     }
-    const request = call.context ?? { principal: null }
+    // An operation calls what its caller names, so it gets no rights from a group that lists it.
+    const { group: _, ...request }: RequestContext = call.context ?? { principal: null }
     // Dispatch does not deduplicate steps. Other writes get no key, because they would replay a conflict to every retry.
     const isRunOfStep = request.workflow !== undefined && operation.name === workflowRun.name
     const idempotencyKey = isRunOfStep ? (mcp.idempotencyKey ?? null) : null

@@ -86,10 +86,14 @@ function whoami(context: CommandContext, options: NodeOptions): Promise<ExitCode
     const self = await client.call(authWhoami, {})
     if (options.json === true) return printJson(context.terminal, self)
     const { principal, rateLimit } = self
+    // An older node sends neither.
+    const { groups, claims } = { groups: [], claims: {}, ...(self as Partial<typeof self>) }
+    const held = { groups: groups.join(', '), claims: Object.keys(claims).length > 0 ? JSON.stringify(claims) : '' }
     const lists = ['roles', 'tools', 'resources', 'prompts', 'operations'] as const
     printPairs(context.terminal, [
       ['principal', principal ?? 'anonymous (authentication is off)'],
       ...lists.map((name) => [name, self[name].join(', ') || '-'] as const),
+      ...Object.entries(held).filter(([, text]) => text !== ''),
       ['rate limit', rateLimit === null ? '-' : `${rateLimit.requests} requests per ${rateLimit.perMs} ms`],
     ])
   })

@@ -11,7 +11,12 @@ import { withExamples } from '../help/examples.ts'
 import { printPairs, printJson, printRows } from '../printers/printers.ts'
 import { say } from '../printers/terminal.ts'
 
-type TestOptions = NodeOptions & { readonly args: string; readonly principal?: string; readonly role?: string[] }
+type TestOptions = NodeOptions & {
+  readonly args: string
+  readonly principal?: string
+  readonly role?: string[]
+  readonly claims?: string
+}
 
 export function addPolicy(program: Command, context: CommandContext): void {
   const policy = program.command('policy').description('list and test the policies for tool calls')
@@ -28,6 +33,7 @@ export function addPolicy(program: Command, context: CommandContext): void {
       ...(roles ?? []),
       role,
     ])
+    .option('--claims <json>', `the claims of the caller's token, such as '{"tenant":"a"}'`)
     .action((tool: string, options: TestOptions) => context.run(() => test(context, tool, options)))
 }
 
@@ -36,16 +42,17 @@ function list(context: CommandContext, options: NodeOptions): Promise<ExitCode> 
   return withClient(context, options, async (client) => {
     const body = await client.call(policyList, {})
     if (options.json === true) return printJson(terminal, body)
-    if (body.policies.length === 0) return say(terminal, 'no policies; add them under "policies" in the configuration')
-    printRows(terminal, body.policies, [
-      { title: 'POLICY', text: (row) => row.name },
-      { title: 'ACTION', text: (row) => (row.check ? `check ${row.check.on}` : row.approval ? 'approval' : 'deny') },
-      { title: 'MODE', text: (row) => row.mode },
-      { title: 'TOOLS', text: (row) => row.tools.join(',') },
-      { title: 'MATCHED', text: (row) => String(row.toolCount) },
-      { title: 'FROM', text: (row) => row.nodes.join(',') },
-      { title: 'WHEN', text: (row) => row.when ?? '-', max: 100 },
-    ])
+    if (body.policies.length === 0) say(terminal, 'no policies; add them under "policies" in the configuration')
+    else
+      printRows(terminal, body.policies, [
+        { title: 'POLICY', text: (row) => row.name },
+        { title: 'ACTION', text: (row) => (row.check ? `check ${row.check.on}` : row.approval ? 'approval' : 'deny') },
+        { title: 'MODE', text: (row) => row.mode },
+        { title: 'TOOLS', text: (row) => row.tools.join(',') },
+        { title: 'MATCHED', text: (row) => String(row.toolCount) },
+        { title: 'FROM', text: (row) => row.nodes.join(',') },
+        { title: 'WHEN', text: (row) => row.when ?? '-', max: 100 },
+      ])
     for (const warning of body.warnings) say(terminal, `warning: ${warning}`)
   })
 }
@@ -56,7 +63,10 @@ async function test(context: CommandContext, tool: string, options: TestOptions)
   if (!isJson(args) || jsonKind(args) !== 'object')
     throw new OperatingError('bad-request', '--args must be a JSON object')
   const { role: roles } = options
-  const principal = roles === undefined ? options.principal : { id: options.principal ?? 'anonymous', roles }
+  if (options.claims !== undefined && !(isJson(options.claims) && jsonKind(options.claims) === 'object'))
+    throw new OperatingError('bad-request', '--claims must be a JSON object')
+  const claims = options.claims === undefined ? undefined : (JSON.parse(options.claims) as Record<string, unknown>)
+  const principal = (roles ?? claims) ? { id: options.principal ?? 'anonymous', roles, claims } : options.principal
   return withClient(context, options, async (client) => {
     const body = await client.call(policyTest, { tool, arguments: new RawJson(asJsonText(args)), principal })
     if (options.json === true) return printJson(terminal, body)

@@ -1,6 +1,7 @@
 /** The `auth` section: API keys, the JWT issuer and roles. */
 import { z } from 'zod'
 import { isLoopbackHost } from '../../model/addresses.ts'
+import { groupNamePattern } from '../../model/group.ts'
 import { accessNamePattern, builtinRoleNames } from '../../model/principal.ts'
 import { filled, optionalText, optionalWholeNumber, requiredText, structure, text, textList } from '../keys.ts'
 import type { Source } from '../source.ts'
@@ -15,6 +16,8 @@ const roleNames = { ...name, expected: 'a list of role names, for example [clien
 const secureUrl = { expected: 'an https URL (http is allowed on loopback)', test: isSecureUrl }
 const patterns = (about: string, example: string): ReturnType<typeof textList> =>
   textList({ ...filled, about, expected: `a list of patterns, for example ["${example}"]` })
+
+const claimsMax = 32
 
 const apiKey = z.strictObject({
   name: requiredText({ ...name, about: 'name of the key' }),
@@ -41,6 +44,10 @@ const jwt = z.strictObject({
   rolesClaim: text({ ...filled, default: 'roles', about: 'the claim that lists roles' }),
   defaultRoles: textList({ ...roleNames, about: 'roles of every valid token' }),
   scopes: textList({ ...filled, expected: 'a list of scopes', about: 'scopes that clients should request' }),
+  claims: structure(z.array(z.string().min(1).max(256)).max(claimsMax).optional(), {
+    about: 'claims that policies and groups read as principal.claims',
+    expected: `a list of at most ${claimsMax} claim names, for example [tenant]`,
+  }),
 })
 
 const login = z.strictObject({
@@ -60,6 +67,10 @@ const role = z.strictObject({
   tools: patterns('tools that the role may call', 'sql__*'),
   resources: patterns('resource URIs that the role may read', 'file:///reports/*'),
   prompts: patterns('prompts that the role may get', 'sql__*'),
+  groups: structure(z.array(z.string().regex(groupNamePattern)).min(1).optional(), {
+    about: 'the only endpoints through which the role reaches tools, resources and prompts',
+    expected: 'a list of one or more group names without wildcards, for example [support]',
+  }),
   operations: patterns('API operations that the role may invoke', 'kv.*'),
   rateLimit: rateLimitKey,
 })
@@ -76,7 +87,7 @@ export const authSection = z.strictObject({
   }),
   roles: structure(z.record(z.string(), role).default({}), {
     about: 'custom roles',
-    expected: 'a map of role names to {tools, resources, prompts, operations, rateLimit}',
+    expected: 'a map of role names to {tools, resources, prompts, groups, operations, rateLimit}',
   }),
   staleMaxMs: optionalWholeNumber({
     about: 'how long a node serves requests without confirming its access rules with a quorum; 0 for no limit',

@@ -34,6 +34,10 @@ const toolSchema = z.strictObject({
     about: 'fixed arguments',
     expected: 'a map of values, for example {project: SUP}',
   }),
+  defaults: structure(z.record(z.string(), z.unknown()).optional(), {
+    about: 'arguments that the caller may change',
+    expected: 'a map of values, for example {limit: 50}',
+  }),
 })
 
 const groupSchema = z.strictObject({
@@ -61,7 +65,9 @@ export function checkGroups(groups: Readonly<Record<string, GroupDefinition>>, s
     if (!groupNamePattern.test(name)) source.reject(path, 'a group name has 1 to 48 characters from A-Z a-z 0-9 _ -')
     if (Buffer.byteLength(JSON.stringify(group)) > groupBytesMax)
       source.reject(path, `the group is larger than ${groupBytesMax} bytes; select tools with patterns under include`)
-    for (const tool of Object.keys(group.tools)) {
+    for (const [tool, { arguments: fixed, defaults = {} }] of Object.entries(group.tools)) {
+      for (const argument of Object.keys(defaults).filter((each) => Object.hasOwn(fixed, each)))
+        source.reject([...path, 'tools', tool, 'defaults', argument], 'is also fixed under arguments; keep one')
       if (!/^[\w.-]{1,64}$/.test(tool))
         source.reject([...path, 'tools', tool], 'a tool name has 1 to 64 characters from A-Z a-z 0-9 _ - .')
       if (group.discovery === 'search' && (tool === searchToolName || tool === callToolName))
@@ -84,7 +90,8 @@ function checkValues(value: unknown, path: Path, source: Source): void {
       'this number cannot be kept exactly; quote it for a string, or write "${{ NUMBER }}" for a number',
     )
   if (typeof value === 'string' && value.includes('${{')) {
-    const problem = path[4] === 'arguments' ? templateProblem(value) : 'expressions work only under arguments'
+    const isArgument = path[4] === 'arguments' || path[4] === 'defaults'
+    const problem = isArgument ? templateProblem(value) : 'expressions work only under arguments and defaults'
     if (problem !== null) source.reject(path, problem)
   }
   if (Array.isArray(value)) for (const [index, item] of value.entries()) checkValues(item, [...path, index], source)

@@ -25,6 +25,13 @@ export const mcpSection = z.strictObject({
     max: sessionIdleMaxMs,
     about: 'session idle timeout',
   }),
+  instructionsMax: wholeNumber({
+    default: 4096,
+    unit: 'characters',
+    min: 1000,
+    max: 1_000_000,
+    about: "the length that the servers' instructions share on a combined endpoint",
+  }),
   builtinTools: text<'off' | 'read' | 'all'>({
     default: 'off',
     about: 'which built-in tools MCP clients get',

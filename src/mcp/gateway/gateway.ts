@@ -92,7 +92,10 @@ export function makeGateway(options: GatewayOptions, limits: Partial<GatewayLimi
     cors.allow(req, res)
     if (cors.answersPreflight(req, res)) return undefined
     if (!era.isStopped && !isDrained) {
-      if (scope !== undefined) return streamable.serve({ scope, context }, req, res)
+      if (scope !== undefined) {
+        const entered = scope.group === null ? context : eraOptions.access.enter(context, scope.group)
+        return streamable.serve({ scope, context: entered }, req, res)
+      }
       if (sse.serves(path)) {
         if (!sseRefusal) return sse.serve(path, req, res, context)
         refuse(res, sseRefusal)

@@ -69,7 +69,7 @@ function select(definition: GroupDefinition, source: ListingSource, isWhole: boo
     )
     if (real === undefined || real.shared.text === null) return []
     const text = presented(real.shared.text, { name, isRenamed: name !== real.own }, tool)
-    return [{ server, name, own: real.own, priority, text, fixed: tool.arguments }]
+    return [{ server, name, own: real.own, priority, text, fixed: tool.arguments, defaults: tool.defaults }]
   })
   const [isIncluded, isExcluded] = [entryMatcher(definition.include), entryMatcher(definition.exclude)]
   // A placeholder lists only `connect_account`, which stands in for the tools that the definition names.
@@ -90,26 +90,38 @@ function select(definition: GroupDefinition, source: ListingSource, isWhole: boo
 function presented(
   real: JsonText,
   { name, isRenamed }: { readonly name: string; readonly isRenamed: boolean },
-  { title, description, arguments: fixed }: GroupTool,
+  { title, description, arguments: fixed, defaults = {} }: GroupTool,
 ): JsonText {
   return patched(withJsonMember(real, 'name', toJsonText(name)), {
     // Clients show the title in place of the name.
     ...((isRenamed || title !== null) && { title: title === null ? undefined : toJsonText(title) }),
     ...(description !== null && { description: toJsonText(description) }),
-    inputSchema: withoutProperties(objectAt(real, 'inputSchema') ?? emptyObject, fixed),
+    inputSchema: withArguments(objectAt(real, 'inputSchema') ?? emptyObject, fixed, defaults),
   })
 }
 
-function withoutProperties(schema: JsonText, fixed: FixedArguments): JsonText {
+/** A fixed argument leaves the schema. One with a default becomes optional, and shows that default unless it is an expression. */
+function withArguments(schema: JsonText, fixed: FixedArguments, defaults: FixedArguments): JsonText {
   if (jsonKind(schema) !== 'object') return schema
   const isFree = (name: unknown): boolean => typeof name !== 'string' || !Object.hasOwn(fixed, name)
+  const isRequired = (name: unknown): boolean => isFree(name) && !Object.hasOwn(defaults, String(name))
+  const withDefault = ([name, property]: [string, JsonText]): [string, JsonText] => {
+    if (!Object.hasOwn(defaults, name) || jsonKind(property) !== 'object') return [name, property]
+    const value = toJsonText(defaults[name])
+    return [name, patched(property, { default: value.includes('${{') ? undefined : value })]
+  }
   const rewrite = (keyword: string, value: JsonText): JsonText => {
-    if (keyword === 'properties') return objectText(membersOf(value).filter(([name]) => isFree(name)))
+    if (keyword === 'properties')
+      return objectText(
+        membersOf(value)
+          .filter(([name]) => isFree(name))
+          .map(withDefault),
+      )
     if (jsonKind(value) !== 'array') return value
     const items = jsonElements(value).map((range) => sliceJson(value, range))
-    if (keyword === 'required') return asJsonText(`[${items.filter((name) => isFree(JSON.parse(name))).join()}]`)
+    if (keyword === 'required') return asJsonText(`[${items.filter((name) => isRequired(JSON.parse(name))).join()}]`)
     if (!['allOf', 'anyOf', 'oneOf'].includes(keyword)) return value
-    return asJsonText(`[${items.map((branch) => withoutProperties(branch, fixed)).join()}]`)
+    return asJsonText(`[${items.map((branch) => withArguments(branch, fixed, defaults)).join()}]`)
   }
   return objectText(membersOf(schema).map(([keyword, value]) => [keyword, rewrite(keyword, value)]))
 }

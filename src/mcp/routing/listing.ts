@@ -36,6 +36,7 @@ export type ListingEntry = {
   readonly text: JsonText
   /** Set on a tool that a group presents under `tools`. */
   readonly fixed?: FixedArguments
+  readonly defaults?: FixedArguments | undefined
 }
 
 export class Listing {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { combinedInstructions } from '../../../src/mcp/gateway/shared/instructions.ts'
+import { combinedInstructions, instructionWarnings } from '../../../src/mcp/gateway/shared/instructions.ts'
 import { buildCatalog } from '../../../src/mcp/routing/catalog.ts'
 import { withoutServers } from '../../../src/mcp/routing/catalog-subset.ts'
 import { modernRequest, withTasks } from '../../e2e/modern-client.ts'
@@ -131,10 +131,32 @@ it('shortens only the longest instructions, and leaves out servers that the call
     server('long', { instructions: '😀'.repeat(100_000) }),
     server('short', { instructions: 'Be brief.' }),
   ])
-  const text = combinedInstructions(catalog, catalog.all)
+  const text = combinedInstructions(catalog, catalog.all, 32_000)
   expect(text.length).toBeLessThanOrEqual(32_000)
   expect(text.isWellFormed()).toBe(true)
   expect(text).toMatch(/## long\n\n😀.*\n\[Shortened; \/mcp\/long has the whole text.\]\n\n## short\n\nBe brief.$/u)
   const seen = withoutServers(catalog, ['long'])
-  expect(combinedInstructions(seen, seen.all)).not.toContain('long')
+  expect(combinedInstructions(seen, seen.all, 32_000)).not.toContain('long')
+})
+
+it('shares the length that clients read among all servers, and warns of what it shortens', async () => {
+  const replicas = ['a', 'b', 'c', 'd'].map((name) => server(name, { instructions: name.repeat(1100) }))
+  const { url } = await startGateway({ replicas })
+  const { instructions } = (await modernRequest(url, 'server/discover')).result
+  expect(instructions.length).toBeLessThanOrEqual(4096)
+  expect(instructions.match(/(.)\1{900,}/g).map((run) => run[0])).toEqual(['a', 'b', 'c', 'd'])
+  const catalog = buildCatalog(replicas)
+  expect(instructionWarnings(catalog, 4096)).toEqual([
+    expect.stringContaining('/mcp shortens the instructions of a, b, c, d'),
+  ])
+  expect(instructionWarnings(catalog, 5000)).toEqual([])
+})
+
+it('omits the servers for which no useful share is left, and says so', () => {
+  const catalog = buildCatalog(
+    Array.from({ length: 40 }, (_, at) => server(`s${at}`, { instructions: 'x'.repeat(500) })),
+  )
+  const text = combinedInstructions(catalog, catalog.all, 2048)
+  expect(text.length).toBeLessThanOrEqual(2048)
+  expect(text).toContain('34 more servers are omitted')
 })

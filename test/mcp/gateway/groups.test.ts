@@ -77,6 +77,22 @@ describe.each([
     expect(calls[0].call.paramHeaders).toBeUndefined()
   })
 
+  it('shows a default, and uses it unless the caller gives the argument in some spelling', async () => {
+    const defaults = { project_id: 'SUP', text: '${{ principal.data.absent }}' }
+    const { url, calls } = await start({ tools: { find: tool('tracker__search', { defaults }) } })
+    const [{ inputSchema }] = (await send(url, 'tools/list')).result.tools.filter(({ name }) => name === 'find')
+    expect(inputSchema).toMatchObject({ properties: { project_id: { default: 'SUP' } }, required: [] })
+    expect(inputSchema.properties.text).toEqual({ type: 'string' })
+    for (const given of [{ text: 'x' }, { text: 'x', projectId: 'A' }, { text: null }])
+      await send(url, 'tools/call', { name: 'find', arguments: given })
+    expect(calls.map(({ call }) => JSON.parse(call.params).arguments)).toEqual([
+      { text: 'x', project_id: 'SUP' },
+      { text: 'x', projectId: 'A' },
+      { text: null, project_id: 'SUP' },
+    ])
+    expect((await send(url, 'tools/call', { name: 'find' })).error.message).toContain('has no value for this caller')
+  })
+
   it('does not serve a renamed tool under its real names, even if a pattern includes it', async () => {
     const { url, calls } = await start({ include: ['*'], tools: { find_ticket: findTicket } })
     for (const name of ['search', 'tracker__search', 'call_tool', 'quorate__call_tool'])

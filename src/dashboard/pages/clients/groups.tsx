@@ -123,6 +123,7 @@ function GroupDetail({ group: { path, source, discovery, warnings, tools, defini
               ),
               Calls: ({ tool }) => <a href={link('tools', tool)}>{tool}</a>,
               'Fixed arguments': ({ fixed }) => fixed.length > 0 && <Tags tags={fixed} />,
+              Defaults: ({ defaults }) => defaults.length > 0 && <Tags tags={defaults} />,
             }}
           />
         </Card>

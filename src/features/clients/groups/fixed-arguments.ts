@@ -31,5 +31,5 @@ export function fixedArgumentsRenderer(fixed: FixedArguments): (context: Request
 }
 
 function failure(message: string): OperatingError {
-  return new OperatingError('denied', `a fixed argument has no value for this caller: ${message}`)
+  return new OperatingError('denied', `a fixed or default argument has no value for this caller: ${message}`)
 }

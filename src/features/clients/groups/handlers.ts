@@ -5,6 +5,7 @@ import { OperatingError } from '../../../model/operating-error.ts'
 import { pageOf } from '../../../operations/paging.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { groupApply, groupDelete, groupList, groupShow } from './operations.ts'
+import { hasDefaults } from './state.ts'
 import type { GroupStore } from './store.ts'
 import { groupSummary, groupView } from './views.ts'
 
@@ -26,7 +27,9 @@ export function handleGroups(operations: OperationRegistry, store: GroupStore, c
     const { definition, warnings } = await parseGroup(name, text)
     await state.barrier(timeoutMs)
     if (store.current.get(name)?.source === 'file') throw inFile(name)
-    const result = await state.propose('register', { name, definition, ifRevision }, { timeoutMs })
+    if (hasDefaults(definition)) await state.requireLevel(4, `group ${name}: defaults`, timeoutMs)
+    const command = hasDefaults(definition) ? 'registerWithDefaults' : 'register'
+    const result = await state.propose(command, { name, definition, ifRevision }, { timeoutMs })
     if (result === 'in-file') throw inFile(name)
     if (result === 'changed')
       throw new OperatingError('revision-mismatch', `group ${name} is not at revision ${ifRevision}; read it again`)

@@ -30,6 +30,7 @@ const group = summary.extend({
       server: z.string(),
       description: z.string().nullable(),
       fixed: z.array(z.string()).describe('The names of the fixed arguments.'),
+      defaults: z.array(z.string()).describe('The names of the arguments with a default.'),
     }),
   ),
 })

@@ -63,6 +63,7 @@ const optionalKeys = new Set([
   'title',
   'description',
   'arguments',
+  'defaults',
 ])
 
 function lineText({ line, path, text }: Diagnostic): string {

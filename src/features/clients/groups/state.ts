@@ -1,6 +1,6 @@
 /** The definitions of groups: those registered through the API, and those in each node's configuration file. */
 import { definedGroupsMax, type GroupDefinition } from '../../../model/group.ts'
-import { defineModule, table } from '../../../state/machine/module.ts'
+import { defineModule, table, type ApplyContext } from '../../../state/machine/module.ts'
 
 /** `revision` is the log index of the last change. */
 type Stored = { readonly revision: number; readonly definition: GroupDefinition }
@@ -8,36 +8,52 @@ type Stored = { readonly revision: number; readonly definition: GroupDefinition 
 type Registration = { readonly name: string; readonly definition: GroupDefinition; readonly ifRevision: number | null }
 type Declaration = { readonly name: string; readonly node: string; readonly definition: GroupDefinition | null }
 
+const tableSpecs = {
+  /** By name. */
+  registered: table<Stored>(),
+  /** By `name/node`. */
+  declared: table<Stored & { readonly name: string; readonly node: string }>(),
+}
+
+type Context = ApplyContext<typeof tableSpecs>
+
 export const groupsState = defineModule({
   name: 'groups',
   level: 3,
-  tables: {
-    /** By name. */
-    registered: table<Stored>(),
-    /** By `name/node`. */
-    declared: table<Stored & { readonly name: string; readonly node: string }>(),
-  },
+  tables: tableSpecs,
   commands: {
-    register(
-      { tables, index },
-      { name, definition, ifRevision }: Registration,
-    ): 'done' | 'in-file' | 'changed' | 'full' {
-      if (tables.declared.keys({ prefix: `${name}/` }).length > 0) return 'in-file'
-      const revision = tables.registered.get(name)?.revision ?? 0
-      if (ifRevision !== null && ifRevision !== revision) return 'changed'
-      if (revision === 0 && tables.registered.size >= definedGroupsMax) return 'full'
-      tables.registered.set(name, { revision: index, definition })
-      return 'done'
-    },
+    register,
     unregister: ({ tables }, name: string): boolean => tables.registered.delete(name),
-    /** A file takes over a registered group for good. A null definition withdraws the node's declaration. */
-    declare({ tables, index }, { name, node, definition }: Declaration): null {
-      if (definition === null) tables.declared.delete(`${name}/${node}`)
-      else {
-        tables.declared.set(`${name}/${node}`, { name, node, revision: index, definition })
-        tables.registered.delete(name)
-      }
-      return null
-    },
+    declare,
+    // For definitions that an older node would misread.
+    registerWithDefaults: register,
+    declareWithDefaults: declare,
   },
+  commandLevels: { registerWithDefaults: 4, declareWithDefaults: 4 },
 })
+
+export function hasDefaults({ tools }: GroupDefinition): boolean {
+  return Object.values(tools).some(({ defaults }) => defaults !== undefined)
+}
+
+function register(
+  { tables, index }: Context,
+  { name, definition, ifRevision }: Registration,
+): 'done' | 'in-file' | 'changed' | 'full' {
+  if (tables.declared.keys({ prefix: `${name}/` }).length > 0) return 'in-file'
+  const revision = tables.registered.get(name)?.revision ?? 0
+  if (ifRevision !== null && ifRevision !== revision) return 'changed'
+  if (revision === 0 && tables.registered.size >= definedGroupsMax) return 'full'
+  tables.registered.set(name, { revision: index, definition })
+  return 'done'
+}
+
+/** A file takes over a registered group for good. A null definition withdraws the node's declaration. */
+function declare({ tables, index }: Context, { name, node, definition }: Declaration): null {
+  if (definition === null) tables.declared.delete(`${name}/${node}`)
+  else {
+    tables.declared.set(`${name}/${node}`, { name, node, revision: index, definition })
+    tables.registered.delete(name)
+  }
+  return null
+}

@@ -1,7 +1,7 @@
 import type { GroupDefinition } from '../../../model/group.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import { sameValue } from '../../../std/same-value.ts'
-import type { groupsState } from './state.ts'
+import { hasDefaults, type groupsState } from './state.ts'
 
 /** The definition that is in force for a group, and where it comes from. */
 export type DefinedGroup = { readonly definition: GroupDefinition } & (
@@ -43,12 +43,27 @@ export class GroupStore {
     this.#changed()
   }
 
+  /** Puts into force the tools that waited for the level. */
+  levelRaised(): void {
+    if (Object.values(this.#own).some((definition) => hasDefaults(definition))) this.#changed()
+  }
+
+  warnings(): string[] {
+    if (this.state.supports('declareWithDefaults')) return []
+    return Object.entries(this.#own)
+      .filter(([, definition]) => hasDefaults(definition))
+      .map(
+        ([name]) =>
+          `group ${name} leaves out its tools with defaults until the cluster has feature level 4; run "quorate upgrade status"`,
+      )
+  }
+
   /** Also withdraws the declarations of nodes that are no longer members. */
   async publish(members: readonly string[]): Promise<void> {
     const [state, self] = [this.state, this.#node]
     if (!state.isEnabled || !members.includes(self)) return
     for (const [name, definition] of this.#unpublished())
-      await state.propose('declare', { name, node: self, definition })
+      await state.propose(hasDefaults(definition) ? 'declareWithDefaults' : 'declare', { name, node: self, definition })
     for (const { name, node } of state.tables.declared.values())
       if (this.#isWithdrawn({ name, node }) || !members.includes(node))
         await state.propose('declare', { name, node, definition: null })
@@ -56,9 +71,10 @@ export class GroupStore {
 
   #unpublished(): [string, GroupDefinition][] {
     const { declared } = this.state.tables
-    return Object.entries(this.#own).filter(
-      ([name, definition]) => !sameValue(declared.get(`${name}/${this.#node}`)?.definition, definition),
-    )
+    const isSupported = this.state.supports('declareWithDefaults')
+    return Object.entries(this.#own)
+      .map(([name, own]): [string, GroupDefinition] => [name, isSupported ? own : withoutDefaulted(own)])
+      .filter(([name, definition]) => !sameValue(declared.get(`${name}/${this.#node}`)?.definition, definition))
   }
 
   #isWithdrawn({ name, node }: { readonly name: string; readonly node: string }): boolean {
@@ -86,5 +102,18 @@ export class GroupStore {
       groups.set(name, { source: 'file', node, definition, dissenters })
     }
     return groups
+  }
+}
+
+/** An older node would call such a tool without its defaults. It is excluded too, so that no pattern serves the real one. */
+function withoutDefaulted(definition: GroupDefinition): GroupDefinition {
+  const tools = Object.entries(definition.tools)
+  return {
+    ...definition,
+    tools: Object.fromEntries(tools.filter(([, { defaults }]) => defaults === undefined)),
+    exclude: [
+      ...definition.exclude,
+      ...tools.flatMap(([, { tool, defaults }]) => (defaults === undefined ? [] : tool)),
+    ],
   }
 }

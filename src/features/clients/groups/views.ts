@@ -35,7 +35,7 @@ export function groupSummary({
 }
 
 export function groupView(subject: Subject): View<typeof groupShow.output> {
-  const tools = subject.lists.tools.entries.map(({ name, server, own, text, fixed = {} }) => {
+  const tools = subject.lists.tools.entries.map(({ name, server, own, text, fixed = {}, defaults = {} }) => {
     const description = jsonScalarAt(text, 'description')
     return {
       name,
@@ -43,6 +43,7 @@ export function groupView(subject: Subject): View<typeof groupShow.output> {
       server,
       description: typeof description === 'string' ? description : null,
       fixed: Object.keys(fixed),
+      defaults: Object.keys(defaults),
     }
   })
   return { ...groupSummary(subject), definition: subject.defined ? written(subject.defined.definition) : null, tools }

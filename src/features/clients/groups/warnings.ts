@@ -7,7 +7,7 @@ import type { Endpoint } from '../../../mcp/routing/links.ts'
 import type { ListingEntry } from '../../../mcp/routing/listing.ts'
 import { placeholdersIn } from '../../../mcp/routing/personal-servers.ts'
 import { publicName } from '../../../mcp/routing/public-name.ts'
-import type { GroupDefinition } from '../../../model/group.ts'
+import type { GroupDefinition, GroupTool } from '../../../model/group.ts'
 import { isObject } from '../../../std/is-object.ts'
 import type { DefinedGroup } from './store.ts'
 
@@ -42,7 +42,8 @@ function* unmatchedPatterns(definition: GroupDefinition, { catalog }: Endpoint):
 }
 
 function* toolWarnings({ tools }: GroupDefinition, { catalog, lists }: Endpoint): Generator<string> {
-  for (const [name, { tool, arguments: fixed }] of Object.entries(tools)) {
+  for (const [name, presented] of Object.entries(tools)) {
+    const { tool } = presented
     const entry = lists.tools.find(name)
     const real = entry?.fixed && catalog.servers.get(entry.server)?.tools.find(entry.own)
     if (real === undefined) {
@@ -51,9 +52,9 @@ function* toolWarnings({ tools }: GroupDefinition, { catalog, lists }: Endpoint)
       continue
     }
     const properties = propertiesOf(real)
-    for (const [argument, value] of properties === undefined ? [] : Object.entries(fixed)) {
+    for (const { key, argument, value } of properties === undefined ? [] : valuesOf(presented)) {
       const problem = argumentProblem(argument, value, properties ?? {})
-      if (problem !== undefined) yield `tools.${name}.arguments.${argument}: ${tool} ${problem}`
+      if (problem !== undefined) yield `tools.${name}.${key}.${argument}: ${tool} ${problem}`
     }
   }
 }
@@ -65,11 +66,17 @@ function isPersonalName(name: string, catalog: Endpoint['catalog']): boolean {
 
 function* literalExpressions({ tools }: GroupDefinition): Generator<string> {
   for (const [name, tool] of Object.entries(tools))
-    for (const [argument, value] of Object.entries(tool.arguments)) {
+    for (const { key, argument, value } of valuesOf(tool)) {
       const text = JSON.stringify(value)
-      if (!text.includes('${{') && /\$\{|\bprincipal\.(?:id|roles|data)\b/.test(text))
-        yield `tools.${name}.arguments.${argument}: this is sent as written; an expression looks like \${{ principal.id }}`
+      if (!text.includes('${{') && /\$\{|\bprincipal\.(?:id|roles|claims|data)\b/.test(text))
+        yield `tools.${name}.${key}.${argument}: this is sent as written; an expression looks like \${{ principal.id }}`
     }
+}
+
+function valuesOf(tool: GroupTool): { key: string; argument: string; value: unknown }[] {
+  return (['arguments', 'defaults'] as const).flatMap((key) =>
+    Object.entries(tool[key] ?? {}).map(([argument, value]) => ({ key, argument, value })),
+  )
 }
 
 function propertiesOf({ text }: ListingEntry): Readonly<Record<string, unknown>> | undefined {

@@ -8,18 +8,24 @@ import type { UnknownName } from '../../../mcp/routing/unknown-names.ts'
 import type { ServerName, SessionId } from '../../../model/ids.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import { boundTo, isSessionOf } from '../../../model/session-owner.ts'
-import { jsonScalarAt } from '../../../std/json-text.ts'
+import { jsonScalarAt, toJsonText } from '../../../std/json-text.ts'
 import type { Operation, Permission } from '../../../operations/operation.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { filteredCatalog, passesFilter, type CallerFilter, type Restriction } from './core/caller-filter.ts'
 import { CatalogView } from './core/catalog-view.ts'
 import { allGrants, type Grants } from './core/grants.ts'
+import { GroupView } from './core/group-view.ts'
 import { authWhoami } from './operations.ts'
 import type { PolicyStore } from './policy-store.ts'
 import { builtinServerName } from '../../../model/builtin-server.ts'
 import { matchesWildcard } from '../../../std/wildcard.ts'
 
-/** Decides what a caller may see and do. With authentication off everything is allowed. */
+/**
+ * Decides what a caller may see and do. With authentication off everything is allowed.
+ *
+ * A role that is held to groups grants tools, resources and prompts only to a context that names one of them. Only the gateway
+ * adds that name, through `enter`, so every other way to a server has no rights from such a role.
+ */
 export class Authorizer implements GatewayAccess {
   readonly policies: PolicyStore
   /** Set by a program that embeds the node. */
@@ -27,6 +33,8 @@ export class Authorizer implements GatewayAccess {
   #catalog: (context?: RequestContext) => Catalog
   readonly #operations: Pick<OperationRegistry, 'list'>
   readonly #views = new WeakMap<Catalog, WeakMap<Grants, CatalogView>>()
+  /** By the view of the rights within the group, which belongs to one group. */
+  readonly #groupViews = new WeakMap<CatalogView, GroupView>()
   readonly #openOperations = new Map<string, RequestTest>()
   readonly #listeners: DenialListener[] = []
 
@@ -54,6 +62,10 @@ export class Authorizer implements GatewayAccess {
     return this.policies.current.grantsOf(context?.principal)
   }
 
+  enter(context: RequestContext, group: string): RequestContext {
+    return this.grantsOf(context).groups.includes(group) ? { ...context, group } : context
+  }
+
   allows(context: RequestContext, permission: Permission): boolean {
     return this.grantsOf(context).has(permission)
   }
@@ -67,13 +79,26 @@ export class Authorizer implements GatewayAccess {
 
   maySeeServer(context: RequestContext, server: string): boolean {
     if (this.allows(context, 'read') || this.catalog(context).servers.has(server as ServerName)) return true
+    const grants = this.grantsOf(context)
+    if (grants.groups.some((group) => this.catalog({ ...context, group }).servers.has(server as ServerName)))
+      return true
     // A server without a replica is in no catalog.
-    return this.#filterFor(context) === undefined && this.grantsOf(context).mentions(server)
+    return this.#filterFor(context) === undefined && grants.mentions(server)
   }
 
   mayCall(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
     const grants = this.grantsOf(call.context)
-    return (grants === allGrants || this.#view(grants, call.context).allowsCall(call)) && !this.isFilteredOut(call)
+    const isGranted =
+      grants === allGrants || this.#view(grants, call.context).allowsCall(call) || this.#mayCallInGroup(grants, call)
+    return isGranted && !this.isFilteredOut(call)
+  }
+
+  /** A workflow that a group serves is part of it: its steps call what its author chose, within the role's patterns. */
+  #mayCallInGroup(grants: Grants, call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
+    const { context } = call
+    if (context?.workflow === undefined) return this.#groupView(grants, context)?.allowsCall(call) === true
+    const within = grants.within(context.group)
+    return within !== undefined && this.#view(within, context).allowsCall(call)
   }
 
   isFilteredOut(call: Pick<Call, 'server' | 'method' | 'params' | 'context'>): boolean {
@@ -90,7 +115,10 @@ export class Authorizer implements GatewayAccess {
     if (method === 'notifications/message') return grants.mentions(server) || this.catalog(context).servers.has(server)
     if (method !== 'notifications/resources/updated') return true
     const uri = jsonScalarAt(message, 'params', 'uri')
-    return typeof uri === 'string' && grants.allowsUri(uri)
+    if (typeof uri !== 'string') return false
+    if (grants.allowsUri(uri)) return true
+    const read = { server, method: 'resources/read', params: toJsonText({ uri }) }
+    return this.#groupView(grants, context)?.allowsCall(read) === true
   }
 
   rolesRevision(): number {
@@ -107,7 +135,10 @@ export class Authorizer implements GatewayAccess {
   /** What the caller may use. It is the same object until the catalog or the policy changes. */
   catalog(context: RequestContext): Catalog {
     const grants = this.grantsOf(context)
-    const permitted = grants === allGrants ? this.#catalog(context) : this.#view(grants, context).visible
+    const permitted =
+      grants === allGrants
+        ? this.#catalog(context)
+        : (this.#groupView(grants, context) ?? this.#view(grants, context)).visible
     const restriction = this.#filterFor(context)
     return restriction === undefined ? permitted : filteredCatalog(permitted, restriction)
   }
@@ -168,6 +199,15 @@ export class Authorizer implements GatewayAccess {
 
   #filterFor(context: RequestContext | undefined): Restriction | undefined {
     return this.filter?.(context?.principal ?? null)
+  }
+
+  #groupView(grants: Grants, context: RequestContext | undefined): GroupView | undefined {
+    const within = grants.within(context?.group)
+    if (within === undefined || context?.group === undefined) return undefined
+    const view = this.#view(within, context)
+    const groupView = this.#groupViews.get(view) ?? new GroupView(view, context.group)
+    this.#groupViews.set(view, groupView)
+    return groupView
   }
 
   #view(grants: Grants, context: RequestContext | undefined): CatalogView {

@@ -112,7 +112,9 @@ export async function chargedDenial(
   context: RequestContext | undefined,
   action: string,
 ): Promise<OperatingError> {
-  return (await charge(limiter, quotasOf(access, context))) ?? denial(context, action)
+  const paths = context?.group === undefined ? access.grantsOf(context).groups.map((each) => `/mcp/group/${each}`) : []
+  const hint = paths.length === 0 ? '' : `; its role reaches servers only through ${paths.join(' and ')}`
+  return (await charge(limiter, quotasOf(access, context))) ?? denial(context, action + hint)
 }
 
 function quotasOf(access: Authorizer, context: RequestContext | undefined): Quota[] {

@@ -35,6 +35,8 @@ export function handleAccess(operations: OperationRegistry, { access, members, r
     principal: request.principal?.id ?? null,
     roles: request.principal?.roles ?? [],
     ...access.grantsOf(request).role,
+    groups: access.grantsOf(request).groups,
+    claims: request.principal?.claims ?? {},
     operations: operations
       .list()
       .flatMap((operation) => (access.mayInvoke(request, operation) ? [operation.name] : [])),

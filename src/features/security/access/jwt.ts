@@ -33,7 +33,8 @@ export class JwtVerifier {
     if (typeof subject !== 'string' || subject === '') throw invalid('it has no "sub" or "client_id" claim')
     if (claims['cnf'] !== undefined) throw invalid('sender-constrained tokens are not supported')
     const roles = [...new Set([...rolesIn(claims, this.config.rolesClaim), ...this.config.defaultRoles])]
-    const principal = { id: `jwt:${subject}`, issuer: this.config.issuer, roles, expiresAt }
+    const chosen = this.config.claims && { claims: chosenClaims(claims, this.config.claims) }
+    const principal = { id: `jwt:${subject}`, issuer: this.config.issuer, roles, expiresAt, ...chosen }
     const named = [claims[this.config.audienceClaim ?? 'aud']].flat().filter((each) => typeof each === 'string')
     const isConfigured = [this.config.audience].flat().some((each) => named.includes(each))
     const token = { principal, issuer: this.config.issuer, ...(!isConfigured && { otherAudiences: named }) }
@@ -124,10 +125,22 @@ async function jwksUrlOf({ issuer, jwksUrl }: JwtConfig): Promise<string> {
   throw new Error('the issuer publishes no https jwks_uri; set auth.jwt.jwksUrl')
 }
 
-/** `claim` is a name, which may contain dots, or else a dotted path. Its value is a list or a space-separated string. */
+/** `claim` is a name, which may contain dots, or else a dotted path. */
+function claimAt(claims: JWTPayload, claim: string): unknown {
+  const memberOf = (at: unknown, name: string): unknown => (isObject(at) && Object.hasOwn(at, name) ? at[name] : null)
+  return memberOf(claims, claim) ?? claim.split('.').reduce(memberOf, claims)
+}
+
+/** Each keeps the name under which it is listed. One that the token lacks is absent, so a condition that reads it denies. */
+function chosenClaims(claims: JWTPayload, names: readonly string[]): Record<string, unknown> {
+  return Object.fromEntries(
+    names.map((name) => [name, claimAt(claims, name)] as const).filter(([, each]) => each !== null),
+  )
+}
+
+/** The claim's value is a list or a space-separated string. */
 function rolesIn(claims: JWTPayload, claim: string): string[] {
-  const value =
-    claims[claim] ?? claim.split('.').reduce<unknown>((at, name) => (isObject(at) ? at[name] : null), claims)
+  const value = claimAt(claims, claim)
   if (typeof value === 'string') return value.split(' ').filter(Boolean)
   return Array.isArray(value) ? value.filter((role) => typeof role === 'string') : []
 }

@@ -35,6 +35,8 @@ export const authWhoami = defineOperation({
     tools: strings,
     resources: strings,
     prompts: strings,
+    groups: strings.describe('The groups that a role of the caller is held to.'),
+    claims: z.record(z.string(), z.unknown()).describe('What policies read as `principal.claims`.'),
     rateLimit: z.object({ requests: z.number(), perMs: z.number() }).nullable(),
   }),
   permission: 'discover',

@@ -4,6 +4,7 @@ import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
 import type { Clock } from '../../../std/clock.ts'
 import { sha256Hex } from '../../../std/hash.ts'
+import { extendedKeysIn, withoutExtendedKeys } from './core/extended-keys.ts'
 import { isReplicated, Policy, type OwnDeclaration } from './core/policy.ts'
 import type { accessState, Declaration } from './state.ts'
 
@@ -33,7 +34,19 @@ export class PolicyStore {
     const { clock } = this.#options
     const policy = this.#policy
     if (policy !== null && (policy.validUntil === Infinity || clock.now() < policy.validUntil)) return policy
-    return (this.#policy = new Policy(this.state.tables, this.#own, clock.now()))
+    return (this.#policy = new Policy(this.state.tables, this.#ownInForce(), clock.now()))
+  }
+
+  /** Puts into force the keys that waited for the level. */
+  levelRaised(): void {
+    const { declaration } = this.#own
+    if (declaration !== null && extendedKeysIn(declaration).length > 0) this.#changed()
+  }
+
+  #ownInForce(): OwnDeclaration {
+    const { node, declaration } = this.#own
+    if (declaration === null || this.state.supports('declareExtended')) return this.#own
+    return { node, declaration: withoutExtendedKeys(declaration) }
   }
 
   /** Returns a function that unsubscribes. */
@@ -72,10 +85,11 @@ export class PolicyStore {
     const { state } = this
     if (!state.isEnabled) return
     await this.#sealLogin()
-    const { node, declaration: own } = this.#own
+    const { node, declaration: own } = this.#ownInForce()
     if (own === null) return
     const declaration = state.featureLevel >= 3 ? own : { ...own, jwt: own.jwt && withoutAudienceClaim(own.jwt) }
-    if (!isReplicated(state.tables, { node, declaration })) await state.propose('declare', { node, declaration })
+    if (isReplicated(state.tables, { node, declaration })) return
+    await state.propose(extendedKeysIn(declaration).length > 0 ? 'declareExtended' : 'declare', { node, declaration })
   }
 
   /** A node that cannot seal must still replicate its keys and roles. */
@@ -103,6 +117,11 @@ export class PolicyStore {
       return [
         'authentication binds only nodes whose file has an auth section until the cluster reaches feature level 2',
       ]
+    if (this.#own.declaration !== null && !this.state.supports('declareExtended'))
+      return extendedKeysIn(this.#own.declaration).map(
+        ({ key, meanwhile }) =>
+          `${key} needs feature level 4, and until then ${meanwhile}; run "quorate upgrade status"`,
+      )
     const stored = this.state.tables.declarations.get(this.#own.node)?.declaration
     if (this.#own.declaration !== null || stored?.enablesAuthentication !== true) return []
     return ['this node has no auth section, but its earlier keys, issuer and roles still apply; see "quorate key list"']

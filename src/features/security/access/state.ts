@@ -1,6 +1,6 @@
 /** Replicated access settings: what each node's file declares, keys created at run time, and revocations. */
 import type { JwtConfig } from '../../../config/sections/auth.ts'
-import { defineModule, table } from '../../../state/machine/module.ts'
+import { defineModule, table, type Table } from '../../../state/machine/module.ts'
 import type { Role } from './core/grants.ts'
 
 export type FileKey = { readonly name: string; readonly hash: string; readonly roles: readonly string[] }
@@ -32,7 +32,7 @@ export const accessState = defineModule({
     /** `enabled` is set once and never cleared. */
     flags: table<true>(),
     /** By node. */
-    declarations: table<{ readonly index: number; readonly declaration: Declaration }>(),
+    declarations: table<Declared>(),
     /** By name. */
     keys: table<CreatedKey>({
       expiresAt: ({ expiresAt }) => (expiresAt === null ? null : expiresAt + expiredKeyRetentionMs),
@@ -40,12 +40,11 @@ export const accessState = defineModule({
     /** Hashes of revoked file keys. They are kept so that an old file cannot bring a key back. */
     revoked: table<true>(),
   },
+  commandLevels: { declareExtended: 4 },
   commands: {
-    declare({ tables, index }, { node, declaration }: { node: string; declaration: Declaration }) {
-      tables.declarations.set(node, { index, declaration })
-      if (declaration.enablesAuthentication) tables.flags.set('enabled', true)
-      return null
-    },
+    declare,
+    /** For a declaration with keys that an older node would ignore. */
+    declareExtended: declare,
     forget({ tables }, nodes: readonly string[]) {
       for (const node of nodes) tables.declarations.delete(node)
       return null
@@ -72,3 +71,14 @@ export const accessState = defineModule({
     },
   },
 })
+
+type Declared = { readonly index: number; readonly declaration: Declaration }
+
+function declare(
+  { tables, index }: { tables: { flags: Table<true>; declarations: Table<Declared> }; index: number },
+  { node, declaration }: { node: string; declaration: Declaration },
+): null {
+  tables.declarations.set(node, { index, declaration })
+  if (declaration.enablesAuthentication) tables.flags.set('enabled', true)
+  return null
+}

@@ -1,3 +1,4 @@
+import { forwardedNames } from '../../../model/caller-headers.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { ServerPolicy } from '../../../model/server-policy.ts'
 import type { Sealer } from '../../../state/sealer.ts'
@@ -16,7 +17,7 @@ export class InboundTransfer {
 
   /** The headers that any server forwards. */
   headerNames(): string[] {
-    return [...new Set(this.#policies().flatMap(({ forwardHeaders }) => forwardHeaders ?? []))]
+    return [...new Set(this.#policies().flatMap(({ forwardHeaders }) => forwardedNames(forwardHeaders)))]
   }
 
   /** Undefined if no server needs anything of this request. */

@@ -1,5 +1,6 @@
 /** The stages that copy parts of the client's request into a call, for the servers that ask for them. */
 import type { Receive } from '../../../mcp/calls/stages.ts'
+import { forwardedNames } from '../../../model/caller-headers.ts'
 import type { PolicyLookup } from '../../../model/server-policy.ts'
 import type { Stage } from '../../../std/stage.ts'
 import { forwardable, inboundOf } from './inbound.ts'
@@ -10,7 +11,11 @@ export function attachForwardedHeaders(policyOf: PolicyLookup): Stage<Receive> {
   return (next) => (call, caller, delivery) => {
     const names = policyOf(call.server)?.forwardHeaders
     const inbound = names && call.approval === undefined ? inboundOf(call.context) : undefined
-    return next(names && inbound ? { ...call, forwardedHeaders: forwardable(inbound, names) } : call, caller, delivery)
+    return next(
+      names && inbound ? { ...call, forwardedHeaders: forwardable(inbound, forwardedNames(names)) } : call,
+      caller,
+      delivery,
+    )
   }
 }
 

@@ -29,7 +29,19 @@ export class DeclaredPolicies {
   }
 
   get isPublished(): boolean {
-    return this.#own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, this.#own)
+    const own = this.#ownInForce()
+    return own === null || sameValue(this.state.tables.declarations.get(this.#node)?.policies, own)
+  }
+
+  /** Puts into force the policies that waited for the level. */
+  levelRaised(): void {
+    this.#current = null
+  }
+
+  /** Below level 4 no node has claims, and a condition such as `has(principal.claims.x)` would let every call pass. */
+  #ownInForce(): readonly PolicyConfig[] | null {
+    if (this.#own === null || this.state.featureLevel >= 4) return this.#own
+    return this.#own.map((policy) => (readsClaims(policy) ? { ...policy, ...awaitingClaims } : policy))
   }
 
   reload(policies: readonly PolicyConfig[] | null): void {
@@ -39,8 +51,9 @@ export class DeclaredPolicies {
 
   async publish(members: readonly string[]): Promise<void> {
     const node = this.#node
-    if (this.#own === null || this.isPublished || !this.state.isEnabled || !members.includes(node)) return
-    await this.state.propose('declare', { node, policies: this.#own, members })
+    const policies = this.#ownInForce()
+    if (policies === null || this.isPublished || !this.state.isEnabled || !members.includes(node)) return
+    await this.state.propose('declare', { node, policies, members })
   }
 
   warnings(members: readonly string[]): string[] {
@@ -55,6 +68,8 @@ export class DeclaredPolicies {
         ({ name, nodes }) =>
           `policy "${name}" comes from the former member ${nodes.at(-1)} and ends with the next change of policies; copy it into a member's file to keep it`,
       )
+    for (const { name } of current.filter(({ deny }) => deny === awaitingClaims.deny))
+      warnings.push(`policy "${name}" denies every call of its tools: ${awaitingClaims.deny}`)
     if (this.#own === null && state.tables.declarations.get(this.#node)?.policies.length)
       warnings.push('this node has no policies section, but its earlier policies still apply; set "policies: []"')
     return warnings
@@ -67,9 +82,10 @@ export class DeclaredPolicies {
         .sort(([, a], [, b]) => a.index - b.index)
         .map(([node, { policies }]) => [node, policies]),
     )
-    if (this.#own !== null && !this.isPublished) {
+    const own = this.#ownInForce()
+    if (own !== null && !this.isPublished) {
       files.delete(this.#node)
-      files.set(this.#node, this.#own)
+      files.set(this.#node, own)
     }
     const merged = new Map<string, DeclaredPolicy>()
     for (const [node, policies] of files)
@@ -81,4 +97,15 @@ export class DeclaredPolicies {
       }
     return [...merged.values()]
   }
+}
+
+const awaitingClaims = {
+  when: null,
+  deny: 'principal.claims needs feature level 4; run "quorate upgrade status"',
+  approval: null,
+  check: null,
+}
+
+function readsClaims({ when }: PolicyConfig): boolean {
+  return /(?<![.\w])principal\s*(?:\.\s*\??\s*claims\b|\[\s*\??\s*["']claims["'])/.test(when ?? '')
 }

@@ -47,12 +47,12 @@ export function policyWarnings(policies: PolicySet, catalog: Catalog): string[] 
 
 /** A key's roles are looked up unless they are given. */
 export function testedPrincipal(given: NonNullable<TestInput['principal']>, keys: readonly KnownKey[]): Principal {
-  const { id, roles, data = {} } = typeof given === 'string' ? { id: given, roles: undefined } : given
-  if (roles !== undefined) return { id, roles, data }
+  const { id, roles, claims = {}, data = {} } = typeof given === 'string' ? { id: given, roles: undefined } : given
+  if (roles !== undefined) return { id, roles, claims, data }
   const key = keys.find(({ name, status }) => status === 'active' && (id === name || id === `key:${name}`))
   if (key !== undefined) return { id: `key:${key.name}`, roles: key.roles, data }
   if (id.startsWith('key:')) throw new OperatingError('not-found', `no active key is ${quoted(id)}; see "key list"`)
-  return { id, roles: [], data }
+  return { id, roles: [], claims, data }
 }
 
 export function explain(

@@ -46,11 +46,12 @@ export const policyTest = defineOperation({
         z.strictObject({
           id: z.string().max(1024),
           roles: z.array(z.string().max(1024)).max(1000).optional(),
+          claims: z.record(z.string(), z.unknown()).optional(),
           data: z.record(z.string(), z.unknown()).optional(),
         }),
       ])
       .optional()
-      .describe('An id such as `key:ci`, or `{id, roles, data}`. Default: the caller.'),
+      .describe('An id such as `key:ci`, or `{id, roles, claims, data}`. Default: the caller.'),
   }),
   output: z.object({
     tool: z.string(),

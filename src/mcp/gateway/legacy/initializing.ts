@@ -57,7 +57,7 @@ export class SessionInitializer {
     id,
   }: Initialize): Promise<Opened | { kind: 'refused'; refusal: Refusal }> {
     const { sessions, limits, version } = this.#options
-    const { sessionIdleMs, sseSessionIdleMs } = limits
+    const { sessionIdleMs, sseSessionIdleMs, instructionsMax } = limits
     if (!(await this.#isOffered(scope, context)))
       return refused({ status: 404, message: `no server or group is registered at ${scope.path}` })
     const asked = jsonScalarAt(params, 'protocolVersion')
@@ -81,7 +81,11 @@ export class SessionInitializer {
       if (!(error instanceof OperatingError)) throw error
       return error.code === 'bad-request' ? invalid(error.message) : refused(refusalOfChange(error))
     }
-    const result = initializeResult(this.#options.access.catalog(context), scope, { protocolVersion, version })
+    const result = initializeResult(this.#options.access.catalog(context), scope, {
+      protocolVersion,
+      version,
+      instructionsMax,
+    })
     return { kind: 'opened', opening, result }
   }
 
@@ -132,13 +136,22 @@ function withoutImages(clientInfo: JsonText): JsonText {
 function initializeResult(
   catalog: Catalog,
   scope: Scope,
-  { protocolVersion, version }: { readonly protocolVersion: string; readonly version: string },
+  {
+    protocolVersion,
+    version,
+    instructionsMax,
+  }: { readonly protocolVersion: string; readonly version: string; readonly instructionsMax: number },
 ): JsonText {
   const lists = listsOf(catalog, scope) ?? emptyScope
   const { capabilities } = lists
   const serverInfo = { name: 'quorate', version }
   if (scope.server === null)
-    return toJsonText({ protocolVersion, capabilities, serverInfo, instructions: combinedInstructions(catalog, lists) })
+    return toJsonText({
+      protocolVersion,
+      capabilities,
+      serverInfo,
+      instructions: combinedInstructions(catalog, lists, instructionsMax),
+    })
   const own = catalog.servers.get(scope.server)?.initialize ?? asJsonText('{}')
   // `serverInfo` is required, so supply it if the server omitted it.
   const named =

@@ -9,7 +9,12 @@ import { extensionsOf } from '../../routing/capabilities.ts'
 import { combinedInstructions } from '../shared/instructions.ts'
 
 /** The result of `server/discover`, made from the catalog. */
-export function discoveryOf(catalog: Catalog, scope: Scope, lists: CatalogScope, results: Results): JsonText {
+export function discoveryOf(
+  catalog: Catalog,
+  scope: Scope,
+  lists: CatalogScope,
+  { results, instructionsMax }: { readonly results: Results; readonly instructionsMax: number },
+): JsonText {
   const own = scope.server === null ? undefined : catalog.servers.get(scope.server)
   const hasTasks = [...lists.servers].some((server) =>
     isObject(extensionsOf(catalog.servers.get(server)?.capabilities ?? {})[tasksExtension]),
@@ -20,7 +25,8 @@ export function discoveryOf(catalog: Catalog, scope: Scope, lists: CatalogScope,
     ...(hasTasks && { extensions: { [tasksExtension]: {}, ...extensionsOf(lists.capabilities) } }),
     tasks: undefined,
   }
-  const instructions = own === undefined ? combinedInstructions(catalog, lists) : (own.instructions ?? undefined)
+  const instructions =
+    own === undefined ? combinedInstructions(catalog, lists, instructionsMax) : (own.instructions ?? undefined)
   const result = results.uncacheable(toJsonText({ supportedVersions: [modernRevision], capabilities, instructions }))
   const serverInfo = objectAt(own?.initialize ?? emptyObject, 'serverInfo')
   return serverInfo === undefined ? result : withMeta(result, { [metaKeys.serverInfo]: serverInfo })

@@ -123,8 +123,11 @@ export class ModernEra {
     const lists = this.#listsOf(exchange) ?? emptyScope
     const list = Object.hasOwn(listMethods, method) ? listMethods[method] : undefined
     if (list !== undefined) return this.#list(exchange, list)
-    if (method === 'server/discover')
-      return exchange.succeed(discoveryOf(this.#options.access.catalog(context), scope, lists, this.#results))
+    if (method === 'server/discover') {
+      const { access, limits } = this.#options
+      const form = { results: this.#results, instructionsMax: limits.instructionsMax }
+      return exchange.succeed(discoveryOf(access.catalog(context), scope, lists, form))
+    }
     if (method === listenMethod) return this.#listen(exchange)
     if (taskMethods.has(method)) return this.#calls.task(exchange, lists)
     return unavailableMethods.test(method) ? exchange.fail(methodNotFound) : this.#calls.call(exchange)

@@ -8,6 +8,8 @@ import type { UnknownName } from '../../routing/unknown-names.ts'
 
 /** What the gateway needs from access control. Calls are authorized later, in dispatch. */
 export type GatewayAccess = {
+  /** The context of a request at a group's endpoint. */
+  enter(context: RequestContext, group: string): RequestContext
   /** The part of the catalog that the caller may use. */
   catalog(context: RequestContext): Catalog
   /** Whether the caller may see a list as the server returns it. */
@@ -26,6 +28,7 @@ export type GatewayAccess = {
 
 export function openAccess(catalog: () => Catalog): GatewayAccess {
   return {
+    enter: (context) => context,
     catalog,
     seesWholeList: () => true,
     mayReceive: () => true,

@@ -5,7 +5,7 @@
 import { callToolName, searchToolName, type FixedArguments } from '../../../model/group.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
-import { asJsonText, jsonKind, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
+import { asJsonText, jsonKind, jsonMembers, jsonScalarAt, toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { isAppOnly } from '../../protocol/apps.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { emptyObject, membersOf, objectAt, objectText, patched, textAt } from '../../protocol/modern.ts'
@@ -55,8 +55,8 @@ async function realCall(params: JsonText, at: GroupCall): Promise<Target> {
   if (!isArguments(given)) return refused(rpcCodes.invalidParams, 'params.arguments must be an object')
   let args = given === 'null' ? undefined : given
   try {
-    if (entry.fixed !== undefined && Object.keys(entry.fixed).length > 0)
-      args = withFixed(args ?? emptyObject, await at.services.evaluate(entry.fixed, at.context), entry)
+    if (Object.keys({ ...entry.fixed, ...entry.defaults }).length > 0)
+      args = await finalArguments(args ?? emptyObject, entry, at)
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error
     return refused(rpcCodes.rejected, `tool ${entry.name} of group ${at.group} was not called: ${error.message}`)
@@ -65,13 +65,34 @@ async function realCall(params: JsonText, at: GroupCall): Promise<Target> {
   return { ...target, params: objectText([['name', toJsonText(entry.own)], ['arguments', args], ...others]) }
 }
 
-/** Drops every argument that a server could take for a fixed one. */
-function withFixed(given: JsonText, fixed: JsonText, tool: ListingEntry): JsonText {
-  const values = membersOf(fixed)
-  const taken = new Set(values.map(([name]) => folded(name)))
-  const isFree = (name: string): boolean =>
-    !taken.has(folded(name)) || textAt(tool.text, 'inputSchema', 'properties', name) !== undefined
-  return objectText([...membersOf(given).filter(([name]) => isFree(name)), ...values])
+async function finalArguments(given: JsonText, tool: ListingEntry, at: GroupCall): Promise<JsonText> {
+  const evaluate = async (values: FixedArguments): Promise<[string, JsonText][]> =>
+    membersOf(await at.services.evaluate(values, at.context))
+  const { fixed = {}, defaults = {} } = tool
+  const declared = jsonMembers(objectAt(tool.text, 'inputSchema', 'properties') ?? emptyObject)
+  const [fixedNames, spellings] = [new Set(Object.keys(fixed).map(folded)), new Set<string>()]
+  const members = new Map<string, JsonText>()
+  for (const [name, value] of membersOf(given)) {
+    // A server could take an argument that it does not declare for one that is spelled alike.
+    const meant = declared.has(name) ? undefined : folded(name)
+    if (meant !== undefined && fixedNames.has(meant)) continue
+    if (meant !== undefined) spellings.add(meant)
+    members.set(name, value)
+  }
+  // A default is evaluated only if it is used, because its expression may have no value for this caller.
+  for (const [name, single] of singlesOf(defaults))
+    if (!members.has(name) && !spellings.has(folded(name)))
+      for (const [, value] of await evaluate(single)) members.set(name, value)
+  return objectText([...members, ...(await evaluate(fixed))])
+}
+
+const singles = new WeakMap<FixedArguments, readonly (readonly [string, FixedArguments])[]>()
+
+/** Each argument in an object of its own. The objects stay the same, so that their expressions are compiled once. */
+function singlesOf(values: FixedArguments): readonly (readonly [string, FixedArguments])[] {
+  const known = singles.get(values) ?? Object.entries(values).map(([name, value]) => [name, { [name]: value }] as const)
+  singles.set(values, known)
+  return known
 }
 
 /** Go and .NET match member names in any case, and Pydantic models often accept both `project_id` and `projectId`. */

@@ -47,6 +47,8 @@ export type GatewayLimits = {
   readonly searchNextMs: number
   /** How long a search may take to find a server. */
   readonly searchMs: number
+  /** Maximum length of the instructions of a combined endpoint. Some clients cut longer ones at the end. */
+  readonly instructionsMax: number
   /** How long `stop` waits for the last responses to be sent. */
   readonly stopMs: number
 }
@@ -72,5 +74,6 @@ export const defaultLimits: GatewayLimits = {
   searchServersMax: 16,
   searchNextMs: 1000,
   searchMs: 30_000,
+  instructionsMax: 4096,
   stopMs: 2000,
 }

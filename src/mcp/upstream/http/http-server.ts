@@ -1,7 +1,7 @@
 import type { LookupFunction } from 'node:net'
 import type { Dispatcher } from 'undici'
 import { parseChallenge } from '../../../model/bearer-challenge.ts'
-import { callerHeaders } from '../../../model/caller-headers.ts'
+import { callerHeaders, forwardsAuthorization } from '../../../model/caller-headers.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { basicAuthorization } from '../../../model/url-credentials.ts'
 import type { Clock } from '../../../std/clock.ts'
@@ -56,6 +56,7 @@ type PoolName = 'calls' | 'streams'
 export class HttpServer {
   readonly url: URL
   readonly #options: HttpServerOptions
+  readonly #forwardsAuthorization: boolean
   readonly #headers: Readonly<Record<string, string>>
   #path: string
   readonly #origin: string
@@ -67,6 +68,7 @@ export class HttpServer {
     this.url = new URL(options.link.url)
     this.#path = `${this.url.pathname}${this.url.search}`
     this.#origin = this.url.origin
+    this.#forwardsAuthorization = forwardsAuthorization(options.server.forwardHeaders)
     const authorization = basicAuthorization(options.link.url)
     const implied = { 'user-agent': `quorate/${options.version}`, ...(authorization && { authorization }) }
     this.#headers = Object.fromEntries(
@@ -97,7 +99,8 @@ export class HttpServer {
         messageBytesMax: this.#options.limits.messageBytesMax,
         refusalBytesMax: method === 'POST' ? this.#options.limits.refusalBytesMax : 0,
         cookies,
-        tokens: this.#options.tokens,
+        // A stored login must neither replace a caller's own credential nor stand in for a missing one.
+        tokens: call && this.#forwardsAuthorization ? undefined : this.#options.tokens,
         follow: (from, redirect) => this.#follow(pool, from, redirect),
       },
       events,
@@ -155,6 +158,8 @@ export class HttpServer {
 
   #advice(status: number, lacksScope: boolean): string {
     const { server, link, tokens } = this.#options
+    if (status === 401 && this.#forwardsAuthorization)
+      return '; check the header that forwardHeaders maps to Authorization'
     const isBasic = status === 401 && this.#headers['authorization'] === (basicAuthorization(link.url) ?? null)
     if (isBasic) return '; check the user and password in its URL'
     if (tokens === undefined || 'authorization' in this.#headers) return ''

@@ -250,3 +250,34 @@ it.each([
 ])('the loader rejects %j', (auth, message) => {
   expect(() => loadConfigObject({ auth }, { env: {}, needsSecret: false })).toThrow(message)
 })
+
+describe('a role that is held to groups', () => {
+  const auth = { apiKeys: [key('a', ['r'])], roles: { r: { groups: ['g'], tools: ['sql__*'] } } }
+
+  it('has nothing on any node until feature level 4, and then only within its group', async () => {
+    const state = memoryState(accessState)
+    state.raiseLevel(3)
+    const [own, other] = [storeOn(state, 'n1', auth), storeOn(state, 'n2', {})]
+    const grantsOn = (store) => store.current.grantsOf(principalOf(store, 'a'))
+    await own.publish()
+    expect(state.tables.declarations.get('n1').declaration.roles.r).toEqual({
+      tools: [],
+      resources: [],
+      prompts: [],
+      operations: [],
+      rateLimit: null,
+    })
+    expect([grantsOn(own).role.tools, grantsOn(own).within('g')]).toEqual([[], undefined])
+    expect(own.warnings()).toEqual([expect.stringContaining('auth.roles.r.groups needs feature level 4')])
+    state.raiseLevel(4)
+    own.levelRaised()
+    await own.publish()
+    for (const grants of [grantsOn(own), grantsOn(other)])
+      expect([grants.role.tools, grants.within('g').role.tools, grants.within('h')]).toEqual([
+        [],
+        ['sql__*'],
+        undefined,
+      ])
+    expect(own.warnings()).toEqual([])
+  })
+})

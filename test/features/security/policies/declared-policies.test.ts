@@ -57,3 +57,19 @@ it('enforces its own file, warns and proposes nothing while older nodes are memb
   expect([summary(own), handle.tables.declarations.size]).toEqual([['a own n1'], 0])
   expect(own.warnings(members)).toEqual([expect.stringContaining('feature level 3')])
 })
+
+it('denies with a policy that reads claims until every node has them', async () => {
+  const state = memoryState(policiesState)
+  const own = [
+    { name: 'a', when: 'has(principal.claims.tenant)', deny: 'No' },
+    { name: 'b', when: 'has(arguments.principal.claims)', deny: 'No' },
+  ]
+  const [n1, n2] = [new DeclaredPolicies('n1', own, state.handle), new DeclaredPolicies('n2', null, state.handle)]
+  await n1.publish(members)
+  expect(n2.current.map(({ when }) => when)).toEqual([null, own[1].when])
+  expect(n2.warnings(members)).toEqual([expect.stringMatching(/"a" denies every call.*feature level 4/)])
+  state.raiseLevel(4)
+  n1.levelRaised()
+  await n1.publish(members)
+  expect(n2.current).toMatchObject(own)
+})

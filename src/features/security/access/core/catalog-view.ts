@@ -23,30 +23,15 @@ export class CatalogView {
     return (this.#visible ??= this.#filter())
   }
 
-  allowsCall({ server, method, params }: Pick<Call, 'server' | 'method' | 'params'>): boolean {
+  allowsCall(call: Pick<Call, 'server' | 'method' | 'params'>): boolean {
+    const { server, method } = call
     if (this.#grants.isUnrestricted && server !== builtinServerName) return true
-    // Params are forwarded byte for byte, and the server's parser may pick another of two equal member names.
-    const read = (...path: string[]): unknown => (isUnambiguous(params, path) ? jsonScalarAt(params, ...path) : null)
-    const allows = (list: ListKind, name: unknown): boolean =>
-      typeof name === 'string' && this.#allows(list, server, name)
-    switch (method) {
-      case 'tools/call':
-        return allows('tools', read('name'))
-      case 'prompts/get':
-        return allows('prompts', read('name'))
-      case 'resources/read':
-      case 'resources/subscribe':
-        return allows('resources', read('uri'))
-      case 'completion/complete':
-        if (read('ref', 'type') === 'ref/prompt') return allows('prompts', read('ref', 'name'))
-        return read('ref', 'type') === 'ref/resource' && allows('resources', read('ref', 'uri'))
-      default: {
-        if (sessionMethods.has(method)) return this.visible.servers.has(server)
-        // An unknown method could expose anything that the server has.
-        const lists = listMethods.get(method) ?? listKinds
-        return lists.every((list) => this.#grants.allowsWholeList(server, list))
-      }
-    }
+    const subject = subjectOf(call)
+    if (subject !== undefined) return subject !== null && this.#allows(subject.list, server, subject.name)
+    if (sessionMethods.has(method)) return this.visible.servers.has(server)
+    // An unknown method could expose anything that the server has.
+    const lists = listMethods.get(method) ?? listKinds
+    return lists.every((list) => this.#grants.allowsWholeList(server, list))
   }
 
   #allows(list: ListKind, server: ServerName, own: string): boolean {
@@ -95,6 +80,29 @@ export class CatalogView {
       ] as const
     })
     return { ...scope, ...Object.fromEntries(lists) }
+  }
+}
+
+type Subject = { readonly list: ListKind; readonly name: string }
+
+/** The tool, prompt or resource that a call is about. Null if the params do not say clearly, and undefined if the method has none. */
+export function subjectOf({ method, params }: Pick<Call, 'method' | 'params'>): Subject | null | undefined {
+  // Params are forwarded byte for byte, and the server's parser may pick another of two equal member names.
+  const read = (...path: string[]): unknown => (isUnambiguous(params, path) ? jsonScalarAt(params, ...path) : null)
+  const named = (list: ListKind, name: unknown): Subject | null => (typeof name === 'string' ? { list, name } : null)
+  switch (method) {
+    case 'tools/call':
+      return named('tools', read('name'))
+    case 'prompts/get':
+      return named('prompts', read('name'))
+    case 'resources/read':
+    case 'resources/subscribe':
+      return named('resources', read('uri'))
+    case 'completion/complete':
+      if (read('ref', 'type') === 'ref/prompt') return named('prompts', read('ref', 'name'))
+      return read('ref', 'type') === 'ref/resource' ? named('resources', read('ref', 'uri')) : null
+    default:
+      return undefined
   }
 }
 

@@ -8,9 +8,13 @@ import { builtinServerName } from '../../../../model/builtin-server.ts'
 import { matchesWildcard } from '../../../../std/wildcard.ts'
 
 /** Patterns for what a role may use. `operations` also takes permission names. */
-export type Role = Readonly<Record<'tools' | 'resources' | 'prompts' | 'operations', readonly string[]>> & {
+export type Role = Readonly<Record<PatternList, readonly string[]>> & {
   readonly rateLimit: RateLimit | null
+  /** Holds the role to these groups: its tools, resources and prompts apply only there. From feature level 4. */
+  readonly groups?: readonly string[] | undefined
 }
+
+type PatternList = 'tools' | 'resources' | 'prompts' | 'operations'
 
 const everything = { tools: ['*'], resources: ['*'], prompts: ['*'], rateLimit: null }
 
@@ -58,26 +62,42 @@ export function resolveRoles(declared: Iterable<readonly [string, Role]>): Reado
   return roles
 }
 
-/** The union of a principal's roles. */
+/** The union of a principal's roles. A role that is held to groups adds its operations here, and the rest in `within`. */
 export class Grants {
   readonly role: Role
   /** Equal for equal rights. */
   readonly signature: string
   /** Whether every tool, prompt and resource is allowed. Built-in tools still need their operation. */
   readonly isUnrestricted: boolean
+  /** The groups that one of the roles is held to. */
+  readonly groups: readonly string[]
+  readonly #roles: readonly Role[]
+  readonly #byGroup = new Map<string, Grants>()
 
   constructor(roles: readonly Role[]) {
-    const union = (list: Exclude<keyof Role, 'rateLimit'>): string[] => [
-      ...new Set(roles.flatMap((role) => role[list])),
-    ]
+    const free = roles.filter(({ groups }) => groups === undefined)
+    const union = (list: PatternList, from = free): string[] => [...new Set(from.flatMap((role) => role[list]))]
     const lists = { tools: union('tools'), resources: union('resources'), prompts: union('prompts') }
-    const operations = union('operations')
+    const operations = union('operations', [...roles])
+    const held = roles.filter(({ groups }) => groups !== undefined)
+    this.#roles = roles
+    this.groups = [...new Set(held.flatMap(({ groups = [] }) => groups))]
     const [rateLimit = null] = roles
       .flatMap((role) => role.rateLimit ?? [])
       .sort((a, b) => b.requests / b.perMs - a.requests / a.perMs)
     this.role = { ...lists, operations, rateLimit }
-    this.signature = JSON.stringify([lists, operations])
+    this.signature = JSON.stringify([lists, operations, held.map((role) => ({ ...role, rateLimit: null }))])
     this.isUnrestricted = Object.values(lists).every((patterns) => patterns.includes('*'))
+  }
+
+  /** The rights at a group's endpoint, where the roles that are held to it apply too. Undefined if there is no such role. */
+  within(group: string | undefined): Grants | undefined {
+    if (group === undefined || !this.groups.includes(group)) return undefined
+    const grants =
+      this.#byGroup.get(group) ??
+      new Grants(this.#roles.map((role) => (role.groups?.includes(group) ? inItsGroup(role) : role)))
+    this.#byGroup.set(group, grants)
+    return grants
   }
 
   get isEmpty(): boolean {
@@ -117,6 +137,13 @@ export class Grants {
   mentions(server: string): boolean {
     return [...this.role.tools, ...this.role.prompts].some((pattern) => pattern === '*' || namesServer(pattern, server))
   }
+}
+
+/** Without patterns of its own, a role has all that its group serves. */
+function inItsGroup(held: Role): Role {
+  const { groups: _, ...role } = held
+  const hasPatterns = role.tools.length + role.resources.length + role.prompts.length > 0
+  return hasPatterns ? role : { ...role, ...everything }
 }
 
 export const noGrants = new Grants([])
