@@ -1,6 +1,14 @@
 /** Wires the inbox, which joins held calls with the approval steps of workflows. */
-import { handleInbox, type InboxEntry, type StepApprovals } from '../features/security/approvals/inbox.ts'
+import { callerLevel } from '../features/clients/idempotency/key.ts'
+import {
+  handleInbox,
+  type AwaitedCalls,
+  type InboxEntry,
+  type StepApprovals,
+} from '../features/security/approvals/inbox.ts'
+import type { CallSecrets } from '../features/security/approvals/shown-call.ts'
 import { approvalsState } from '../features/security/approvals/state.ts'
+import { awaitedApprovals } from '../features/security/approvals/waiters.ts'
 import { runApprove, runReject } from '../features/workflows/operations.ts'
 import type { WorkflowServices } from '../features/workflows/service/index.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
@@ -9,14 +17,43 @@ import { parseTaskKey } from '../features/workflows/state/task-key.ts'
 import type { RequestContext } from '../model/principal.ts'
 import { RawJson } from '../operations/raw-json.ts'
 import { toJsonText } from '../std/json-text.ts'
+import { memberIds } from './history.ts'
 import type { Parts } from './parts.ts'
 
-type InboxParts = Parts<'access' | 'cluster' | 'consensus' | 'operations'>
+type InboxParts = Parts<'access' | 'cluster' | 'consensus' | 'operations' | 'peers' | 'servers' | 'storedCredentials'>
+
+const askTimeoutMs = 1000
 
 export function wireInbox(parts: InboxParts, loadWorkflows: () => Promise<WorkflowServices>): void {
   const { access, cluster, consensus, operations } = parts
   const steps = stepApprovals(parts, loadWorkflows)
-  handleInbox(operations, { state: cluster.module(approvalsState), steps, access, sealer: consensus.sealer })
+  const secrets: CallSecrets = {
+    async maskArguments(call, given) {
+      const { maskArguments } = await import('./held-secrets.ts')
+      return maskArguments(
+        { catalog: parts.storedCredentials.listings.catalogOf(call.context), loadWorkflows },
+        call,
+        given,
+      )
+    },
+    isSecretHeader: () => false,
+  }
+  const [state, { sealer }] = [cluster.module(approvalsState), consensus]
+  handleInbox(operations, { state, steps, access, sealer, secrets, askAwaited: () => askAwaited(parts) })
+}
+
+/** A node that is out of reach has no callers that could get an outcome. */
+async function askAwaited(parts: InboxParts): Promise<AwaitedCalls> {
+  const { node, cluster, peers } = parts
+  const reachable = memberIds(parts).filter((member) => member === node || peers.reachable(member))
+  const asked = cluster.state.featureLevel >= callerLevel ? reachable : [node]
+  const answers = await Promise.all(
+    asked.map((member) =>
+      peers.rpc.request(member, awaitedApprovals, null, { timeoutMs: askTimeoutMs }).catch(() => null),
+    ),
+  )
+  const known = answers.filter((ids) => ids !== null)
+  return { ids: new Set(known.flat()), isComplete: known.length === reachable.length }
 }
 
 /** The id of a step's approval is `RUN:STEP`. */
@@ -57,6 +94,8 @@ function stepApprovals(
         principal,
         tool: null,
         arguments: new RawJson(toJsonText(null)),
+        isCallerWaiting: true,
+        isOwn,
         workflow: spec.workflow,
         run,
         step,

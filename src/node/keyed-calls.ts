@@ -1,13 +1,15 @@
 import { AnswerStore } from '../features/clients/idempotency/answer-store.ts'
 import { KeyedCalls } from '../features/clients/idempotency/keyed-calls.ts'
 import { callKeysState } from '../features/clients/idempotency/state.ts'
+import { Claims } from '../features/clients/run-once/claims.ts'
 import type { Router } from '../mcp/routing/router.ts'
 import type { NodeId } from '../model/ids.ts'
+import { LightSignal } from '../std/signal.ts'
 import type { Parts } from './parts.ts'
 
 /** Wires the deduplication of calls by idempotency key. */
 export function wireKeyedCalls(
-  parts: Parts<'blobs' | 'cluster' | 'nextCallId' | 'traffic' | 'servers' | 'peers'>,
+  parts: Parts<'blobs' | 'cluster' | 'consensus' | 'nextCallId' | 'traffic' | 'servers' | 'peers'>,
   router: Router,
 ): KeyedCalls {
   const { config, node, cluster, peers, servers, traffic, nextCallId, stops, clock, log } = parts
@@ -19,19 +21,20 @@ export function wireKeyedCalls(
       .members()
       .map((member) => member.node)
       .filter((other) => other !== node && peers.reachable(other))
-  const keyed = new KeyedCalls({
+  const { sealer } = parts.consensus
+  const stopped = new LightSignal()
+  stops.add('keyed-calls', () => stopped.abort())
+  return new KeyedCalls({
     node,
     state,
-    answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, log }),
+    answers: new AnswerStore({ node, peers: reachable, rpc, blobs: parts.blobs, state, sealer, log }),
+    claims: new Claims({ during: (work) => traffic.during(work), stopped, clock, log }),
     rpc,
     resumableCalls: servers.resumableCalls,
     policyOf: (server) => router.of(server).policy,
-    during: (work) => traffic.during(work),
     nextCallId,
     ttlMs,
+    stopped,
     clock,
-    log,
   })
-  stops.add('keyed-calls', () => keyed.stop())
-  return keyed
 }

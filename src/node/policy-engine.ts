@@ -1,13 +1,17 @@
 /** Starts what enforces policies and runs approved calls, on a node's parts. */
 import type { z } from 'zod'
-import { Answers } from '../features/security/approvals/answers.ts'
+import { Claims } from '../features/clients/run-once/claims.ts'
+import { ApprovalAnswers } from '../features/security/approvals/answers.ts'
+import type { Approval } from '../features/security/approvals/core/approval.ts'
 import { HeldCalls } from '../features/security/approvals/held-calls.ts'
+import { callerKeyOf } from '../features/security/approvals/identity.ts'
 import type { OpenApprovals } from '../features/security/approvals/open-approvals.ts'
 import type { DeclaredPolicies } from '../features/security/policies/declared-policies.ts'
 import { Runner } from '../features/security/approvals/runner.ts'
 import { Sender, type SenderOptions } from '../features/security/approvals/sender.ts'
 import type { approvalsState } from '../features/security/approvals/state.ts'
 import { holdsClaim, Sweeper } from '../features/security/approvals/sweeper.ts'
+import { awaitedApprovals, Waiters } from '../features/security/approvals/waiters.ts'
 import { PolicySet } from '../features/security/policies/core/policy-set.ts'
 import { Enforcer, type EnforcerOptions } from '../features/security/policies/enforcer.ts'
 import { explain, policyWarnings, testedPrincipal, toolCounts } from '../features/security/policies/explain.ts'
@@ -16,6 +20,7 @@ import type { policyList, policyTest } from '../features/security/policies/opera
 import { createdTask, followTask } from '../features/workflows/driver/tool-tasks.ts'
 import { workflowState } from '../features/workflows/state/module.ts'
 import type { Catalog } from '../mcp/routing/catalog.ts'
+import { credentialIn, isOfApiKey } from '../model/caller.ts'
 import type { RequestContext } from '../model/principal.ts'
 import type { View } from '../operations/operation.ts'
 import type { ModuleHandle } from '../state/module-handle.ts'
@@ -107,24 +112,42 @@ function startApprovals(parts: PolicyEngineParts, { state, approvals: open }: Po
   if (stops.isRunning) stopped.abort()
   else stops.add('approvals', () => stopped.abort())
   const isDraining = (): boolean => stopped.aborted || draining.phase !== 'serving'
-  const answers = new Answers({ sealer, blobs, log })
-  const runner = new Runner({ node, state, answers, during: (work) => traffic.during(work), stopped, clock, log })
-  rpc.handle(holdsClaim, ({ id, token }) => runner.holds(id, token))
+  const answers = new ApprovalAnswers({ sealer, blobs, log })
+  const claims = new Claims({ during: (work) => traffic.during(work), stopped, clock, log })
+  const isRevoked = revocationTest(parts)
+  const runner = new Runner({ node, state, claims, answers, isRevoked, log })
+  rpc.handle(holdsClaim, ({ token }) => runner.holds(token))
+  const waiters = new Waiters({ state, open, waiting, stopped, clock })
+  rpc.handle(awaitedApprovals, () => waiters.awaited)
   const sender = new Sender({
     calls,
     sealer,
     hasSession: (session) => sessions.find(session) !== undefined,
+    refresh: (principal) => parts.access.policies.current.refresh(principal),
     timeoutOf: (server) => calls.router.of(server).policy.timeoutMs,
     finishTask: taskFinisher(stopped, clock),
     nextCallId,
     stopped,
   })
-  const { unfinished } = parts.cluster.module(workflowState).tables
-  const hasRunEnded = (run: string): boolean => !unfinished.has(run)
+  const { unfinished, tasks } = parts.cluster.module(workflowState).tables
+  const hasStepEnded = (run: string, step: string): boolean =>
+    !unfinished.has(run) || ['cancelled', 'failed', 'skipped'].includes(tasks.get(`${run}/${step}`)?.status ?? '')
   const mayRun = (): boolean => !isDraining() && !sealer.isLocked
-  void new Sweeper({ state, open, runner, sender, rpc, isLeader, mayRun, hasRunEnded, stopped, clock, log }).run()
+  const common = { state, open, runner, sender, clock }
+  void new Sweeper({ ...common, rpc, isLeader, mayRun, hasStepEnded, isRevoked, stopped, log }).run()
   const hasLeader = (): boolean => (consensus.status().raft?.leader ?? null) !== null
-  return new HeldCalls({ state, open, runner, sender, answers, sealer, waiting, isDraining, hasLeader, clock })
+  return new HeldCalls({ ...common, answers, sealer, waiting, waiters, isDraining, hasLeader })
+}
+
+/** A step follows the rules of its run, which outlives the rotation of a key. */
+function revocationTest({ access, consensus }: PolicyEngineParts): (approval: Approval) => boolean {
+  const keys = new WeakMap<Approval, string | null>()
+  return (approval) => {
+    if (approval.step !== null) return false
+    if (!keys.has(approval)) keys.set(approval, callerKeyOf(consensus.sealer, approval) ?? null)
+    const key = keys.get(approval) ?? ''
+    return isOfApiKey(key) && !access.policies.current.activeKeys.has(credentialIn(key))
+  }
 }
 
 /** Follows a server's task as a workflow step does. */

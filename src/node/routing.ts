@@ -21,6 +21,7 @@ export function wireRouting(
   parts: Parts<
     | 'blobs'
     | 'cluster'
+    | 'consensus'
     | 'catalog'
     | 'isLeader'
     | 'sessions'

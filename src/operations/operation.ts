@@ -148,8 +148,9 @@ export type McpCaller = {
   readonly origin: CallOrigin | null
   readonly capabilities: Readonly<Record<string, unknown>>
   readonly progressToken: JsonText | undefined
-  /** From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step. */
+  /** From the call's `_meta`. Dispatch has already deduplicated the call, unless it is a workflow step or delegates its key. */
   readonly idempotencyKey: string | undefined
+  readonly delegatesKey?: true | undefined
   /** What a call on behalf of a stateless client carries in place of a session. */
   readonly stateless:
     | {
@@ -157,6 +158,8 @@ export type McpCaller = {
         readonly params: Readonly<Record<string, JsonText | undefined>>
       }
     | undefined
+  /** False while the client is disconnected. */
+  isAttached(): boolean
   /** Passes a server's notification or request on to the client. */
   deliver(message: JsonText, flow: Flow): void
   /** Sends the client a request and returns its result. */

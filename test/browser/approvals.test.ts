@@ -32,6 +32,7 @@ it('runs a held call exactly once after its node is killed and it is approved on
 
   await link(page, 'pay__refund').click()
   await expectText(card(page, 'Request'), String.raw`<b>order\u202e7</b>`)
+  await expectText(card(page, 'Request'), 'Nobody waits')
   await act(page, 'Approve', { Comment: 'checked the order' })
   await expectText(card(page, 'Decisions'), 'checked the order')
   await expectText(page.locator('main'), 'executed')

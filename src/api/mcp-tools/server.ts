@@ -94,7 +94,7 @@ export class BuiltinServer implements Upstreams {
     const work = this.#invoke(operation, call, this.#contextOf(operation, call, listener, ended.signal))
     const outcome = await within(work, { clock: this.#options.clock, ms, cancelled })
     if (outcome !== 'late') return outcome
-    ended.abort()
+    ended.abort(cancelled.aborted ? cancelled.reason : undefined)
     if (cancelled.aborted) return { kind: 'cancelled' }
     return { kind: 'unknown', error: new OperatingError('outcome-unknown', `${name} did not finish within ${ms} ms`) }
   }
@@ -138,7 +138,9 @@ export class BuiltinServer implements Upstreams {
       origin,
       progressToken,
       idempotencyKey: typeof key === 'string' ? key : undefined,
+      delegatesKey: call.delegatesKey,
       stateless: statelessCaller(call),
+      isAttached: () => listener.hasCaller,
       deliver,
       capabilities: this.#options.capabilitiesOf(call),
       request: (method, params, cancelled) =>

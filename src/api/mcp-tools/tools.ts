@@ -1,5 +1,6 @@
 /** Translates between operations and MCP tools: definitions, arguments, results and errors. */
 import type { Call, Outcome } from '../../mcp/calls/call.ts'
+import { keyReused } from '../../features/clients/idempotency/key.ts'
 import { httpStatus } from '../../model/http-status.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import { asJsonText, jsonKind, jsonMember, sliceJson, toJsonText } from '../../std/json-text.ts'
@@ -65,7 +66,7 @@ export function toolResult(output: unknown): JsonText {
  */
 export function toolFailure(error: OperatingError): Outcome {
   const { code, message, retry, details, said } = error
-  if (retry === 'elsewhere') return { kind: 'rejected', error }
+  if (retry === 'elsewhere' || error === keyReused) return { kind: 'rejected', error }
   if (said !== undefined) return { kind: 'error', error: said }
   if (retry === 'outcome-unknown') return { kind: 'unknown', error }
   if (httpStatus[code] === 503 || ['rate-limited', 'server-unavailable', 'approval-pending'].includes(code))

@@ -10,6 +10,8 @@ import {
 import type { ApiClient } from '../../api/client/client.ts'
 import { OperatingError } from '../../model/operating-error.ts'
 import type { Result } from '../../operations/operation.ts'
+import { normalizedJson } from '../../std/json-normalize.ts'
+import { asJsonText } from '../../std/json-text.ts'
 import { parseExact, stringifyExact } from '../../std/exact-json.ts'
 import { isJson } from '../../std/json-syntax.ts'
 import { argumentText, onward, talksToNode, withClient, type CommandContext, type NodeOptions } from '../command.ts'
@@ -23,6 +25,7 @@ type ListOptions = NodeOptions & { readonly status: ApprovalStatus | 'all' }
 type DecideOptions = NodeOptions & { readonly comment?: string; readonly data?: string }
 
 const announceAfterMs = 3000
+const withdrawalMs = 5000
 
 export function addApproval(program: Command, context: CommandContext): void {
   const approval = program.command('approval').description('decide held calls and waiting workflow steps')
@@ -52,7 +55,7 @@ export function announceIfHeld(client: ApiClient, terminal: Terminal, tool: stri
   const ended = new AbortController()
   const announce = async (): Promise<void> => {
     const { approvals } = await client.call(approvalList, { status: 'pending', limit: 20 }, { signal: ended.signal })
-    const held = approvals.find((each) => each.tool === tool || each.tool?.endsWith(`__${tool}`))
+    const held = approvals.find((each) => isOfTool(each, tool))
     if (held !== undefined) say(terminal, `${tool} waits for approval; see: ${terminal.self} approval list`)
   }
   const timer = setTimeout(() => void announce().catch(() => undefined), announceAfterMs)
@@ -62,17 +65,58 @@ export function announceIfHeld(client: ApiClient, terminal: Terminal, tool: stri
   }
 }
 
+/** Withdraws the held call that the user has interrupted, and says what became of it. */
+export async function withdrawIfHeld(
+  context: CommandContext,
+  options: NodeOptions,
+  tool: string,
+  given: string,
+): Promise<void> {
+  const { terminal } = context
+  const normalized = (text: string): string => normalizedJson(asJsonText(text))
+  const isCandidate = (each: Approval): boolean =>
+    isOfTool(each, tool) && (each.isOwn || each.principal === null) && !each.run
+  const deadline = AbortSignal.any([terminal.insisted, AbortSignal.timeout(withdrawalMs)])
+  const uninterrupted = {
+    ...context,
+    terminal: Object.create(terminal, { interrupted: { value: deadline } }) as Terminal,
+  }
+  await withClient(uninterrupted, options, async (client) => {
+    const candidates = (await approvalsWith(client, 'pending')).filter((each) => isCandidate(each))
+    const same = candidates.filter((each) => normalized(stringifyExact(each.arguments)) === normalized(given))
+    const [held] = same
+    if (held !== undefined && same.length === 1) {
+      await client.call(approvalReject, { id: held.id, comment: 'the command was interrupted' })
+      say(terminal, `withdrew approval ${held.id}; the call will not run`)
+    } else if (candidates.length > 0)
+      say(terminal, `the call may still wait for approval; see: ${onward(terminal, options, 'approval list')}`)
+  }).catch(() =>
+    say(
+      terminal,
+      `if the call waits for approval, it may still run; see: ${onward(terminal, options, 'approval list')}`,
+    ),
+  )
+}
+
+const isOfTool = (approval: Approval, tool: string): boolean =>
+  approval.tool === tool || approval.tool?.endsWith(`__${tool}`) === true
+
+async function approvalsWith(client: ApiClient, status: ListOptions['status']): Promise<Approval[]> {
+  const approvals: Approval[] = []
+  let after: string | undefined
+  do {
+    const page = await client.call(approvalList, { status, after })
+    approvals.push(...page.approvals)
+    after = page.next
+  } while (after !== undefined)
+  return approvals
+}
+
 function list(context: CommandContext, options: ListOptions): Promise<ExitCode> {
   const { terminal } = context
   const { status } = options
   return withClient(context, options, async (client) => {
-    const approvals: Approval[] = []
-    let after: string | undefined
-    do {
-      const page = await client.call(approvalList, { status, after })
-      approvals.push(...page.approvals)
-      after = page.next
-    } while (after !== undefined)
+    const approvals = await approvalsWith(client, status)
     if (options.json === true) return printJson(terminal, { approvals })
     if (approvals.length === 0) return say(terminal, status === 'all' ? 'no approvals' : `no ${status} approvals`)
     printRows(terminal, approvals, [
@@ -84,6 +128,9 @@ function list(context: CommandContext, options: ListOptions): Promise<ExitCode> 
       { title: 'SUBJECT', text: (row) => row.tool ?? `workflow ${row.workflow}` },
       { title: 'DETAILS', text: (row) => row.message ?? argumentsText(row), max: 60 },
     ])
+    const unawaited = approvals.filter(({ isCallerWaiting }) => isCallerWaiting === false).map(({ id }) => id)
+    if (unawaited.length > 0)
+      say(terminal, `nobody waits for ${unawaited.join(', ')}; an approved call runs all the same`)
     say(terminal, `see all of one with: ${onward(terminal, options, 'approval show ID')}`)
   })
 }
@@ -98,7 +145,11 @@ function show(context: CommandContext, id: string, options: NodeOptions): Promis
       ['id', id],
       ['status', status],
       ['principal', principal],
+      ['caller', callerText(approval)],
       ['tool', tool],
+      ...Object.entries(approval.headers ?? {}).map(
+        ([name, value]) => ['header', visible(`${name}: ${value}`)] as const,
+      ),
       ['workflow', workflow],
       ['run', run],
       ['step', step],
@@ -121,6 +172,8 @@ function show(context: CommandContext, id: string, options: NodeOptions): Promis
       fields.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value] as const] : [])),
     )
     if (approval.arguments !== null) terminal.stdout.write(`arguments:\n${argumentsText(approval, 2)}\n`)
+    if (approval.otherParams !== undefined)
+      terminal.stdout.write(`other params:\n${visible(stringifyExact(approval.otherParams, 2))}\n`)
   })
 }
 
@@ -150,10 +203,19 @@ function approversOf({ roles }: Approval['requirements'][number]): string {
   return roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`
 }
 
-/** Characters that are invisible or reorder a line are escaped, so that the reader sees what the server gets. */
+/** An older node does not send the field. */
+function callerText({ isCallerWaiting }: Approval): string | null {
+  if (typeof isCallerWaiting !== 'boolean') return null
+  return isCallerWaiting ? 'waits for the outcome' : 'nobody waits; an approved call runs all the same'
+}
+
 function argumentsText(approval: Approval, indent?: number): string {
-  if (approval.arguments === null) return '-'
+  return approval.arguments === null ? '-' : visible(stringifyExact(approval.arguments, indent))
+}
+
+/** Characters that are invisible or reorder a line are escaped, so that the reader sees what the server gets. */
+function visible(text: string): string {
   const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
   const invisible = /[\p{Cf}\p{Zl}\p{Zp}\u007F-\u009F]+/gu
-  return stringifyExact(approval.arguments, indent).replaceAll(invisible, (run) => run.replaceAll(/./gs, escape))
+  return text.replaceAll(invisible, (run) => run.replaceAll(/./gs, escape))
 }

@@ -12,7 +12,7 @@ import { exitCodes, type ExitCode } from '../exit-codes.ts'
 import { printJson, printJsonText, printRows } from '../printers/printers.ts'
 import { harmless, say, type Terminal } from '../printers/terminal.ts'
 import { ofServer } from './server-filter.ts'
-import { announceIfHeld } from './approval.ts'
+import { announceIfHeld, withdrawIfHeld } from './approval.ts'
 import { addToolDiscovery } from './tool-discovery.ts'
 
 type ListOptions = NodeOptions & { readonly server?: string }
@@ -65,6 +65,10 @@ async function call(context: CommandContext, name: string, options: CallOptions)
     const { body, text } = await client
       .callWithText(toolCall, input, { waitMs: 0 })
       .finally(announceIfHeld(client, terminal, name))
+      .catch(async (error: unknown) => {
+        if (terminal.interrupted.aborted) await withdrawIfHeld(context, options, name, args)
+        throw error
+      })
     const result = objectOf(body.result)
     failed = result['isError'] === true
     if (options.json === true) printJsonText(terminal, text.trim())

@@ -30,12 +30,29 @@ const subjectOf = ({ tool, workflow, step }: Approval): string => tool ?? `${wor
 const Status = ({ approval: { status } }: { approval: Approval }): VNode => (
   <Badge state={status} tone={tones[status]} />
 )
+const callerOf = ({ isCallerWaiting }: Approval): string | null =>
+  isCallerWaiting === null ? null : isCallerWaiting ? 'Waiting' : 'Nobody waits'
+const nobodyWaits =
+  'Nobody waits for this call: its client has left, and may come back. If approved, it runs all the same.'
 
 /** Characters that are invisible or reorder a line are escaped, so that the reader sees what the server gets. */
-function argumentsOf(approval: Approval): string | null {
+function visibleJson(value: unknown): string | null {
   const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
-  if (approval.arguments === null) return null
-  return printJson(approval.arguments).replaceAll(/[\p{Cf}\p{Zl}\p{Zp}]+/gu, (run) => run.replaceAll(/./gs, escape))
+  if (value === null || value === undefined) return null
+  return printJson(value).replaceAll(/[\p{Cf}\p{Zl}\p{Zp}]+/gu, (run) => run.replaceAll(/./gs, escape))
+}
+
+/** Everything that the server receives. */
+function Sent({ approval }: { approval: Approval }): VNode {
+  const parts = { Arguments: approval.arguments, Headers: approval.headers, 'Other parameters': approval.otherParams }
+  return (
+    <>
+      {Object.entries(parts).map(([label, value]) => {
+        const text = visibleJson(value)
+        return text !== null && <Code key={label} label={label} value={text} />
+      })}
+    </>
+  )
 }
 
 export function ApprovalsPage(): VNode {
@@ -73,9 +90,12 @@ export function ApprovalsPage(): VNode {
                     </a>
                   ),
                   Details: (approval) => (
-                    <span class="clamp muted">{approval.message ?? argumentsOf(approval)?.slice(0, 300)}</span>
+                    <span class="clamp muted">
+                      {approval.message ?? visibleJson(approval.arguments)?.slice(0, 300)}
+                    </span>
                   ),
                   Principal: ({ principal }) => principal,
+                  Caller: callerOf,
                   Policy: ({ policy }) => policy,
                   Created: ({ createdAt }) => <span class="nowrap">{formatTime(createdAt)}</span>,
                   ...actionsColumn<Approval>(['approval.approve', 'approval.reject'], (approval) => (
@@ -114,11 +134,13 @@ function Details({ approval }: { approval: Approval }): VNode {
   return (
     <>
       {explanations[status] && <Notice tone="warn">{explanations[status]}</Notice>}
+      {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
       <Card title="Request">
         <Facts
           facts={{
             Id: id,
             Principal: principal,
+            Caller: callerOf(approval),
             Policies: needs.join(', '),
             Run: run && <a href={link('runs', run)}>{run}</a>,
             Message: message,
@@ -128,7 +150,7 @@ function Details({ approval }: { approval: Approval }): VNode {
         />
         {approval.arguments !== null && (
           <div class="padded">
-            <Code label="Arguments" value={argumentsOf(approval)} />
+            <Sent approval={approval} />
           </div>
         )}
       </Card>
@@ -194,7 +216,8 @@ function Decisions({ approval, leavesPage }: { approval: Approval; leavesPage?: 
           onDone={onDone}
         >
           <p>{message ?? 'The call runs once with these arguments, even if its client has left.'}</p>
-          <Code value={argumentsOf(approval)} />
+          {approval.isCallerWaiting === false && <Notice tone="warn">{nobodyWaits}</Notice>}
+          <Sent approval={approval} />
           {comment()}
           {kind === 'step' && (
             <Field label="Data" note="JSON, if the step asks for it">

@@ -37,6 +37,8 @@ export type Call = {
   readonly isMediated?: true
   /** Its idempotency key belongs to the enclosing `call_tool` call, and only passes through to the server. */
   readonly inheritsKey?: true
+  /** Set on `call_tool`: the call that it makes takes over its idempotency key. */
+  readonly delegatesKey?: true
   /** The id of the approval that released the call. Such a call is never repeated after an unknown outcome. */
   readonly approval?: string
   /** An outer stage owns the outcome, so no node retains it for a client that resumes. */
@@ -86,6 +88,8 @@ export type Caller = {
   readonly cancelled: Signal
   /** Aborts when the client disconnects. The call continues and can be resumed. Null if the caller cannot detach. */
   readonly left: Signal | null
+  /** For a call made on a client's behalf: false while that client is disconnected. */
+  isAttached?(): boolean
 }
 
 /**

@@ -1,4 +1,4 @@
-import { asJsonText, type JsonText } from '../../std/json-text.ts'
+import { asJsonText, jsonScalarAt, type JsonText } from '../../std/json-text.ts'
 import type { Signal } from '../../std/signal.ts'
 
 /**
@@ -7,4 +7,17 @@ import type { Signal } from '../../std/signal.ts'
  */
 export function cancellationOf({ reason }: Signal): JsonText | null {
   return typeof reason === 'string' ? asJsonText(reason) : null
+}
+
+/** The signal's reason if a stateless client has closed its response in an orderly way, which is how it cancels. */
+export const closedByClient = Symbol('closed by the client')
+
+/**
+ * Whether the client has said that it no longer wants the call. A lost connection, an ended session and a stopping node do not
+ * say that. Nor does a timeout, although the SDKs report it with a cancellation.
+ */
+export function isExplicitCancellation(signal: Signal): boolean {
+  const params = cancellationOf(signal)
+  if (params === null) return signal.reason === closedByClient
+  return !/timed out|timeout/i.test(String(jsonScalarAt(params, 'reason')))
 }

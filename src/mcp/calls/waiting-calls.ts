@@ -12,9 +12,13 @@ export class WaitingCalls implements CancellableCalls {
   readonly #calls = new Map<LightSignal, Call>()
 
   /** Runs `wait` with a signal that aborts when the client cancels the call through any node. */
-  async during<T>(call: Call, { cancelled }: Caller, wait: (signal: Signal) => Promise<T>): Promise<T> {
+  async during<T>(
+    call: Call,
+    { cancelled }: Pick<Caller, 'cancelled'>,
+    wait: (signal: Signal) => Promise<T>,
+  ): Promise<T> {
     const signal = new LightSignal()
-    const abort = (): void => signal.abort()
+    const abort = (): void => signal.abort(cancelled.reason)
     if (cancelled.aborted) abort()
     cancelled.addEventListener('abort', abort)
     this.#calls.set(signal, call)
@@ -26,8 +30,8 @@ export class WaitingCalls implements CancellableCalls {
     }
   }
 
-  cancelRequest(session: SessionId, requestId: JsonText): void {
+  cancelRequest(session: SessionId, requestId: JsonText, params: JsonText): void {
     for (const [signal, { origin }] of this.#calls)
-      if (origin?.session === session && origin.requestId === requestId) signal.abort()
+      if (origin?.session === session && origin.requestId === requestId) signal.abort(params)
   }
 }

@@ -292,6 +292,20 @@ it('sends an approved call with its headers and the token of the caller that wai
   expect(await answer).toMatchObject({ authorization: expect.stringMatching(/^Bearer fay@crm#/), 'x-tenant': 'acme' })
 })
 
+it('holds the same call once for each tenant, and shows the approver its headers', async () => {
+  const tenants = ['north', 'south']
+  const answers = tenants.map((tenant) => viaApi('legacy__held', { ...bearer(keyOf('ci')), 'x-tenant': tenant }))
+  const { approvals } = await sendUntil(
+    n2,
+    'admin',
+    'GET /approvals?status=pending',
+    (body) => body.approvals.length === 2,
+  )
+  expect(new Set(approvals.map(({ headers }) => headers['x-tenant']))).toEqual(new Set(tenants))
+  for (const { id } of approvals) await send(n2, 'admin', `POST /approvals/${id}/approve`, {})
+  expect((await Promise.all(answers)).map((seen) => seen['x-tenant'])).toEqual(tenants)
+})
+
 it("lets nobody choose through the API who receives callers' tokens, and only an admin who receives the new ones", async () => {
   const refusals = [
     await register('admin', { oauth: { ...exchange, tokenUrl: `${upstream.url}/token` } }),

@@ -286,7 +286,7 @@ describe('approvals', () => {
     await send(n1, 'admin', 'DELETE /keys/temporary')
     await replicated([...policies, { name: 'new', tools: ['refund'], when: 'arguments.amount == 201', deny: 'No' }])
     for (const id of [revoked, outlawed]) await decide('clerk', id)
-    for (const id of [revoked, outlawed]) await statusIs(id, 'refused')
+    await Promise.all([statusIs(revoked, 'cancelled'), statusIs(outlawed, 'refused')])
     expect(executions('late')).toEqual([])
     await replicated(policies)
   })

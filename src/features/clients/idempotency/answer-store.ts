@@ -1,44 +1,63 @@
-/** Keeps large answers out of the Raft log: they are blobs, and the log holds only their hash. */
-import { answersGroup, hashOf } from '../../../blobs/keys.ts'
+/** Keeps the answers of keyed calls in the forms that the cluster's feature level can read. */
+import { answersGroup, hashOf, prefixOf } from '../../../blobs/keys.ts'
 import type { BlobStore } from '../../../blobs/store.ts'
+import type { Outcome } from '../../../mcp/calls/call.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Sealer } from '../../../state/sealer.ts'
 import type { Log } from '../../../std/log/log.ts'
+import { Answers, outcomeOf, partsOf } from '../run-once/answers.ts'
 import { answerKey, registerAnswerBlobs } from './answer-blobs.ts'
-import type { AnswerKind, callKeysState, StoredAnswer } from './state.ts'
+import { callerLevel } from './key.ts'
+import type { callKeysState, StoredAnswer } from './state.ts'
 
 export class AnswerStore {
   readonly #options: AnswerStoreOptions
+  readonly #answers: Answers
 
   constructor(options: AnswerStoreOptions) {
     this.#options = options
+    this.#answers = new Answers({ ...options, group: answersGroup, inlineBytesMax })
     const { rpc, blobs, state } = options
     registerAnswerBlobs(blobs, state)
     rpc.handle(writeAnswer, (bytes) => blobs.write(`${answersGroup}/`, bytes).then(() => null))
     rpc.handle(readAnswer, (digest) => blobs.files.read(answerKey(digest)))
   }
 
-  /** Never rejects: the call has run, so its key must be settled even if the answer cannot be stored. */
-  async save(kind: AnswerKind, text: string): Promise<StoredAnswer> {
-    const { node, blobs, state, log } = this.#options
-    const data = Buffer.from(text)
-    if (data.length <= inlineBytesMax) return { kind, text }
-    const digest = hashOf(data)
-    if (state.featureLevel < 3) return { kind, digest, holders: await this.#sendToHolders(digest, data) }
-    await blobs
-      .write(`${answersGroup}/`, data)
-      .then((blob) => blobs.replicate(blob, replicateTimeoutMs))
-      .catch((error: unknown) => log.warn('answer-not-stored', { error }))
-    return { kind, digest, holders: [node], bytes: data.length }
+  /** Rejects unless this node can store an answer, so it precedes a claim. */
+  async prepare(): Promise<void> {
+    const { state, sealer } = this.#options
+    if (state.featureLevel >= callerLevel) await sealer.prepare()
   }
 
-  /** Null if no reachable node has the answer. */
-  async load(answer: StoredAnswer): Promise<string | null> {
-    if ('text' in answer) return answer.text
-    const { node, rpc, blobs } = this.#options
+  /** Never rejects. */
+  async save(key: string, outcome: Outcome): Promise<StoredAnswer> {
+    const { node, state, sealer } = this.#options
+    const [kind, text] = partsOf(outcome)
+    if (state.featureLevel < 3 && Buffer.byteLength(text) > inlineBytesMax) {
+      const digest = hashOf(text)
+      return { kind, digest, holders: await this.#sendToHolders(digest, Buffer.from(text)) }
+    }
+    // The level may have risen while the call ran.
+    const isSealed = state.featureLevel >= callerLevel && sealer.hasKey && !sealer.isLocked
+    const answer = await this.#answers.save([kind, text], isSealed ? contextOf(key) : null)
+    if ('text' in answer) return answer
+    const { key: blobKey, bytes } = answer.blob
+    return { kind: answer.kind, digest: blobKey.slice(prefixOf(blobKey).length), holders: [node], bytes }
+  }
+
+  /** Null if no reachable node has the answer, or if it cannot be decrypted. */
+  async load(key: string, answer: StoredAnswer): Promise<Outcome | null> {
+    const text = await this.#textOf(key, answer).catch(() => null)
+    return text === null ? null : outcomeOf(answer.kind, text)
+  }
+
+  async #textOf(key: string, answer: StoredAnswer): Promise<string | null> {
+    if ('text' in answer) return this.#answers.load(answer, contextOf(key))
+    const { node, rpc } = this.#options
     const { digest, holders, bytes } = answer
-    if (bytes !== undefined) return blobs.read({ key: answerKey(digest), bytes }, holders[0]).then(String, () => null)
+    if (bytes !== undefined) return this.#answers.load({ blob: { key: answerKey(digest), bytes } }, contextOf(key))
     for (const holder of new Set([node, ...holders])) {
       const data = await rpc.request(holder, readAnswer, digest).catch(() => null)
       if (data !== null) return Buffer.from(data).toString()
@@ -74,6 +93,7 @@ export type AnswerStoreOptions = {
   readonly rpc: Rpc
   readonly blobs: BlobStore
   readonly state: ModuleHandle<typeof callKeysState>
+  readonly sealer: Sealer
   readonly log: Log
 }
 
@@ -81,4 +101,4 @@ const writeAnswer: RpcMethod<Uint8Array, null> = { name: 'answers.write' }
 const readAnswer: RpcMethod<string, Uint8Array | null> = { name: 'answers.read' }
 const inlineBytesMax = 512
 const holdersMax = 3
-const replicateTimeoutMs = 5000
+const contextOf = (key: string): string => `call-key/${key}`

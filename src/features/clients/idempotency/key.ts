@@ -1,4 +1,5 @@
 import type { Call } from '../../../mcp/calls/call.ts'
+import { callerKeys, callerOf, nameOf } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { jsonAt, jsonMember, jsonScalar, sliceJson } from '../../../std/json-text.ts'
@@ -8,14 +9,25 @@ import { normalizedJson } from '../../../std/json-normalize.ts'
 export const keyMember = 'quorate/idempotencyKey'
 const keyLengthMax = 255
 
+/** From this feature level, held calls and stored answers belong to the caller instead of its name, and all answers are sealed. */
+export const callerLevel = 4
+
+export const keyReused = new OperatingError(
+  'bad-request',
+  'the idempotency key was already used with a different tool or arguments; use a new key',
+)
+
 export type CallKey = {
-  /** Hash of the principal and the client's key. */
+  /** Hash of the caller and the client's key. */
   readonly key: string
+  /** Hash of the caller's name and the client's key. Records from before `callerLevel` have it. */
+  readonly keyByName: string
   readonly fingerprint: string
 }
 
 /** Null for a call without a key. */
-export function callKeyOf({ server, method, params, context, continuation }: Call): CallKey | OperatingError | null {
+export function callKeyOf(call: Call): CallKey | OperatingError | null {
+  const { server, method, params, continuation } = call
   if (method !== 'tools/call' || !params.includes('idempotencyKey')) return null
   const range = jsonAt(params, ['_meta', keyMember])
   if (range === undefined) return null
@@ -29,9 +41,12 @@ export function callKeyOf({ server, method, params, context, continuation }: Cal
     const member = jsonMember(params, name)
     return member === undefined ? absent : normalizedJson(sliceJson(params, member))
   }
+  const caller = callerOf(call)
+  // Each round of a multi-round-trip request runs once and has its own answer.
+  const round = continuation?.round ?? ''
   return {
-    // Each round of a multi-round-trip request runs once and has its own answer.
-    key: shortHash(JSON.stringify([context?.principal?.id ?? null, given]) + (continuation?.round ?? '')),
+    key: shortHash(JSON.stringify(['caller', callerKeys.storedAnswer(caller), given]) + round),
+    keyByName: shortHash(JSON.stringify([nameOf(caller), given]) + round),
     fingerprint: shortHash([server, part('name', ''), part('arguments', '{}'), part('task', '')].join('\n')),
   }
 }

@@ -1,21 +1,21 @@
-import { randomUUID } from 'node:crypto'
-import type { Call, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
+import type { Call, Caller, CallListener, Calls, Outcome } from '../../../mcp/calls/call.ts'
 import type { ResumableCalls } from '../../../mcp/calls/resumable-calls.ts'
 import { calledToolPolicy, isRepeatable } from '../../../mcp/routing/demand.ts'
+import { builtinServerName } from '../../../model/builtin-server.ts'
 import type { CallId, NodeId, ServerName } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RoutingPolicy } from '../../../model/routing-policy.ts'
 import type { Rpc, RpcMethod } from '../../../net/peers/rpc.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Clock } from '../../../std/clock.ts'
-import { deferred } from '../../../std/deferred.ts'
-import { asJsonText, toJsonText } from '../../../std/json-text.ts'
-import type { Log } from '../../../std/log/log.ts'
-import { pause } from '../../../std/pause.ts'
-import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { toJsonText } from '../../../std/json-text.ts'
+import type { Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
+import { unknown } from '../run-once/answers.ts'
+import type { Claims } from '../run-once/claims.ts'
+import { toolCall } from '../tools/operations.ts'
 import type { AnswerStore } from './answer-store.ts'
-import { callKeyOf, type CallKey } from './key.ts'
+import { callerLevel, callKeyOf, keyReused, type CallKey } from './key.ts'
 import { isDefinite, keysMax, type callKeysState, type KeyRecord, type StoredAnswer } from './state.ts'
 import type { Stage } from '../../../std/stage.ts'
 import type { Receive } from '../../../mcp/calls/stages.ts'
@@ -27,16 +27,14 @@ import type { Receive } from '../../../mcp/calls/stages.ts'
 export class KeyedCalls {
   readonly counters = { executed: 0, replayed: 0, conflicts: 0 }
   readonly #options: KeyedCallsOptions
-  /** This process's claims by token, from before they are proposed until they are settled. */
-  readonly #claims = new Map<string, Promise<void>>()
-  readonly #stopped = new LightSignal()
 
   constructor(options: KeyedCallsOptions) {
     this.#options = options
-    options.rpc.handle(isRunning, async (token, { signal }) => {
-      const settled = this.#claims.get(token)
-      if (settled !== undefined) await within(settled, { clock: options.clock, ms: pollMs, cancelled: signal })
-      return this.#claims.has(token)
+    const { rpc, claims, clock } = options
+    rpc.handle(isRunning, async (token, { signal }) => {
+      const settled = claims.settlementOf(token)
+      if (settled !== undefined) await within(settled, { clock, ms: pollMs, cancelled: signal })
+      return claims.settlementOf(token) !== undefined
     })
   }
 
@@ -47,30 +45,43 @@ export class KeyedCalls {
     const run: Calls['call'] = (claimed, recorder) => next(claimed, recorder, delivery)
     if (key instanceof OperatingError) return Promise.resolve({ kind: 'rejected', error: key })
     const { node, resumableCalls } = this.#options
+    const isRelay = call.server === builtinServerName && delivery.tool === toolCall.tool?.name
     // A client that reconnects resumes here. On the executing node it would take the call away from its recorder.
     caller.routed?.(node)
+    const request = { ...key, call, run, isRelay }
+    if (this.#delegates(request)) return run({ ...call, delegatesKey: true }, caller)
     return resumableCalls.call(call, caller, {
-      call: (_, listener, cancelled) => this.#answer({ ...key, call, listener, cancelled, run }),
+      call: (_, listener, cancelled) => this.#answer({ ...request, listener, cancelled }),
     })
   }
 
-  stop(): void {
-    this.#stopped.abort()
+  /** The key of the request's record. One that was stored under the caller's name serves until it expires. */
+  #recordKeyOf({ key, keyByName }: CallKey): string {
+    const { state, clock } = this.#options
+    const isByName =
+      state.featureLevel < callerLevel || (state.tables.keys.get(keyByName)?.expiresAt ?? 0) > clock.now()
+    return isByName ? keyByName : key
   }
 
-  async #answer(request: KeyedRequest): Promise<Outcome> {
+  /** `call_tool` leaves its key to the call that it makes, so that the policies of that tool see every repeat. */
+  #delegates({ isRelay, keyByName, fingerprint }: CallKey & Pick<KeyedRequest, 'isRelay'>): boolean {
+    const { state } = this.#options
+    return isRelay && state.featureLevel >= callerLevel && state.tables.keys.get(keyByName)?.fingerprint !== fingerprint
+  }
+
+  async #answer(original: KeyedRequest): Promise<Outcome> {
     const { state, clock, policyOf } = this.#options
-    const { key, call, cancelled } = request
+    const { call, cancelled } = original
     const deadline = clock.monotonic() + (call.timeoutMs ?? Infinity)
     const mayRepeat = isRepeatable(calledToolPolicy(policyOf(call.server), call))
     while (!cancelled.aborted) {
-      const record = state.tables.keys.get(key)
-      let outcome: Outcome | null
-      if (record === undefined) outcome = await this.#claim(request, null)
-      else {
-        // Log time stands still in an idle cluster, so only a claim can tell whether an old record has expired.
-        outcome = record.expiresAt <= clock.now() ? await this.#claim(request, null) : null
-        if (outcome !== null) return outcome
+      const request = { ...original, key: this.#recordKeyOf(original) }
+      if (request.isRelay && request.key === original.key)
+        return this.#send({ ...request, call: { ...call, delegatesKey: true } }, cancelled)
+      const record = state.tables.keys.get(request.key)
+      // Log time stands still in an idle cluster, so only a claim can tell whether an old record has expired.
+      let outcome = record === undefined || record.expiresAt <= clock.now() ? await this.#claim(request, null) : null
+      if (outcome === null && record !== undefined) {
         outcome = await this.#follow(request, record, deadline)
         if (outcome?.kind === 'unknown' && mayRepeat && !isDefinite(record) && outcome !== stillRunning) {
           const repeated = await this.#claim(request, record.token)
@@ -105,120 +116,75 @@ export class KeyedCalls {
     if (state.tables.keys.get(key) !== record) return null
     if (!isMatch) {
       this.counters.conflicts += 1
-      const message = 'the idempotency key was already used with a different tool or arguments; use a new key'
-      return { kind: 'rejected', error: new OperatingError('bad-request', message) }
+      return { kind: 'rejected', error: keyReused }
     }
-    if (answer !== null) return this.#replay(answer)
+    if (answer !== null) return this.#replay(key, answer)
     return unknown(
       `node ${owner} started the call with this idempotency key but has not recorded an answer; the call may have run`,
     )
   }
 
-  async #replay(answer: StoredAnswer): Promise<Outcome> {
-    const text = await this.#options.answers.load(answer)
-    if (text === null)
+  async #replay(key: string, answer: StoredAnswer): Promise<Outcome> {
+    const outcome = await this.#options.answers.load(key, answer)
+    if (outcome === null)
       return unknown('the call with this idempotency key has run, but no reachable node holds its answer')
     this.counters.replayed += 1
-    if (answer.kind === 'unknown') return unknown(text)
-    return answer.kind === 'result'
-      ? { kind: 'result', result: asJsonText(text) }
-      : { kind: 'error', error: asJsonText(text) }
+    return outcome
   }
 
-  /** Makes the call if the claim wins. Returns null if another request holds the key. */
+  /** Makes the call if the claim wins. Returns null if the record must be read again. */
   async #claim(request: KeyedRequest, replaces: string | null): Promise<Outcome | null> {
-    const { state, node, ttlMs, clock, during } = this.#options
-    const { key, fingerprint } = request
-    const token = randomUUID()
-    const settled = deferred<void>()
-    this.#claims.set(token, settled.promise)
-    const finish = (): void => {
-      this.#claims.delete(token)
-      settled.resolve()
-    }
-    const notRun: StoredAnswer | null =
-      replaces === null ? null : { kind: 'unknown', text: 'an earlier call with this idempotency key may have run' }
-    try {
-      const claim = { key, fingerprint, owner: node, token, replaces, ttlMs: ttlMs + longestCallMs }
-      const result = await state.propose('claim', claim)
-      if (result !== 'claimed') {
-        finish()
-        return result === 'taken' ? null : tableFull
-      }
-    } catch (error) {
-      const mayCommit = error instanceof OperatingError && error.code === 'outcome-unknown'
-      if (mayCommit) void this.#settle(key, token, notRun).finally(finish)
-      else finish()
-      if (!(error instanceof OperatingError)) throw error
-      return { kind: 'not-sent', error: mayCommit ? claimTimedOut : error }
-    }
-    const work = during(async () => {
-      try {
-        const outcome = await this.#execute(request)
-        const recorded = this.#settle(key, token, (await this.#store(outcome)) ?? notRun).finally(finish)
-        // Without a quorum the client still gets its answer, and recording continues in the background.
-        await within(recorded, { clock, ms: pollMs, cancelled: this.#stopped })
-        return outcome
-      } catch (error) {
-        finish()
-        throw error
-      }
+    const { state, node, claims, answers, ttlMs, stopped, clock } = this.#options
+    const { key, keyByName, fingerprint, cancelled } = request
+    const notRun = replaces === null ? null : mayHaveRun
+    const work = claims.run<StoredAnswer>({
+      async claim(token) {
+        await answers.prepare()
+        const claim = { key, fingerprint, owner: node, token, replaces, ttlMs: ttlMs + longestCallMs }
+        const result = await state.propose('claim', claim)
+        if (result === 'full') throw tableFull
+        return state.tables.keys.get(key)?.token === token || result === 'claimed'
+      },
+      send: async () => {
+        // The level has risen under this claim, so another node may have claimed the same call under its new key.
+        if (key === keyByName && replaces === null && state.featureLevel >= callerLevel) return null
+        this.counters.executed += 1
+        return this.#send(request, stopped)
+      },
+      store: async (outcome) =>
+        outcome.kind === 'not-sent' || outcome.kind === 'rejected' ? null : answers.save(key, outcome),
+      settle: (token, answer) => state.propose('settle', { key, token, answer: answer ?? notRun, ttlMs }),
     })
-    const outcome = await within(work, { clock, ms: 2 * longestCallMs, cancelled: request.cancelled })
-    return outcome === 'late' ? { kind: 'cancelled' } : outcome
+    const outcome = await within(work, { clock, ms: 2 * longestCallMs, cancelled })
+    if (outcome === 'late') return { kind: 'cancelled' }
+    if (outcome.kind !== 'unclaimed') return outcome
+    const { error } = outcome
+    if (error === undefined) return null
+    if (error === tableFull) return { kind: 'rejected', error }
+    return { kind: 'not-sent', error: error.code === 'outcome-unknown' ? claimTimedOut : error }
   }
 
-  #execute({ call, listener, run }: KeyedRequest): Promise<Outcome> {
+  #send({ call, listener, run }: KeyedRequest, cancelled: Signal): Promise<Outcome> {
     const id = this.#options.nextCallId()
-    this.counters.executed += 1
     // Under its own request id, the client's cancellation does not reach the call.
     const origin = call.origin && { ...call.origin, requestId: toJsonText(`keyed:${id}`) }
-    return run(
-      { ...call, id, origin },
-      { onEvent: ({ message }, flow) => listener.onEvent(message, flow), cancelled: this.#stopped, left: null },
-    )
-  }
-
-  /** Null if the call certainly did not run. */
-  async #store(outcome: Outcome): Promise<StoredAnswer | null> {
-    const { answers } = this.#options
-    if (outcome.kind === 'not-sent' || outcome.kind === 'rejected') return null
-    if (outcome.kind === 'result') return answers.save('result', outcome.result)
-    if (outcome.kind === 'error') return answers.save('error', outcome.error)
-    return answers.save(
-      'unknown',
-      outcome.kind === 'unknown' ? outcome.error.message : 'the call was interrupted and may have run',
-    )
-  }
-
-  async #settle(key: string, token: string, answer: StoredAnswer | null): Promise<void> {
-    const { state, ttlMs, clock, log } = this.#options
-    const deadline = clock.monotonic() + settleMs
-    while (!this.#stopped.aborted) {
-      try {
-        await state.propose('settle', { key, token, answer, ttlMs })
-        return
-      } catch (error) {
-        if (clock.monotonic() > deadline) return log.warn('answer-not-recorded', { error })
-        await pause(1000, { clock, signal: this.#stopped })
-      }
-    }
+    const onEvent: Caller['onEvent'] = ({ message }, flow) => listener.onEvent(message, flow)
+    return run({ ...call, id, origin }, { onEvent, cancelled, left: null })
   }
 }
 
 export type KeyedCallsOptions = {
   readonly node: NodeId
   readonly state: ModuleHandle<typeof callKeysState>
-  readonly answers: Pick<AnswerStore, 'save' | 'load'>
+  readonly answers: Pick<AnswerStore, 'prepare' | 'save' | 'load'>
+  readonly claims: Claims
   readonly rpc: Rpc
   readonly resumableCalls: Pick<ResumableCalls, 'call'>
   readonly policyOf: (server: ServerName) => RoutingPolicy
-  /** Makes a drain wait for the work. */
-  readonly during: (work: () => Promise<Outcome>) => Promise<Outcome>
   readonly nextCallId: () => CallId
   readonly ttlMs: number
+  readonly stopped: Signal
   readonly clock: Clock
-  readonly log: Log
 }
 
 type KeyedRequest = CallKey & {
@@ -226,14 +192,14 @@ type KeyedRequest = CallKey & {
   readonly listener: CallListener
   readonly cancelled: Signal
   readonly run: Calls['call']
+  /** Whether the tool is `call_tool`. */
+  readonly isRelay: boolean
 }
 
 /** Waits up to `pollMs` for the claim to settle, then says whether it is still open. */
 const isRunning: RpcMethod<string, boolean> = { name: 'call-keys.running' }
 const pollMs = 5000
 const timerSlackMs = 5
-/** How long recording an answer is retried. */
-const settleMs = 600_000
 /** A claim must not expire while its call runs. */
 const longestCallMs = 86_400_000
 
@@ -245,15 +211,9 @@ const claimTimedOut = new OperatingError(
   'cannot record the idempotency key without a quorum; the call was not sent',
   { retry: 'after' },
 )
-const tableFull: Outcome = {
-  kind: 'rejected',
-  error: new OperatingError(
-    'overloaded',
-    `the cluster already holds ${keysMax} idempotency keys; retry later or lower orchestration.idempotencyTtlMs`,
-    { retry: 'after', retryAfterMs: 60_000 },
-  ),
-}
-
-function unknown(message: string): Outcome {
-  return { kind: 'unknown', error: new OperatingError('outcome-unknown', message) }
-}
+const tableFull = new OperatingError(
+  'overloaded',
+  `the cluster already holds ${keysMax} idempotency keys; retry later or lower orchestration.idempotencyTtlMs`,
+  { retry: 'after', retryAfterMs: 60_000 },
+)
+const mayHaveRun: StoredAnswer = { kind: 'unknown', text: 'an earlier call with this idempotency key may have run' }

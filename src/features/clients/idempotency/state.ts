@@ -1,5 +1,6 @@
 import type { NodeId } from '../../../model/ids.ts'
 import { defineModule, table } from '../../../state/machine/module.ts'
+import type { AnswerKind } from '../run-once/answers.ts'
 
 /** One record for each idempotency key of a call. Committing the claim before the call starts makes it run at most once. */
 export type KeyRecord = {
@@ -14,9 +15,10 @@ export type KeyRecord = {
   readonly answer: StoredAnswer | null
 }
 
-export type AnswerKind = 'result' | 'error' | 'unknown'
-
-/** A small answer is replicated. A large one is a blob. From feature level 3 it has `bytes` and is on a majority. */
+/**
+ * A small answer is replicated. A large one is a blob. From feature level 3 it has `bytes` and is on a majority. From level 4
+ * the text or the blob is sealed.
+ */
 export type StoredAnswer = { readonly kind: AnswerKind } & (
   | { readonly text: string }
   | { readonly digest: string; readonly holders: readonly NodeId[]; readonly bytes?: number }

@@ -36,6 +36,7 @@ export class ToolCalls {
     ]
     const meta = members.length === 0 ? '' : `,"_meta":{${members.join(',')}}`
     const params = asJsonText(`{"name":${JSON.stringify(tool.own)},"arguments":${given}${meta}}`)
+    const inheritsKey = idempotencyKey !== undefined && idempotencyKey === mcp?.idempotencyKey && !mcp.delegatesKey
     const call: Call = {
       id: nextCallId(),
       server: tool.server,
@@ -46,12 +47,17 @@ export class ToolCalls {
       // The client resumes the built-in tool's call, not this one.
       origin: mcp?.origin ? { ...mcp.origin, isKept: false, isContinued: false } : null,
       context,
-      ...(idempotencyKey !== undefined && idempotencyKey === mcp?.idempotencyKey && { inheritsKey: true }),
+      ...(inheritsKey && { inheritsKey }),
     }
     const abandonment = new AbortController()
     this.#active.add(abandonment)
     const cancelled = AbortSignal.any([signal, abandonment.signal])
-    const caller: Caller = { onEvent: ({ message }, flow) => mcp?.deliver(message, flow), cancelled, left: null }
+    const caller: Caller = {
+      onEvent: ({ message }, flow) => mcp?.deliver(message, flow),
+      cancelled,
+      left: null,
+      ...(mcp && { isAttached: () => mcp.isAttached() }),
+    }
     const outcome = await calls.call(call, caller).finally(() => this.#active.delete(abandonment))
     switch (outcome.kind) {
       case 'result':

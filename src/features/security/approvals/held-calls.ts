@@ -1,4 +1,14 @@
-/** Holds calls for approval on the node that receives them. */
+/**
+ * Holds calls for approval on the node that receives them.
+ *
+ * A held call is a replicated record (core/approval.ts) with the sealed call. Any request of the same caller for the same call
+ * attaches to it, through any node. Once it is approved, a waiting request runs it in its own session, or else the leader does
+ * (sweeper.ts). Either sends it under a claim (runner.ts) and through the whole pipeline again (sender.ts), so the roles and
+ * policies of that moment apply.
+ *
+ * The record outlives its requests. Only a decision, its deadline, an explicit cancellation (waiters.ts), or the end of its step
+ * or of its caller's key ends it before it runs.
+ */
 import { randomBytes } from 'node:crypto'
 import type { PolicyConfig } from '../../../config/sections/policies.ts'
 import type { Call, Caller, Flow, Outcome } from '../../../mcp/calls/call.ts'
@@ -6,6 +16,7 @@ import type { Delivery } from '../../../mcp/calls/stages.ts'
 import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
 import { notificationText, rpcCodes, rpcError } from '../../../mcp/protocol/json-rpc.ts'
 import { emptyObject, patched, textAt } from '../../../mcp/protocol/modern.ts'
+import { callerKeys, callerOf, nameOf } from '../../../model/caller.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
@@ -15,23 +26,27 @@ import { toJsonText, type JsonText } from '../../../std/json-text.ts'
 import { pause } from '../../../std/pause.ts'
 import { LightSignal, type Signal } from '../../../std/signal.ts'
 import { within } from '../../../std/within.ts'
-import { unknown, type Answers } from './answers.ts'
-import { awaitsInput, callerStep, isOpen, retryDelayMs, type Approval } from './core/approval.ts'
-import { identityOf } from './identity.ts'
+import { callerLevel, keyReused } from '../../clients/idempotency/key.ts'
+import { unknown } from '../../clients/run-once/answers.ts'
+import type { ApprovalAnswers } from './answers.ts'
+import { awaitsInput, callerStep, isOpen, retryDelayMs, type Approval, type CallIdentity } from './core/approval.ts'
+import { belongsTo, identitiesOf, isCallOf, type Identities } from './identity.ts'
 import type { OpenApprovals } from './open-approvals.ts'
 import { isDeferred, type Runner } from './runner.ts'
 import type { Sender } from './sender.ts'
 import { approvalLimits, type approvalsState, type HoldRequest } from './state.ts'
 import { sealCall } from './stored-call.ts'
 import { approvalIdOf, createdTask, statusMessage, taskNotFound, taskResult, taskState, wantsTask } from './tasks.ts'
+import { withdraws, type Waiters } from './waiters.ts'
 
 export type HeldCallsOptions = {
   readonly state: ModuleHandle<typeof approvalsState>
   readonly open: OpenApprovals
   readonly runner: Pick<Runner, 'run'>
   readonly sender: Pick<Sender, 'sendFor'>
-  readonly answers: Pick<Answers, 'outcomeOf'>
-  readonly sealer: Pick<Sealer, 'seal'>
+  readonly answers: Pick<ApprovalAnswers, 'outcomeOf'>
+  readonly sealer: Pick<Sealer, 'seal' | 'open'>
+  readonly waiters: Waiters
   readonly waiting: WaitingCalls
   readonly isDraining: () => boolean
   readonly hasLeader: () => boolean
@@ -44,22 +59,35 @@ export type Hold = {
   /** The call before any redaction, by which a retry is recognized. */
   readonly original: Call
   readonly tool: string
+  /** Undefined if the server does not list the tool. */
+  readonly inputSchema?: unknown
   /** Empty: the call is held only if it is a retry of a held call. */
   readonly approvals: readonly PolicyConfig[]
   /** Called if a new approval was opened. */
   readonly onHeld: () => void
 }
 
-/** `only` is undefined for a caller that merely polls a task, and so never runs the call. */
-type Waiter = { readonly call: Call; readonly caller: Caller; readonly only?: NodeId | null }
+type Waiter = {
+  readonly call: Call
+  readonly caller: Caller
+  readonly cancelled: Signal
+  /** Undefined for a caller that merely awaits a task, and so never runs the call. */
+  readonly only?: NodeId | null
+  /** The monotonic time at which the caller gets `approval-pending`. */
+  readonly deadlineMs: number
+}
 
+/** The MCP SDKs give up on a request after 60 seconds. */
+const silentClientMs = 50_000
+/** How long a cancelled request, and so a drain, waits for the withdrawal to commit. */
+const withdrawalWaitMs = 5000
 const tickMs = 1000
 const progressMs = 5000
 /** How long a caller waits on a node that could not learn of a decision. */
 const leaderlessMaxMs = 15_000
 const unpaced: Flow = { hold: () => undefined, release: () => undefined }
 
-/** The caller's side of an approval: it opens or finds the record, and waits for the outcome. Leaving does not end the approval. */
+/** The caller's side of an approval: it opens or finds the record, and waits for the outcome. */
 export class HeldCalls {
   readonly #options: HeldCallsOptions
 
@@ -79,14 +107,25 @@ export class HeldCalls {
   }
 
   /** Resolves to null if the call needs no approval and has none. */
-  async hold(hold: Hold, caller: Caller, delivery: Pick<Delivery, 'only'>): Promise<Outcome | null> {
+  hold(hold: Hold, caller: Caller, delivery: Pick<Delivery, 'only' | 'startedAt'>): Promise<Outcome | null> {
+    const { waiting, waiters, clock } = this.#options
     const { call } = hold
-    const approval = await this.#open(hold, delivery).catch((error: unknown) => refusalOf(error))
-    if (approval === null || 'kind' in approval) return approval
-    // The workflow engine does the waiting, so that a held step survives its node.
-    if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
-    if (approval.step === null && wantsTask(call) && !awaitsInput(approval)) return createdTask(call, approval)
-    return this.#wait(approval.id, { call, caller, only: delivery.only })
+    return waiting.during(call, caller, async (cancelled) => {
+      const approval = await this.#open(hold, delivery).catch((error: unknown) => refusalOf(error))
+      if (approval === null || 'kind' in approval) return approval
+      // The workflow engine does the waiting, so that a held step survives its node.
+      if (approval.step !== null && approval.status === 'pending') return stillHeld(approval, 'the step waits for it')
+      if (approval.step === null && wantsTask(call) && !awaitsInput(approval) && !cancelled.aborted) {
+        waiters.polled(approval.id)
+        return createdTask(call, approval)
+      }
+      const deadlineMs = approval.step === null ? deadlineOf(call, delivery.startedAt, clock.monotonic()) : Infinity
+      const outcome = await this.#wait(approval.id, { call, caller, cancelled, only: delivery.only, deadlineMs })
+      if (withdraws(approval, cancelled))
+        await within(waiters.withdraw(approval), { clock, ms: withdrawalWaitMs, cancelled: new LightSignal() })
+      else if (outcome.kind === 'left') void waiters.disconnected(approval, call)
+      return outcome
+    })
   }
 
   /** Returns null if the request is about a server's own task. */
@@ -98,13 +137,15 @@ export class HeldCalls {
   async #open(hold: Hold, delivery: Pick<Delivery, 'only'>): Promise<Approval | null> {
     const { state, sealer, open, clock } = this.#options
     const { call, original, tool, approvals } = hold
-    const identity = identityOf(original, tool, delivery)
-    if (identity instanceof OperatingError) throw identity
+    const identities = identitiesOf(original, tool, delivery)
+    if (identities instanceof OperatingError) throw identities
+    const identity = this.#choose(identities, call)
     const isNeeded = approvals.length > 0
-    if (!isNeeded && !open.hasRetry(identity, clock.now())) return null
+    if (!isNeeded && open.earlierOf(identity, clock.now())?.isCollected !== false) return null
     if (isNeeded && Buffer.byteLength(call.params) > approvalLimits.argumentBytes) throw tooLarge
     await state.requireLevel(3, 'holding a call for approval')
     const id = randomBytes(6).toString('hex')
+    const recordsCaller = state.featureLevel >= callerLevel
     const request: HoldRequest = {
       ...identity,
       id,
@@ -112,51 +153,66 @@ export class HeldCalls {
       requirements: approvals.map(({ name, approval }) => ({ policy: name, roles: approval?.roles ?? [] })),
       timeoutMs: isNeeded ? Math.min(...approvals.map(({ approval }) => approval?.timeoutMs ?? 0)) : 0,
       round: call.continuation?.round ?? 0,
-      call: isNeeded ? await sealCall(sealer, id, call) : null,
+      call: isNeeded ? await sealCall(sealer, id, call, recordsCaller ? hold.inputSchema : undefined) : null,
     }
-    const held = await state.propose('hold', request)
+    const held = await (recordsCaller
+      ? state.propose('holdFor', { ...request, caller: callerKeys.heldCall(callerOf(call)) })
+      : state.propose('hold', request))
     if (held === 'none') return null
     if (typeof held === 'string') throw holdErrors[held]
     if (held.id === id) hold.onHeld()
     const approval = state.tables.approvals.get(held.id)
     if (approval === undefined) throw gone(held.id)
+    // Another caller of the same name came first, and this node has only now learned of it.
+    if (identity === identities.byName && !isCallOf(sealer, approval, callerOf(call))) {
+      if (this.#choose(identities, call) === identity) throw gone(held.id)
+      return this.#open(hold, delivery)
+    }
     return approval
   }
 
+  /** Older nodes know a call by its caller's name, and so do their records. That serves unless it leads to another caller's call. */
+  #choose({ byCaller, byName }: Identities, call: Call): CallIdentity {
+    const { state, open, sealer, clock } = this.#options
+    if (open.earlierOf(byCaller, clock.now()) !== undefined) return byCaller
+    const earlier = open.earlierOf(byName, clock.now())
+    const isByName = earlier ? isCallOf(sealer, earlier, callerOf(call)) : state.featureLevel < callerLevel
+    return isByName ? byName : byCaller
+  }
+
   async #wait(id: string, waiter: Waiter): Promise<Outcome> {
-    const { call, caller } = waiter
+    const { caller, cancelled } = waiter
     const ended = new LightSignal()
     const end = (): void => ended.abort()
+    const leave = this.#options.waiters.arrived(id, caller)
     // There is nothing to resume: a client that was disconnected repeats the call.
-    caller.left?.addEventListener('abort', end)
-    if (caller.left?.aborted) end()
+    for (const signal of [cancelled, caller.left]) signal?.addEventListener('abort', end)
+    if (cancelled.aborted || caller.left?.aborted) end()
     try {
-      return await this.#options.waiting.during(call, caller, (cancelled) => {
-        cancelled.addEventListener('abort', end)
-        if (cancelled.aborted) end()
-        return this.#follow(id, waiter, ended)
-      })
+      return await this.#follow(id, waiter, ended)
     } finally {
-      caller.left?.removeEventListener('abort', end)
+      for (const signal of [cancelled, caller.left]) signal?.removeEventListener('abort', end)
+      leave()
       end()
     }
   }
 
-  async #follow(id: string, { call, caller, only }: Waiter, ended: Signal): Promise<Outcome> {
+  async #follow(id: string, waiter: Waiter, ended: Signal): Promise<Outcome> {
     const { state, open, runner, sender, isDraining, hasLeader, clock } = this.#options
+    const { call, caller, cancelled, only } = waiter
+    let { deadlineMs } = waiter
     let seq = 0
     const emit = (message: JsonText, flow = unpaced): void => {
       if (!ended.aborted) caller.onEvent({ seq: (seq += 1), message }, flow)
     }
     const progressToken = textAt(call.params, '_meta', 'progressToken')
-    const startedMs = clock.monotonic()
-    let [reportedMs, ledMs] = [-Infinity, startedMs]
+    let [reportedMs, ledMs] = [-Infinity, clock.monotonic()]
     let running: Promise<Outcome | null> | null = null
     while (!ended.aborted) {
       const approval = state.tables.approvals.get(id)
       if (approval === undefined) return refusalOf(gone(id))
       const nowMs = clock.monotonic()
-      const leftMs = (approval.step === null ? (call.timeoutMs ?? Infinity) : Infinity) - (nowMs - startedMs)
+      const leftMs = deadlineMs - nowMs
       const ms = Math.min(tickMs, leftMs)
       if (running !== null && leftMs > 0) {
         const outcome: Outcome | null | 'late' = await within(running, { clock, ms, cancelled: ended })
@@ -171,19 +227,25 @@ export class HeldCalls {
       const step = callerStep(approval, call.continuation?.round ?? 0)
       if (step === 'reply' && (only !== undefined || !isOpen(approval))) return this.#replay(approval)
       if (hasLeader()) ledMs = nowMs
-      if (leftMs <= 0) return stillHeld(approval, 'repeat the call to get its outcome')
+      if (leftMs <= 0) return stillHeld(approval, repeatAdvice)
       if (isDraining() || nowMs - ledMs > leaderlessMaxMs)
         return stillHeld(approval, 'repeat the call through another node to get its outcome')
       if (step === 'run' && only !== undefined) {
-        const onEvent: Caller['onEvent'] = ({ message }, flow) => emit(message, flow)
-        const send = (): Promise<Outcome> => sender.sendFor(approval, { call, onEvent, cancelled: ended, only })
+        const onEvent: Caller['onEvent'] = ({ message }, flow) => {
+          // Ending the request would cut off the server's question to the client.
+          if (call.timeoutMs === null && textAt(message, 'id') !== undefined) deadlineMs = Infinity
+          emit(message, flow)
+        }
+        const send = async (): Promise<Outcome | null> =>
+          withdraws(approval, cancelled) ? null : sender.sendFor(approval, { call, onEvent, cancelled: ended, only })
         running = runner.run(approval, send)
         continue
       }
       if (progressToken !== undefined && nowMs - reportedMs >= progressMs) {
         reportedMs = nowMs
         // Progress must increase, also when the server's own count follows.
-        const params = toJsonText({ progress: seq / 1e6, message: statusMessage(approval) })
+        const message = `${statusMessage(approval)}; if this request times out, ${repeatAdvice}`
+        const params = toJsonText({ progress: seq / 1e6, message })
         emit(notificationText('notifications/progress', patched(params, { progressToken })))
       }
       await within(open.changed(id), { clock, ms, cancelled: ended })
@@ -208,13 +270,18 @@ export class HeldCalls {
   }
 
   async #serveTask(id: string, call: Call, caller: Caller): Promise<Outcome> {
-    const { state } = this.#options
+    const { state, sealer, waiting, waiters } = this.#options
     const { method, server, context } = call
-    const by = context?.principal?.id ?? null
+    const by = nameOf(context)
     await state.barrier()
     const found = state.tables.approvals.get(id)
-    if (found?.principal !== by || !found.tool.startsWith(`${server}__`)) return taskNotFound
-    if (method === 'tasks/result') return taskResult(found, await this.#wait(id, { call, caller }))
+    if (!found?.tool.startsWith(`${server}__`) || !belongsTo(sealer, found, callerOf(call))) return taskNotFound
+    if (method === 'tasks/result') {
+      const wait = (cancelled: Signal): Promise<Outcome> =>
+        this.#wait(id, { call, caller, cancelled, deadlineMs: Infinity })
+      return taskResult(found, await waiting.during(call, caller, wait))
+    }
+    waiters.polled(id)
     if (method === 'tasks/cancel') {
       const isCancelled = await state.propose('decide', { id, verdict: 'cancel', by, comment: null, policies: [] })
       if (!isCancelled && call.client === undefined)
@@ -226,6 +293,15 @@ export class HeldCalls {
     return taskState(call, approval, isOpen(approval) ? null : await this.#replay(approval))
   }
 }
+
+/** An MCP client without a progress token has no other way to learn of the approval, so it is answered before it gives up. */
+function deadlineOf({ timeoutMs, origin, client, params }: Call, receivedMs: number, nowMs: number): number {
+  if (timeoutMs !== null) return nowMs + timeoutMs
+  const isSilent = (origin !== null || client !== undefined) && textAt(params, '_meta', 'progressToken') === undefined
+  return isSilent ? receivedMs + silentClientMs : Infinity
+}
+
+const repeatAdvice = 'repeat the call with the same arguments to get its outcome; that does not run it twice'
 
 /** The call has not ended, and may still run. */
 function stillHeld(approval: Approval, advice: string): Outcome {
@@ -252,10 +328,7 @@ const tooLarge = new OperatingError(
 )
 const later = { retry: 'after', retryAfterMs: 60_000 } as const
 const holdErrors = {
-  'key-reused': new OperatingError(
-    'bad-request',
-    'the idempotency key was already used with a different tool or arguments; use a new key',
-  ),
+  'key-reused': keyReused,
   'principal-full': new OperatingError(
     'overloaded',
     `a principal may have ${approvalLimits.openPerPrincipal} calls, or ${approvalLimits.bytesPerPrincipal} bytes, waiting for approval; wait for decisions, or withdraw some with "approval reject"`,

@@ -1,26 +1,67 @@
-/** What makes two requests the same held call. */
+/** What makes two requests the same held call, and whose it is. */
 import type { Call } from '../../../mcp/calls/call.ts'
 import type { Delivery } from '../../../mcp/calls/stages.ts'
 import { emptyObject, objectAt } from '../../../mcp/protocol/modern.ts'
+import { callerKeys, callerOf, credentialIn, nameOf, type Caller } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
+import type { Sealer } from '../../../state/sealer.ts'
 import { sha256Hex } from '../../../std/hash.ts'
 import { normalizedJson } from '../../../std/json-normalize.ts'
 import { callKeyOf } from '../../clients/idempotency/key.ts'
-import type { CallIdentity } from './core/approval.ts'
+import type { Approval, CallIdentity } from './core/approval.ts'
+import { openCall } from './stored-call.ts'
 
-export function identityOf(call: Call, tool: string, { only }: Pick<Delivery, 'only'>): CallIdentity | OperatingError {
+/** `byName` leaves out the credential and the headers. Approvals from before `callerLevel` have that identity. */
+export type Identities = { readonly byCaller: CallIdentity; readonly byName: CallIdentity }
+
+type Opener = Pick<Sealer, 'open'>
+
+export function identitiesOf(call: Call, tool: string, { only }: Pick<Delivery, 'only'>): Identities | OperatingError {
   // All rounds of a call share one approval.
   const { continuation: _, ...firstRound } = call
   const keyed = callKeyOf(firstRound)
   if (keyed instanceof OperatingError) return keyed
-  const { principal, workflow } = call.context ?? {}
+  const caller = callerOf(call)
+  const workflow = call.context?.workflow
   const isStep = workflow !== undefined && keyed !== null && (only !== null || call.inheritsKey === true)
   // A step gets a new key when its arguments change, but `step.dir` and `step.url` differ between its attempts.
   const given = isStep ? '' : normalizedJson(objectAt(call.params, 'arguments') ?? emptyObject)
+  const fingerprint = sha256Hex(JSON.stringify([call.server, tool]) + given)
+  const common = { principal: nameOf(caller), step: isStep ? { run: workflow.run, step: workflow.step } : null }
   return {
-    principal: principal?.id ?? null,
-    fingerprint: sha256Hex(JSON.stringify([call.server, tool]) + given),
-    key: keyed?.key ?? null,
-    step: isStep ? { run: workflow.run, step: workflow.step } : null,
+    byName: { ...common, fingerprint, key: keyed?.keyByName ?? null },
+    byCaller: {
+      ...common,
+      fingerprint: sha256Hex(JSON.stringify([callerKeys.heldCall(caller), fingerprint])),
+      key: keyed?.key ?? null,
+    },
   }
+}
+
+/** The `callerKeys.heldCall` of whoever made the call. Undefined if it is neither recorded nor in a readable call. */
+export function callerKeyOf(sealer: Opener, approval: Approval, assumedIssuer?: string): string | null | undefined {
+  if (approval.caller !== undefined) return approval.caller
+  const call = openCall(sealer, approval)
+  if (call === null) return undefined
+  const { principal, forwardedHeaders } = callerOf(call)
+  const issuer = principal?.issuer ?? assumedIssuer
+  const withIssuer = principal && issuer !== undefined ? { ...principal, issuer } : principal
+  return callerKeys.heldCall({ principal: withIssuer, forwardedHeaders })
+}
+
+/** Whether the caller made the call, with the same forwarded headers. */
+export function isCallOf(sealer: Opener, approval: Approval, caller: Caller): boolean {
+  return matches(sealer, approval, caller, (key) => key === callerKeys.heldCall(caller))
+}
+
+/** Whether the caller's credential made the call, with whichever headers. */
+export function belongsTo(sealer: Opener, approval: Approval, caller: Caller): boolean {
+  const credential = callerKeys.task(caller)
+  return matches(sealer, approval, caller, (key) => credential === null || credentialIn(key ?? '') === credential)
+}
+
+function matches(sealer: Opener, approval: Approval, caller: Caller, test: (key: string | null) => boolean): boolean {
+  if (approval.principal !== nameOf(caller)) return false
+  const key = callerKeyOf(sealer, approval, caller.principal?.issuer)
+  return key === undefined || test(key)
 }

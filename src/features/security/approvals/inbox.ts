@@ -1,20 +1,19 @@
 /** Serves the inbox, and decides who may see and decide a held call. */
+import { nameOf } from '../../../model/caller.ts'
 import { OperatingError } from '../../../model/operating-error.ts'
 import type { RequestContext } from '../../../model/principal.ts'
 import type { OperationContext } from '../../../operations/operation.ts'
 import { pageOf } from '../../../operations/paging.ts'
-import { RawJson } from '../../../operations/raw-json.ts'
 import type { OperationRegistry } from '../../../operations/registry.ts'
 import { quoted } from '../../../operations/validation.ts'
 import type { ModuleHandle } from '../../../state/module-handle.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { parseExact, printExact } from '../../../std/exact-json.ts'
-import { asJsonText, jsonMember, sliceJson, type JsonText } from '../../../std/json-text.ts'
-import { redact } from '../../../std/log/redactor.ts'
 import type { Authorizer } from '../access/authorizer.ts'
 import { concealed } from '../access/enforcement.ts'
-import { awaitsInput, unmetRequirements, type Approval, type Requirement } from './core/approval.ts'
+import { awaitsInput, isOpen, unmetRequirements, type Approval, type Requirement } from './core/approval.ts'
+import { belongsTo } from './identity.ts'
 import { approvalApprove, approvalList, approvalReject, approvalShow, type ApprovalView } from './operations.ts'
+import { shownCall, unshownCall, type CallSecrets, type Reader } from './shown-call.ts'
 import type { approvalsState } from './state.ts'
 import { openCall } from './stored-call.ts'
 
@@ -35,7 +34,16 @@ export type InboxOptions = {
   readonly steps: StepApprovals
   readonly access: Pick<Authorizer, 'isEnabled' | 'allows'>
   readonly sealer: Pick<Sealer, 'open'>
+  readonly secrets: CallSecrets
+  /** Asks all nodes for which approvals a caller waits. */
+  readonly askAwaited: () => Promise<AwaitedCalls>
 }
+
+/** `isComplete` is false if a node could not be asked. */
+export type AwaitedCalls = { readonly ids: ReadonlySet<string>; readonly isComplete: boolean }
+
+/** One request to the inbox. It asks the nodes at most once. */
+type Viewing = { readonly request: RequestContext; readonly lengthMax?: number; awaited?: Promise<AwaitedCalls> }
 
 const listedLengthMax = 64 * 1024
 
@@ -60,17 +68,17 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
   ): Promise<ApprovalView> {
     const { id, comment = null } = input
     const { request, timeoutMs } = context
-    const by = request.principal?.id ?? null
+    const by = nameOf(request)
     const found = await find(id, context)
     if ('kind' in found) {
       await steps.decide(verdict, input, context)
       const status = verdict === 'approve' ? 'approved' : 'rejected'
-      return { ...found, status, mayApprove: false, mayReject: false }
+      return { ...found, status, isCallerWaiting: null, mayApprove: false, mayReject: false }
     }
     if (input.data !== undefined) throw new OperatingError('bad-request', 'only a workflow step takes data')
-    const { isOwn, decidable, mayApprove, mayReject } = rightsOf(options, found, request)
+    const { isOwn, isRequester, decidable, mayApprove, mayReject } = rightsOf(options, found, request)
     if (found.status === 'pending' && !(verdict === 'approve' ? mayApprove : mayReject))
-      throw refusal(found, isOwn, `${by} may not ${verdict} it`)
+      throw refusal(found, isRequester, `${by} may not ${verdict} it`)
     const isAllowed = verdict === 'approve' ? mayApprove : mayReject
     const policies = verdict === 'approve' ? decidable.map(({ policy }) => policy) : []
     const kind = verdict === 'reject' && (isOwn || found.status === 'approved') ? 'cancel' : verdict
@@ -79,15 +87,16 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
     const after = approvals.get(id) ?? found
     if (!counted)
       throw new OperatingError('conflict', `approval ${id} was already decided; its status is ${after.status}`)
-    return viewOf(options, after, request)
+    return viewOf(options, after, { request })
   }
 
   operations.register(approvalList, async ({ status, ...page }, { request, timeoutMs }) => {
     await state.barrier(timeoutMs)
+    const viewing = { request, lengthMax: listedLengthMax }
     const calls = approvals
       .values()
       .filter((each) => (status === 'all' || each.status === status) && rightsOf(options, each, request).maySee)
-      .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, request, listedLengthMax) }))
+      .map((each): InboxEntry => ({ ...each, view: () => viewOf(options, each, viewing) }))
     const waiting = status === 'all' || status === 'pending' ? await steps.waiting(request) : []
     const key = ({ createdAt, id }: InboxEntry): string => `${String(createdAt).padStart(15, '0')}-${id}`
     const { items, next } = pageOf([...calls, ...waiting], page, { key, descending: true })
@@ -95,58 +104,59 @@ export function handleInbox(operations: OperationRegistry, options: InboxOptions
   })
   operations.register(approvalShow, async ({ id }, context) => {
     const found = await find(id, context)
-    return 'kind' in found ? found : viewOf(options, found, context.request)
+    return 'kind' in found ? found : viewOf(options, found, { request: context.request })
   })
   operations.register(approvalApprove, (input, context) => decide('approve', input, context))
   operations.register(approvalReject, (input, context) => decide('reject', input, context))
 }
 
-type Rights = Record<'isOwn' | 'isInvolved' | 'maySee' | 'mayApprove' | 'mayReject', boolean> & {
+type Rights = Record<'isOwn' | 'maySee' | 'mayApprove' | 'mayReject', boolean> & {
+  /** Whether it has the caller's name. A second key of that name does not own the call, but must not approve it either. */
+  readonly isRequester: boolean
+  readonly reader: Reader
   /** The unmet requirements that the caller can meet. */
   readonly decidable: readonly Requirement[]
 }
 
-function rightsOf({ access }: InboxOptions, approval: Approval, request: RequestContext): Rights {
+function rightsOf({ access, sealer }: InboxOptions, approval: Approval, request: RequestContext): Rights {
   const { principal } = request
   const isOperator = access.allows(request, 'operate')
   const qualifies = ({ roles }: Requirement): boolean =>
     !access.isEnabled || (roles.length === 0 ? isOperator : roles.some((role) => principal?.roles.includes(role)))
-  const isOwn = access.isEnabled && principal !== null && approval.principal === principal.id
+  const isRequester = access.isEnabled && principal !== null && approval.principal === nameOf(request)
+  const isOwn = isRequester && belongsTo(sealer, approval, request)
   const decidable = unmetRequirements(approval).filter((each) => qualifies(each))
-  const isInvolved = isOwn || isOperator || approval.requirements.some((each) => qualifies(each))
+  const isApprover = approval.requirements.some((each) => qualifies(each))
+  const reader = isOwn ? 'caller' : isApprover ? 'approver' : isOperator ? 'operator' : 'viewer'
+  const isInvolved = reader !== 'viewer'
   const isUnstarted = approval.status === 'pending' || (approval.status === 'approved' && !awaitsInput(approval))
   return {
     isOwn,
-    isInvolved,
+    isRequester,
+    reader,
     decidable,
     maySee: isInvolved || access.allows(request, 'read'),
-    mayApprove: approval.status === 'pending' && !isOwn && decidable.length > 0,
+    mayApprove: approval.status === 'pending' && !isRequester && decidable.length > 0,
     mayReject: isUnstarted && isInvolved,
   }
 }
 
-function refusal(approval: Approval, isOwn: boolean, what: string): OperatingError {
+function refusal(approval: Approval, isRequester: boolean, what: string): OperatingError {
   const needs = unmetRequirements(approval).map(
     ({ policy, roles }) =>
       `policy "${policy}" needs ${roles.length === 0 ? 'an operator' : `the role ${roles.join(' or ')}`}`,
   )
-  const why = isOwn ? 'nobody may approve their own call' : needs.join(', and ')
+  const why = isRequester ? 'nobody may approve their own call' : needs.join(', and ')
   return new OperatingError('denied', `approval ${approval.id}: ${what}, because ${why}`)
 }
 
-function viewOf(
-  options: InboxOptions,
-  approval: Approval,
-  request: RequestContext,
-  lengthMax = Infinity,
-): ApprovalView {
+async function viewOf(options: InboxOptions, approval: Approval, viewing: Viewing): Promise<ApprovalView> {
+  const { request, lengthMax = Infinity } = viewing
   const { id, status, principal, tool, step, requirements, decisions, createdAt, expiresAt, finishedAt } = approval
-  const { isInvolved, mayApprove, mayReject } = rightsOf(options, approval, request)
+  const { isOwn, reader, mayApprove, mayReject } = rightsOf(options, approval, request)
   const unmet = unmetRequirements(approval)
   // Sealing adds a third, and the rest of the call a little more.
-  const text = (approval.call?.length ?? 0) > 1.5 * lengthMax ? null : argumentsOf(options, approval)
-  // Whoever decides must see exactly what will run. Other readers get secrets masked.
-  const shown = text === null || isInvolved ? text : printExact(() => JSON.stringify(redact(parseExact(text))))
+  const call = (approval.call?.length ?? 0) > 1.5 * lengthMax ? null : openCall(options.sealer, approval)
   return {
     id,
     kind: 'call',
@@ -154,7 +164,9 @@ function viewOf(
     policy: requirements[0]?.policy ?? null,
     principal,
     tool,
-    arguments: new RawJson(asJsonText(shown ?? 'null')),
+    ...(call === null ? unshownCall : await shownCall(call, reader, options.secrets)),
+    isCallerWaiting: await isCallerWaiting(options, approval, viewing),
+    isOwn,
     ...step,
     requirements: requirements.map((each) => ({ ...each, met: !unmet.includes(each) })),
     decisions: decisions.map(({ verdict, by, comment, at }) => ({ verdict, by, comment, at })),
@@ -166,15 +178,10 @@ function viewOf(
   }
 }
 
-function argumentsOf({ sealer }: InboxOptions, approval: Approval): JsonText | null {
-  try {
-    const params = openCall(sealer, approval)?.params
-    if (params === undefined) return null
-    const range = jsonMember(params, 'arguments')
-    return range === undefined ? asJsonText('{}') : sliceJson(params, range)
-  } catch (error) {
-    // The state was restored without its secrets.
-    if (error instanceof OperatingError) return null
-    throw error
-  }
+async function isCallerWaiting(options: InboxOptions, approval: Approval, viewing: Viewing): Promise<boolean | null> {
+  if (!isOpen(approval)) return null
+  // The approval of a step ends with that step.
+  if (approval.step !== null) return true
+  const { ids, isComplete } = await (viewing.awaited ??= options.askAwaited())
+  return ids.has(approval.id) || (isComplete ? false : null)
 }

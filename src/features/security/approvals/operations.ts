@@ -17,7 +17,18 @@ const approval = z.object({
   policy: z.string().nullable().describe('The first of `requirements`.'),
   principal: z.string().nullable(),
   tool: z.string().nullable(),
-  arguments: rawJson.describe('Null in a list if they exceed 64 KiB, and after the end if they exceed about 2 KiB.'),
+  arguments: rawJson.describe(
+    'With secrets masked. Null in a list if they exceed 64 KiB, and after the end if they exceed about 2 KiB.',
+  ),
+  headers: z.record(z.string(), z.string()).optional().describe("The caller's headers that the server receives."),
+  otherParams: rawJson
+    .optional()
+    .describe('What the server receives besides the name and the arguments, such as `_meta`.'),
+  isCallerWaiting: z
+    .boolean()
+    .nullable()
+    .describe('Whether a request or a run waits for the outcome now. Null after the end, or if a node did not answer.'),
+  isOwn: z.boolean().describe("Whether the reader's own credential made the call or started the run."),
   workflow: z.string().optional(),
   run: z.string().optional(),
   step: z.string().optional(),

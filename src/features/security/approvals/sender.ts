@@ -2,8 +2,9 @@ import type { Call, Caller, Outcome } from '../../../mcp/calls/call.ts'
 import type { Dispatch } from '../../../mcp/calls/dispatch.ts'
 import { emptyObject, objectText, objectAt, patched, textAt, withMeta } from '../../../mcp/protocol/modern.ts'
 import type { CallId, NodeId, ServerName, SessionId } from '../../../model/ids.ts'
+import type { Principal } from '../../../model/principal.ts'
 import type { Sealer } from '../../../state/sealer.ts'
-import { toJsonText } from '../../../std/json-text.ts'
+import { toJsonText, type JsonText } from '../../../std/json-text.ts'
 import type { Signal } from '../../../std/signal.ts'
 import type { Approval } from './core/approval.ts'
 import { openCall, type StoredCall } from './stored-call.ts'
@@ -18,6 +19,8 @@ export type SenderOptions = {
   readonly calls: Pick<Dispatch, 'call' | 'callOn'>
   readonly sealer: Pick<Sealer, 'open'>
   readonly hasSession: (session: SessionId) => boolean
+  /** The principal with the roles that it has now. */
+  readonly refresh: (principal: Principal) => Principal
   readonly timeoutOf: (server: ServerName) => number
   /** If the outcome announces a task, waits for that task's outcome. */
   readonly finishTask: (outcome: Outcome, request: TaskRequest) => Promise<Outcome>
@@ -50,10 +53,13 @@ export class Sender {
       const caller = { onEvent, cancelled, left: null }
       return only === null ? calls.call(sent, caller) : calls.callOn(only, sent, caller)
     }
-    // A guard may redact a retry differently, but what was approved is what runs.
+    // A retry may carry other `_meta`, and a guard may redact it differently, but what was approved is what runs.
     const { params: approved, forwardedHeaders } = this.#stored(approval)
-    const params = patched(call.params, { arguments: textAt(approved, 'arguments') })
-    const sent = this.#approved(approval, { ...call, params, forwardedHeaders, paramHeaders: undefined })
+    const ofRetry = (names: string[], ...path: string[]): Record<string, JsonText | undefined> =>
+      Object.fromEntries(names.map((name) => [name, textAt(call.params, ...path, name)]))
+    const continued = patched(approved, ofRetry(['inputResponses', 'requestState', 'task']))
+    const params = withMeta(continued, ofRetry(['progressToken', 'traceparent', 'tracestate'], '_meta'))
+    const sent = this.#approved(approval, { ...call, params, forwardedHeaders })
     return calls.call(sent, { onEvent, cancelled: stopped, left: null })
   }
 
@@ -79,20 +85,24 @@ export class Sender {
 
   #stored(approval: Approval): StoredCall {
     const call = openCall(this.#options.sealer, approval)
-    if (call === null) throw new Error(`approval ${approval.id} has no call`)
+    if (call === null) throw new Error(`approval ${approval.id} has no readable call`)
     return call
   }
 
-  #approved({ id }: Approval, call: StoredCall): Call {
-    const { nextCallId, timeoutOf } = this.#options
-    const { server, origin, timeoutMs } = call
+  #approved({ id }: Approval, stored: StoredCall): Call {
+    const { inputSchema: _, ...call } = stored
+    const { nextCallId, timeoutOf, refresh } = this.#options
+    const { server, origin, timeoutMs, context } = call
     return {
       ...call,
+      ...(context?.principal && { context: { ...context, principal: refresh(context.principal) } }),
       id: nextCallId(),
       // A caller that chose a short timeout to stop waiting must not have the call cut short by it.
       timeoutMs: timeoutMs !== null && timeoutMs > timeoutOf(server) ? timeoutMs : null,
       // Under its own request id, the client's cancellation does not reach the call.
       origin: origin && { ...origin, requestId: toJsonText(`approval:${id}`), isKept: false },
+      // The executing node derives them from the approved arguments.
+      paramHeaders: undefined,
       approval: id,
       isUnresumable: true,
       // The caller's rate limit was charged when the call was held.

@@ -40,34 +40,11 @@ export const approvalsState = defineModule({
   level: 3,
   tables,
   commands: {
-    hold(context: Context, { timeoutMs, ...request }: HoldRequest): Held {
-      const { time } = context
-      const { approvals } = context.tables
-      if (approvals.has(request.id)) return { id: request.id }
-      const all = approvals.values()
-      const [earlier] = all.filter((each) => isRetryOf(each, request, time)).sort((a, b) => b.createdAt - a.createdAt)
-      if (earlier !== undefined) return earlier.fingerprint === request.fingerprint ? { id: earlier.id } : 'key-reused'
-      if (request.call === null) return 'none'
-      const open = all.filter((each) => isOpen(each))
-      const own = open.filter(({ principal }) => principal === request.principal)
-      if (own.length >= approvalLimits.openPerPrincipal) return 'principal-full'
-      if (bytesOf([...own, request]) > approvalLimits.bytesPerPrincipal) return 'principal-full'
-      if (open.length >= approvalLimits.records || bytesOf([...open, request]) > approvalLimits.bytes) return 'full'
-      if (all.length >= approvalLimits.records) approvals.delete(leastNeeded(all).id)
-      approvals.set(request.id, {
-        ...request,
-        status: 'pending',
-        decisions: [],
-        createdAt: time,
-        expiresAt: time + timeoutMs,
-        finishedAt: null,
-        attempt: 0,
-        runner: null,
-        answer: null,
-        isCollected: false,
-      })
-      return { id: request.id }
-    },
+    hold: (context: Context, request: HoldRequest): Held => hold(context, request),
+
+    /** Like `hold`, and records the caller, which outlasts the sealed call. */
+    holdFor: (context: Context, request: HoldRequest & { readonly caller: string | null }): Held =>
+      hold(context, request),
 
     /** An approval can be cancelled until its call starts. Returns whether the decision counted. */
     decide(context: Context, { id, ...decision }: Omit<Decision, 'at'> & { readonly id: string }): boolean {
@@ -129,12 +106,42 @@ export const approvalsState = defineModule({
       return approval !== undefined && !isOpen(approval) && save(context, { ...approval, isCollected: true })
     },
   },
+  commandLevels: { holdFor: 4 },
   // Whatever was open in the backup may have been approved and run since.
   onRestore(context) {
     for (const approval of context.tables.approvals.values())
       if (isOpen(approval)) finish(context, { ...approval, runner: null, answer: null }, 'unknown')
   },
 })
+
+function hold(context: Context, { timeoutMs, ...request }: HoldRequest & Pick<Approval, 'caller'>): Held {
+  const { time } = context
+  const { approvals } = context.tables
+  if (approvals.has(request.id)) return { id: request.id }
+  const all = approvals.values()
+  const [earlier] = all.filter((each) => isRetryOf(each, request, time)).sort((a, b) => b.createdAt - a.createdAt)
+  if (earlier !== undefined) return earlier.fingerprint === request.fingerprint ? { id: earlier.id } : 'key-reused'
+  if (request.call === null) return 'none'
+  const open = all.filter((each) => isOpen(each))
+  const own = open.filter(({ principal }) => principal === request.principal)
+  if (own.length >= approvalLimits.openPerPrincipal) return 'principal-full'
+  if (bytesOf([...own, request]) > approvalLimits.bytesPerPrincipal) return 'principal-full'
+  if (open.length >= approvalLimits.records || bytesOf([...open, request]) > approvalLimits.bytes) return 'full'
+  if (all.length >= approvalLimits.records) approvals.delete(leastNeeded(all).id)
+  approvals.set(request.id, {
+    ...request,
+    status: 'pending',
+    decisions: [],
+    createdAt: time,
+    expiresAt: time + timeoutMs,
+    finishedAt: null,
+    attempt: 0,
+    runner: null,
+    answer: null,
+    isCollected: false,
+  })
+  return { id: request.id }
+}
 
 function save({ tables: { approvals } }: Context, approval: Approval): true {
   approvals.set(approval.id, approval)

@@ -6,7 +6,7 @@ import type { Clock } from '../../../std/clock.ts'
 import type { Log } from '../../../std/log/log.ts'
 import { pause } from '../../../std/pause.ts'
 import type { Signal } from '../../../std/signal.ts'
-import { leaderStep, silenceMaxMs, type Approval } from './core/approval.ts'
+import { leaderStep, silenceMaxMs, type Approval, type LeaderStep } from './core/approval.ts'
 import type { OpenApprovals } from './open-approvals.ts'
 import type { Runner } from './runner.ts'
 import type { Sender } from './sender.ts'
@@ -23,7 +23,8 @@ export type SweeperOptions = {
   readonly isLeader: () => boolean
   /** False while the node drains, or cannot decrypt held calls. */
   readonly mayRun: () => boolean
-  readonly hasRunEnded: (run: string) => boolean
+  readonly hasStepEnded: (run: string, step: string) => boolean
+  readonly isRevoked: (approval: Approval) => boolean
   readonly stopped: Signal
   readonly clock: Clock
   readonly log: Log
@@ -34,7 +35,7 @@ type Sighting = { readonly firstMs: number; confirmedMs: number; isBusy: boolean
 const intervalMs = 500
 const probeIntervalMs = 2000
 
-/** The leader's duties: it expires approvals, runs approved calls whose caller is gone, and notices a lost runner. */
+/** The leader's duties: it ends approvals whose time, step or key has ended, runs approved calls whose caller is gone, and notices a lost runner. */
 export class Sweeper {
   readonly #options: SweeperOptions
   /** Every change replaces the record, and so starts a new sighting. */
@@ -54,14 +55,15 @@ export class Sweeper {
   }
 
   #sweep(approval: Approval): void {
-    const { hasRunEnded, clock, log } = this.#options
+    const { hasStepEnded, isRevoked, clock, log } = this.#options
     const nowMs = clock.monotonic()
     const sighting = this.#sightings.get(approval) ?? { firstMs: nowMs, confirmedMs: nowMs, isBusy: false }
     this.#sightings.set(approval, sighting)
     const step = leaderStep(approval, {
       now: clock.now(),
       unchangedMs: nowMs - sighting.firstMs,
-      hasRunEnded: approval.step !== null && hasRunEnded(approval.step.run),
+      hasStepEnded: approval.step !== null && hasStepEnded(approval.step.run, approval.step.step),
+      isRevoked: isRevoked(approval),
     })
     if (step === 'wait' || sighting.isBusy) return
     sighting.isBusy = true
@@ -70,14 +72,20 @@ export class Sweeper {
       .finally(() => (sighting.isBusy = false))
   }
 
-  async #perform(step: 'run' | 'probe' | 'expire' | 'cancel', approval: Approval, sighting: Sighting): Promise<void> {
+  async #perform(step: LeaderStep, approval: Approval, sighting: Sighting): Promise<void> {
     const { state, runner, sender, mayRun } = this.#options
     const { id } = approval
     if (step === 'expire') await state.propose('expire', id)
-    else if (step === 'cancel')
-      await state.propose('decide', { id, verdict: 'cancel', by: null, comment: null, policies: [] })
-    else if (approval.runner !== null) await this.#probe(id, approval.runner, sighting)
+    else if (step === 'revoke') await this.#cancel(id, "its caller's key is no longer valid")
+    else if (step === 'cancel') {
+      // The step will not collect this outcome, and a retry of its run must ask for a new approval.
+      if (await this.#cancel(id, 'its step has ended')) await state.propose('collect', id)
+    } else if (approval.runner !== null) await this.#probe(id, approval.runner, sighting)
     else if (mayRun()) await runner.run(approval, () => sender.sendUnattended(approval))
+  }
+
+  #cancel(id: string, comment: string): Promise<boolean> {
+    return this.#options.state.propose('decide', { id, verdict: 'cancel', by: null, comment, policies: [] })
   }
 
   async #probe(id: string, { node, token }: { node: NodeId; token: string }, sighting: Sighting): Promise<void> {

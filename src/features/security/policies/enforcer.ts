@@ -84,10 +84,10 @@ export class Enforcer {
   }
 
   /** An approved call must pass the policies as they are now. Its result is checked on the way to each caller. */
-  async #release(next: Receive, judged: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
+  async #release(next: Receive, first: Judged, caller: Caller, delivery: Delivery): Promise<Outcome> {
+    const judged = this.#denial(first) ?? (await this.#checkArguments(first, caller.cancelled))
+    if ('kind' in judged) return judged
     const { call, rules, findings } = judged
-    const denial = this.#denial(judged)
-    if (denial !== null) return denial
     const added = enforced(findings, 'approval').find(({ name }) => !this.#options.held.covers(call, name))
     if (added !== undefined) return denied(added, rules.tool, 'it began to apply after the call was held; call again')
     const outcome = await next(call, caller, delivery)
@@ -115,18 +115,24 @@ export class Enforcer {
     const judged = await waiting.during(first.call, caller, (signal) => this.#checkArguments(first, signal))
     if ('kind' in judged) return judged
     const { call, rules, findings } = judged
-    const { tool } = rules
+    const { tool, inputSchema } = rules
     const approvals = enforced(findings, 'approval')
-    const checks = findings
-      .filter(({ effect, policy }) => effect === 'check' && policy.check?.on === 'result')
-      .map(({ policy }) => policy)
     if (approvals.length > 0 || held.hasUncollected(tool)) {
       const onHeld = (): void => approvals.forEach((policy) => onDecision({ call, tool, policy, decision: 'approval' }))
-      const outcome = await held.hold({ call, original: first.call, tool, approvals, onHeld }, caller, delivery)
-      if (outcome !== null) return this.#checkResult({ call, tool }, outcome, checks, caller.cancelled)
+      const hold = { call, original: first.call, tool, inputSchema, approvals, onHeld }
+      const outcome = await held.hold(hold, caller, delivery)
+      if (outcome !== null)
+        return this.#checkResult({ call, tool }, outcome, this.#resultChecksNow(call), caller.cancelled)
     }
+    const checks = resultChecks(findings)
     if (checks.length === 0) return next(call, caller, delivery)
     return this.#callAndCheck({ call, tool }, checks, caller, (...inner) => next(...inner, delivery))
+  }
+
+  /** The policies may have changed while the call was held. */
+  #resultChecksNow(call: Call): PolicyConfig[] {
+    const rules = this.#rulesOf(call)
+    return rules instanceof OperatingError ? [] : resultChecks(judgedCall(call, rules).findings)
   }
 
   /** A redaction changes what the server will receive, so every policy judges the call again. */
@@ -160,11 +166,16 @@ export class Enforcer {
       return Promise.resolve({ kind: 'rejected', error })
     }
     if (!method.startsWith('tasks/') || call.approval !== undefined) return next(call, caller, delivery)
-    const serve = (inner: Call, listener: Caller): Promise<Outcome> =>
-      held.serveTask(inner, listener) ?? next(inner, listener, delivery)
     // A task does not say which tool it belongs to, so every check of the server applies.
-    const checks = policies().resultChecksOf(server, catalog(call.context).servers.get(server)?.tools)
-    return checks.length === 0 ? serve(call, caller) : this.#callAndCheck({ call, tool: null }, checks, caller, serve)
+    const checksNow = (): readonly PolicyConfig[] =>
+      policies().resultChecksOf(server, catalog(call.context).servers.get(server)?.tools)
+    const checked = { call, tool: null }
+    const served = held.serveTask(call, caller)
+    if (served !== null)
+      return served.then((outcome) => this.#checkResult(checked, outcome, checksNow(), caller.cancelled))
+    const checks = checksNow()
+    if (checks.length === 0) return next(call, caller, delivery)
+    return this.#callAndCheck(checked, checks, caller, (...inner) => next(...inner, delivery))
   }
 
   /** A client that reconnects resumes here, after the checks. No node retains the unchecked answer for it. */
@@ -225,6 +236,14 @@ const nameError = new OperatingError('bad-request', 'params.name must be a strin
 
 function judgedCall(call: Call, rules: ToolRules): Judged {
   return { call, rules, findings: rules.rules.length === 0 ? [] : judge(rules, call.params, call.context?.principal) }
+}
+
+/** A check whose condition cannot be evaluated applies. */
+function resultChecks(findings: readonly Finding[]): PolicyConfig[] {
+  return findings
+    .filter(({ effect, policy }) => effect === 'check' || (effect === 'deny' && policy.mode === 'enforce'))
+    .map(({ policy }) => policy)
+    .filter(({ check }) => check?.on === 'result')
 }
 
 function denied({ name }: PolicyConfig, tool: string, reason: string): Outcome {

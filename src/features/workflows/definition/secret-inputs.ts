@@ -15,7 +15,7 @@ export function hasSecretInputs(definition: Definition): boolean {
 
 /** A value is secret if any branch of the schema that could apply to it says so. */
 export function splitSecrets(
-  { inputs: root = {} }: Definition,
+  { inputs: root = {} }: Pick<Definition, 'inputs'>,
   inputs: unknown,
 ): { shown: unknown; secrets: unknown[] } {
   const secrets: unknown[] = []

@@ -5,6 +5,7 @@ import type { Timer } from '../../../std/clock.ts'
 import { jsonScalarAt, type JsonText } from '../../../std/json-text.ts'
 import { LightSignal } from '../../../std/signal.ts'
 import type { CallEvent, Caller, Flow } from '../../calls/call.ts'
+import { closedByClient } from '../../calls/cancellation.ts'
 import { errorMessage, resultMessage } from '../../protocol/client-messages.ts'
 import { rpcCodes, rpcError } from '../../protocol/json-rpc.ts'
 import { modernCodes, passesLogLevel } from '../../protocol/modern.ts'
@@ -91,7 +92,8 @@ export class Exchange implements Caller {
   }
 
   #lose(): void {
-    if (this.#end()) this.cancelled.abort()
+    // A connection that was reset, timed out or closed by this node has no orderly end.
+    if (this.#end()) this.cancelled.abort(this.res.req.socket.readableEnded ? closedByClient : null)
   }
 
   #end(): boolean {

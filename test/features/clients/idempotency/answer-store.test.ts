@@ -15,21 +15,49 @@ function settle(state, key, answer, time) {
   state.apply('settle', { key, token: key, answer, ttlMs: 1000 }, time)
 }
 
-it.each([2, 3])('keeps a large answer after its node is lost, at feature level %i', async (level) => {
+it.each([2, 3, 4])('keeps a large answer after its node is lost, at feature level %i', async (level) => {
   const { nodes, down } = blobCluster()
   const state = memoryState(callKeysState)
   state.raiseLevel(level)
+  const { sealer } = state
   const [first, second] = nodes.map(
     ({ node, rpc, store }) =>
-      new AnswerStore({ node, peers: () => ['n2', 'n3'], rpc, blobs: store, state: state.handle, log }),
+      new AnswerStore({ node, peers: () => ['n2', 'n3'], rpc, blobs: store, state: state.handle, sealer, log }),
   )
   const text = 'x'.repeat(600)
-  const answer = await first.save('result', text)
+  const outcome = { kind: 'result', result: text }
+  await first.prepare()
+  const answer = await first.save('k', outcome)
   settle(state, 'k', answer, 0)
   down.add('n1')
-  expect(await second.load(answer)).toBe(text)
-  expect('bytes' in answer).toBe(level === 3)
-  expect(blobsIn(state.capture().rows)).toEqual(level === 3 ? [{ key: `answers/${hashOf(text)}`, bytes: 600 }] : [])
+  expect(await second.load('k', answer)).toEqual(outcome)
+  expect('bytes' in answer).toBe(level >= 3)
+  expect(answer.digest === hashOf(text)).toBe(level < 4)
+  expect(blobsIn(state.capture().rows)).toEqual(
+    level >= 3 ? [{ key: `answers/${answer.digest}`, bytes: answer.bytes }] : [],
+  )
+  expect(answer.bytes === 600).toBe(level === 3)
+})
+
+it('encrypts answers from feature level 4, each for its own key, and still reads plain ones', async () => {
+  const [{ node, rpc, store }] = blobCluster(['n1']).nodes
+  const { handle, sealer, raiseLevel } = memoryState(callKeysState)
+  const answers = new AnswerStore({ node, peers: () => [], rpc, blobs: store, state: handle, sealer, log })
+  const outcomes = ['"planted"', `"${'planted'.repeat(100)}"`].map((result) => ({ kind: 'result', result }))
+  const saveAll = async (level) => {
+    raiseLevel(level)
+    await answers.prepare()
+    return Promise.all(outcomes.map((outcome) => answers.save('k', outcome)))
+  }
+  const [plain, sealed] = [await saveAll(3), await saveAll(4)]
+  const isReadable = async ({ text, digest }) =>
+    String(text ?? (await store.files.read(`answers/${digest}`))).includes('planted')
+  expect(await Promise.all([...plain, ...sealed].map(isReadable))).toEqual([true, true, false, false])
+  expect(await Promise.all([...plain, ...sealed].map((answer) => answers.load('k', answer)))).toEqual([
+    ...outcomes,
+    ...outcomes,
+  ])
+  expect(await answers.load('other', sealed[0])).toBeNull()
 })
 
 it('deletes the oldest answers above the limit, and an answer when its last key expires', async () => {

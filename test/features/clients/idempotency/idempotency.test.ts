@@ -1,52 +1,61 @@
 import { describe, expect, it } from 'vitest'
+import { AnswerStore } from '../../../../src/features/clients/idempotency/answer-store.ts'
 import { callKeyOf } from '../../../../src/features/clients/idempotency/key.ts'
 import { KeyedCalls } from '../../../../src/features/clients/idempotency/keyed-calls.ts'
 import { callKeysState } from '../../../../src/features/clients/idempotency/state.ts'
+import { Claims } from '../../../../src/features/clients/run-once/claims.ts'
 import { OperatingError } from '../../../../src/model/operating-error.ts'
 import { defaultRoutingPolicy } from '../../../../src/model/routing-policy.ts'
 import { PeerRpc } from '../../../../src/net/peers/rpc.ts'
 import { realClock } from '../../../../src/std/clock.ts'
+import { sha256Hex } from '../../../../src/std/hash.ts'
 import { silentLog as log } from '../../../../src/std/log/log.ts'
 import { LightSignal } from '../../../../src/std/signal.ts'
 import { memoryState } from '../../../doubles/memory-state.ts'
 
-const callOf = (input = '{}', id = 'ann') => ({
+const callOf = (input = '{}', id = 'ann', changes = {}) => ({
   server: 's',
   method: 'tools/call',
   params: `{"name":"t","arguments":${input},"_meta":{"quorate\\/idempotencyKey":"k"}}`,
   timeoutMs: null,
   origin: null,
   context: { principal: { id } },
+  ...changes,
 })
 
 /** One node whose tool returns the number of its executions. */
-function keyedNode() {
-  const world = { now: 0, runs: 0, loseAcknowledgement: false, outcome: null }
-  const { handle } = memoryState(callKeysState, { now: () => world.now })
+function keyedNode(level = 4) {
+  const world = { now: 0, runs: 0, loseAcknowledgement: false, outcome: null, async beforeClaim() {}, sent: [] }
+  const { handle, sealer, raiseLevel } = memoryState(callKeysState, { now: () => world.now })
+  raiseLevel(level)
   const clock = { ...realClock, now: () => world.now }
   const propose = async (name, input) => {
+    if (name === 'claim') await world.beforeClaim()
     const result = await handle.propose(name, input)
     if (name === 'claim' && world.loseAcknowledgement) throw new OperatingError('outcome-unknown', 'timed out')
     return result
   }
+  const [rpc, stopped] = [new PeerRpc({ node: 'n1', clock, log }), new LightSignal()]
   const keyed = new KeyedCalls({
     node: 'n1',
-    state: { ...handle, propose },
-    answers: { save: (kind, text) => ({ kind, text }), load: ({ text }) => text },
-    rpc: new PeerRpc({ node: 'n1', clock, log }),
+    state: Object.create(handle, { propose: { value: propose } }),
+    answers: new AnswerStore({ rpc, blobs: { register: () => () => undefined }, state: handle, sealer, log }),
+    claims: new Claims({ during: (work) => work(), stopped, clock, log }),
+    rpc,
     resumableCalls: { call: (call, caller, upstreams) => upstreams.call(call, caller, new LightSignal()) },
     policyOf: () => defaultRoutingPolicy,
-    during: (work) => work(),
     nextCallId: () => 'id',
     ttlMs: 1000,
+    stopped,
     clock,
-    log,
   })
-  const run = () => {
+  const run = (call) => {
+    world.sent.push(call)
     world.runs += 1
     return Promise.resolve(world.outcome ?? { kind: 'result', result: String(world.runs) })
   }
-  return Object.assign(world, { call: (...args) => keyed.deduplicate(run)(callOf(...args), {}, { only: null }) })
+  const call = (...args) => keyed.deduplicate(run)(callOf(...args), {}, { only: null, tool: 'call_tool' })
+  return Object.assign(world, { call, raiseLevel })
 }
 
 describe('an idempotency key', () => {
@@ -56,6 +65,48 @@ describe('an idempotency key', () => {
     node.now = 1000
     outcomes.push(await node.call('{"other":1}'))
     expect(outcomes.map(({ result }) => result)).toEqual(['1', '2', '1', '3'])
+  })
+
+  it('belongs to one credential and one set of forwarded headers', async () => {
+    const node = keyedNode()
+    const as = async (keyId, tenant) => {
+      const caller = { context: { principal: { id: 'key:ci', keyId } }, forwardedHeaders: { 'x-tenant': tenant } }
+      return (await node.call('{}', '', caller)).result
+    }
+    expect([await as('old', 'a'), await as('new', 'a'), await as('old', 'b'), await as('old', 'a')]).toEqual([
+      '1',
+      '2',
+      '3',
+      '1',
+    ])
+  })
+
+  it('keeps the form that older nodes look for, and its answer after the upgrade', async () => {
+    expect(callKeyOf(callOf()).keyByName).toBe(sha256Hex('["ann","k"]').slice(0, 32))
+    const node = keyedNode(3)
+    await node.call()
+    node.raiseLevel(4)
+    expect([(await node.call()).result, node.runs]).toEqual(['1', 1])
+  })
+
+  it('runs once if the level rises between two claims', async () => {
+    const node = keyedNode(3)
+    let overtaking
+    node.beforeClaim = async () => {
+      node.beforeClaim = async () => undefined
+      node.raiseLevel(4)
+      overtaking = await node.call()
+    }
+    expect([(await node.call()).result, overtaking.result, node.runs]).toEqual(['1', '1', 1])
+  })
+
+  it('of call_tool is left to the inner call, unless an older node has recorded it', async () => {
+    const node = keyedNode(3)
+    const relay = (id) => node.call('{}', id, { server: 'quorate' })
+    await relay('ann')
+    node.raiseLevel(4)
+    for (const id of ['ann', 'bob', 'bob']) await relay(id)
+    expect(node.sent.map(({ delegatesKey }) => delegatesKey)).toEqual([undefined, true, true])
   })
 
   it('is freed when its claim was committed but never acknowledged', async () => {

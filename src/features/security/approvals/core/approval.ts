@@ -45,15 +45,17 @@ export type Answer = { readonly kind: 'result' | 'error' | 'input' | 'refused' |
 /** What identifies a call and its retries. */
 export type CallIdentity = {
   readonly principal: string | null
-  /** Hash of the tool and the arguments. */
+  /** Hash of the caller, the tool and the arguments. */
   readonly fingerprint: string
-  /** Hash of the idempotency key. */
+  /** Hash of the caller and the idempotency key. */
   readonly key: string | null
   readonly step: { readonly run: string; readonly step: string } | null
 }
 
 export type Approval = CallIdentity & {
   readonly id: string
+  /** The caller's `callerKeys.heldCall`. Absent before feature level 4. */
+  readonly caller?: string | null
   readonly status: ApprovalStatus
   readonly tool: string
   readonly requirements: readonly Requirement[]
@@ -114,16 +116,22 @@ export type Observation = {
   readonly now: number
   /** How long the leader has seen the record unchanged. */
   readonly unchangedMs: number
-  /** Whether the workflow run of a held step has ended. */
-  readonly hasRunEnded: boolean
+  /** Whether a held step, or its run, has ended. */
+  readonly hasStepEnded: boolean
+  /** Whether the API key that made the call has ended. */
+  readonly isRevoked: boolean
 }
 
+export type LeaderStep = 'wait' | 'run' | 'probe' | 'expire' | 'cancel' | 'revoke'
+
 /** What the leader does about an open approval. A step, or a call that awaits input, is continued only by its caller. */
-export function leaderStep(approval: Approval, seen: Observation): 'wait' | 'run' | 'probe' | 'expire' | 'cancel' {
+export function leaderStep(approval: Approval, seen: Observation): LeaderStep {
   const { status, expiresAt, step } = approval
   if (status === 'running') return seen.unchangedMs >= callerGraceMs ? 'probe' : 'wait'
   if (seen.now >= expiresAt) return 'expire'
-  if (step !== null) return seen.hasRunEnded && !awaitsInput(approval) ? 'cancel' : 'wait'
+  // A key that is new in another node's file may not have been replicated yet.
+  if (seen.isRevoked && !awaitsInput(approval)) return seen.unchangedMs >= callerGraceMs ? 'revoke' : 'wait'
+  if (step !== null) return seen.hasStepEnded && !awaitsInput(approval) ? 'cancel' : 'wait'
   const isDue = status === 'approved' && seen.unchangedMs >= callerGraceMs + retryDelayMs(approval)
   return isDue && !awaitsInput(approval) ? 'run' : 'wait'
 }

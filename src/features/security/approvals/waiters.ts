@@ -1,0 +1,111 @@
+/** Which held calls have a caller that waits on this node, and what becomes of a call when its caller goes. */
+import type { Call, Caller } from '../../../mcp/calls/call.ts'
+import { closedByClient, isExplicitCancellation } from '../../../mcp/calls/cancellation.ts'
+import type { WaitingCalls } from '../../../mcp/calls/waiting-calls.ts'
+import type { RpcMethod } from '../../../net/peers/rpc.ts'
+import type { ModuleHandle } from '../../../state/module-handle.ts'
+import type { Clock } from '../../../std/clock.ts'
+import { LightSignal, type Signal } from '../../../std/signal.ts'
+import { within } from '../../../std/within.ts'
+import { awaitsInput, isOpen, type Approval } from './core/approval.ts'
+import type { OpenApprovals } from './open-approvals.ts'
+import type { approvalsState } from './state.ts'
+
+/** The ids of the approvals for which a caller waits on a node. */
+export const awaitedApprovals: RpcMethod<null, string[]> = { name: 'approvals.awaited' }
+
+export type WaitersOptions = {
+  readonly state: ModuleHandle<typeof approvalsState>
+  readonly open: Pick<OpenApprovals, 'changed'>
+  readonly waiting: WaitingCalls
+  readonly stopped: Signal
+  readonly clock: Clock
+}
+
+/** How long a client counts as waiting after it has polled its task. */
+const pollerMs = 30_000
+const withdrawalRetryMs = 500
+const recheckMs = 3_600_000
+
+/** A stateless client also closes its request when it times out or exits. An idempotency key says that it will be back. */
+export function withdraws(approval: Approval, cancelled: Signal): boolean {
+  if (approval.step !== null || (approval.key !== null && cancelled.reason === closedByClient)) return false
+  return isExplicitCancellation(cancelled)
+}
+
+export class Waiters {
+  readonly #options: WaitersOptions
+  readonly #requests = new Set<{ readonly id: string; readonly caller: Caller }>()
+  /** Monotonic time by approval, oldest first. */
+  readonly #polled = new Map<string, number>()
+  /** By approval. Aborting one stops listening for the cancellation of a disconnected request. */
+  readonly #disconnected = new Map<string, LightSignal>()
+
+  constructor(options: WaitersOptions) {
+    this.#options = options
+    options.stopped.addEventListener('abort', () => {
+      for (const signal of this.#disconnected.values()) signal.abort()
+    })
+  }
+
+  get awaited(): string[] {
+    this.#forgetPollers()
+    const attached = [...this.#requests].filter(({ caller }) => caller.isAttached?.() !== false)
+    return [...new Set([...attached.map(({ id }) => id), ...this.#polled.keys()])]
+  }
+
+  /** Returns the function to call when the request ends. */
+  arrived(id: string, caller: Caller): () => void {
+    const request = { id, caller }
+    this.#disconnected.get(id)?.abort()
+    this.#requests.add(request)
+    return () => void this.#requests.delete(request)
+  }
+
+  polled(id: string): void {
+    this.#forgetPollers()
+    this.#polled.delete(id)
+    this.#polled.set(id, this.#options.clock.monotonic())
+  }
+
+  /** A client with a session can still cancel a request whose connection it has lost. */
+  async disconnected(approval: Approval, call: Call): Promise<void> {
+    const { open, waiting, stopped, clock } = this.#options
+    const { id } = approval
+    const replaced = new LightSignal()
+    this.#disconnected.get(id)?.abort()
+    this.#disconnected.set(id, replaced)
+    const isWithdrawn = await waiting.during(call, { cancelled: replaced }, async (cancelled) => {
+      while (!cancelled.aborted && !stopped.aborted && this.#withdrawable(id) !== undefined)
+        await within(open.changed(id), { clock, ms: recheckMs, cancelled })
+      return withdraws(approval, cancelled)
+    })
+    if (this.#disconnected.get(id) === replaced) this.#disconnected.delete(id)
+    if (isWithdrawn) await this.withdraw(approval)
+  }
+
+  /** Persists through a lost quorum, and through a claim that ends without sending the call. */
+  async withdraw({ id, principal: by }: Approval): Promise<void> {
+    const { state, open, stopped, clock } = this.#options
+    const decision = { id, verdict: 'cancel', by, comment: 'the client cancelled the call', policies: [] } as const
+    while (!stopped.aborted && this.#withdrawable(id) !== undefined) {
+      const changed = open.changed(id)
+      if (this.#withdrawable(id)?.status !== 'running') await state.propose('decide', decision).catch(() => false)
+      await within(changed, { clock, ms: withdrawalRetryMs, cancelled: stopped })
+    }
+  }
+
+  /** A call that has asked for input has partly run. */
+  #withdrawable(id: string): Approval | undefined {
+    const approval = this.#options.state.tables.approvals.get(id)
+    return approval !== undefined && isOpen(approval) && !awaitsInput(approval) ? approval : undefined
+  }
+
+  #forgetPollers(): void {
+    const since = this.#options.clock.monotonic() - pollerMs
+    for (const [id, atMs] of this.#polled) {
+      if (atMs > since) break
+      this.#polled.delete(id)
+    }
+  }
+}

@@ -1,0 +1,108 @@
+/** How long each kind of caller waits for a decision, and which approval a caller attaches to across an upgrade. */
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { HeldCalls } from '../../../../src/features/security/approvals/held-calls.ts'
+import { OpenApprovals } from '../../../../src/features/security/approvals/open-approvals.ts'
+import { approvalsState } from '../../../../src/features/security/approvals/state.ts'
+import { Waiters } from '../../../../src/features/security/approvals/waiters.ts'
+import { WaitingCalls } from '../../../../src/mcp/calls/waiting-calls.ts'
+import { realClock } from '../../../../src/std/clock.ts'
+import { LightSignal } from '../../../../src/std/signal.ts'
+import { memoryState } from '../../../doubles/memory-state.ts'
+
+beforeEach(() => void vi.useFakeTimers({ now: 0 }))
+afterEach(() => void vi.useRealTimers())
+
+const clock = { ...realClock, now: () => Date.now(), monotonic: () => Date.now() }
+const origin = { session: 's', requestId: '1' }
+
+function setUp() {
+  const { handle: state, sealer, raiseLevel } = memoryState(approvalsState, clock)
+  const common = {
+    state,
+    sealer,
+    open: new OpenApprovals(state),
+    waiting: new WaitingCalls(),
+    stopped: new LightSignal(),
+    clock,
+  }
+  const held = new HeldCalls({
+    ...common,
+    waiters: new Waiters(common),
+    isDraining: () => false,
+    hasLeader: () => true,
+  })
+  const approvals = [{ name: 'p', approval: { timeoutMs: 3_600_000 } }]
+
+  /** What the caller has after that time. */
+  async function waitFor(ms, changes) {
+    const call = {
+      server: 'pay',
+      method: 'tools/call',
+      params: '{"name":"refund"}',
+      origin: null,
+      timeoutMs: null,
+      ...changes,
+    }
+    const got = { error: undefined, events: [] }
+    const caller = {
+      onEvent: ({ message }) => got.events.push(JSON.parse(message)),
+      cancelled: new LightSignal(),
+      left: null,
+    }
+    const hold = { call, original: call, tool: 'pay__refund', approvals, onHeld() {} }
+    void held.hold(hold, caller, { only: null, startedAt: Date.now() }).then(({ error }) => (got.error = error))
+    await vi.advanceTimersByTimeAsync(ms)
+    return got
+  }
+  return { waitFor, raiseLevel, approvals: state.tables.approvals }
+}
+
+it.each([{ origin }, { client: { capabilities: '{}' } }])(
+  'tells an MCP client the id and the way to the outcome before it times out: %j',
+  async (client) => {
+    const { waitFor, approvals } = setUp()
+    const { error } = await waitFor(55_000, client)
+    const [{ id, status }] = approvals.values()
+    expect([status, error.code, error.details.approval]).toEqual(['pending', 'approval-pending', id])
+    expect(error.message).toMatch(new RegExp(`approval ${id}.*repeat the call with the same arguments`))
+    expect((await waitFor(55_000, client)).error.details.approval).toBe(id)
+  },
+)
+
+it('lets a client with a progress token wait, and tells it the same through progress', async () => {
+  const { error, events } = await setUp().waitFor(600_000, {
+    origin,
+    params: '{"name":"refund","_meta":{"progressToken":1}}',
+  })
+  expect(error).toBeUndefined()
+  expect(events[0].params.message).toMatch(/approval \w+.*repeat the call with the same arguments/)
+})
+
+it.each([{}, { origin, timeoutMs: 900_000 }])(
+  'lets the HTTP API and a caller with its own timeout wait: %j',
+  async (caller) => {
+    expect((await setUp().waitFor(600_000, caller)).error).toBeUndefined()
+  },
+)
+
+it('attaches only the same credential and headers, also to an approval from before feature level 4', async () => {
+  const { waitFor, raiseLevel, approvals } = setUp()
+  const idsOf = async (...callers) => {
+    const ids = []
+    for (const [keyId, tenant] of callers) {
+      const caller = { context: { principal: { id: 'key:ci', keyId } }, forwardedHeaders: { 'x-tenant': tenant } }
+      ids.push((await waitFor(100, { ...caller, timeoutMs: 10 })).error.details.approval)
+    }
+    return ids
+  }
+  const callers = [
+    ['old', 'a'],
+    ['old', 'b'],
+    ['new', 'a'],
+  ]
+  const before = await idsOf(...callers)
+  expect(approvals.values().filter((each) => 'caller' in each)).toEqual([])
+  raiseLevel(4)
+  expect(await idsOf(...callers)).toEqual(before)
+  expect(new Set([...before, ...(await idsOf(['new', 'b']))]).size).toBe(4)
+})
