@@ -281,7 +281,7 @@ function* violationsOf({ approvals, executions, received, errors, cancellations 
   yield* errors
   for (const approval of approvals) {
     const { id, status, decisions, wasCancelled } = approval
-    const isApproved = unmetRequirements(approval).length === 0
+    const isApproved = decisions[0]?.verdict === 'approve' && unmetRequirements(approval).length === 0
     const runs = isApproved ? { executed: [1], unknown: [0, 1], refused: [0] } : { rejected: [0], expired: [0] }
     if (!{ ...runs, cancelled: [0] }[status]?.includes(runsOf(id))) yield `${id} is ${status} after ${runsOf(id)} runs`
     if (status === 'cancelled' && decisions.at(-1).by !== null && !wasCancelled)
@@ -299,7 +299,7 @@ function* violationsOf({ approvals, executions, received, errors, cancellations 
   if (new Set(keyed).size < keyed.length) yield 'a key ran twice'
   for (const each of received) {
     const { error, result } = each.outcome
-    if (error?.code === 'denied' && runsOf(error.details.approval) > 0)
+    if (error?.code === 'denied' && runsOf(error.details?.approval) > 0)
       yield `${error.details.approval} was denied, but ran`
     if (result === undefined) continue
     const { approval: id, isChecked = false } = JSON.parse(result)
