@@ -1,29 +1,22 @@
 /**
- * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, and what the API
- * reported about them. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
+ * Writes test/fixtures/releases/COMMIT/ with the build of the last release: a data directory, a backup, what the API
+ * reported about them, and the CLI's sign-in file. Run it once per release, after adding the release's new kinds of state. It overwrites nothing.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdir, readFile, readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { gzipSync } from 'node:zlib'
+import { signInFile } from '../test/fixtures/releases/sign-in-file.ts'
 import { frozenApi, frozenCliEnv, frozenConfig, startWebhook } from '../test/fixtures/releases/frozen-node.ts'
+import { writeLevel3 } from '../test/fixtures/releases/level-3.ts'
 import { waitFor } from '../test/wait.ts'
+import { inlineServer } from './lib/inline-server.ts'
 import { startLocalCluster } from './lib/local-cluster.ts'
 import { repositoryRoot } from './lib/node-process.ts'
 import { lastRelease, releasedBuild } from './lib/released-build.ts'
 
-/** An MCP server without a file, so that the fixtures hold no path. Its one tool returns a different text each time. */
-const notesServer = `require('readline').createInterface(process.stdin).on('line', (line) => {
-  const { id, method, params } = JSON.parse(line)
-  const results = {
-    initialize: () => ({ protocolVersion: '2025-06-18', capabilities: { tools: {} }, serverInfo: { name: 'notes', version: '1' } }),
-    ping: () => ({}),
-    'tools/list': () => ({ tools: [{ name: 'make', inputSchema: { type: 'object' } }] }),
-    'tools/call': () => ({ content: [{ type: 'text', text: (process.env.NOTE + ' ' + Math.random() + ' ').repeat(params.arguments.times) }] }),
-  }
-  const answer = results[method] ? { result: results[method]() } : { error: { code: -32601, message: 'Method not found' } }
-  if (id !== undefined) console.log(JSON.stringify({ jsonrpc: '2.0', id, ...answer }))
-})`
+/** Its one tool returns a different text each time. */
+const notesServer = inlineServer({ make: `({ times }) => (process.env.NOTE + ' ' + Math.random() + ' ').repeat(times)` })
 
 const workflow = {
   name: 'report',
@@ -38,7 +31,7 @@ const { cli } = await releasedBuild()
 const target = path.join(repositoryRoot, 'test/fixtures/releases', lastRelease.commit)
 await mkdir(target)
 const webhook = await startWebhook(503)
-const cluster = await startLocalCluster({ nodes: 1, cli, config: frozenConfig(webhook.url) })
+const cluster = await startLocalCluster({ nodes: 1, cli, config: frozenConfig(webhook.url, lastRelease.featureLevel) })
 try {
   const node = cluster.node('n1')
   const api = frozenApi(node)
@@ -52,8 +45,7 @@ try {
 
   await api('POST /servers', {
     name: 'notes',
-    command: 'node',
-    args: ['-e', notesServer],
+    ...notesServer,
     env: { NOTE: 'sealed-value' },
   })
   await api('POST /servers', { name: 'broken', command: 'node', args: ['-e', 'process.exit(1)'] })
@@ -65,6 +57,7 @@ try {
     await api('POST /workflows/report/runs', {}),
   ].map(({ id }) => id)
   await runUntil(waitingRun, 'waiting')
+  const level3 = await writeLevel3(node)
   // The snapshot holds the state up to here, and the log holds the rest.
   for (let n = 0; n < 100; n += 1) await api(`PUT /kv/key/${n}`, { n, text: 'größe 😀' })
   await waitFor('a snapshot', async () => (await readFile(node.logFile, 'utf8')).includes('snapshot-saved'))
@@ -95,8 +88,9 @@ try {
     if (entry.isFile() && !entry.name.startsWith('LOG'))
       stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
   }
-  const reported = { time: Date.now(), secret, key, state, local: files, keyedCall, waitingRun, outputs, notification }
+  const reported = { time: Date.now(), secret, key, state, local: files, keyedCall, waitingRun, outputs, notification, level3 }
   await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, ...reported })))
+  await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   console.log(Object.keys(stored).join('\n'))
 } finally {
   webhook.close()

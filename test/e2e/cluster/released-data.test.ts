@@ -5,10 +5,13 @@ import { startLocalCluster } from '../../../scripts/lib/local-cluster.ts'
 import { builtCli } from '../../../scripts/lib/node-process.ts'
 import { releasedBackup, unpackReleasedData } from '../../fixtures/releases/read.ts'
 import { getJson } from '../http-json.ts'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { frozenApi, frozenConfig, startWebhook } from '../../fixtures/releases/frozen-node.ts'
+import { call, notes, payment, served } from '../../fixtures/releases/level-3.ts'
+import { releases } from '../../../scripts/lib/released-build.ts'
+import { SavedLogins } from '../../../src/cli/saved-logins.ts'
 import { waitFor } from '../../wait.ts'
 
 it('starts at level 4, and opens a data directory and a backup of 0.1.0', async () => {
@@ -35,9 +38,34 @@ it('starts at level 4, and opens a data directory and a backup of 0.1.0', async 
   expect(await (await fetch(`${node.url}/metrics`)).text()).toContain('quorate_feature_level 4')
 })
 
-describe('data of 0.2.0', () => {
-  const commit = '312fc2c'
+async function expectLevel3(node, { key, run, paid, pending, group }, { isRestored }) {
+  const [api, agent] = [frozenApi(node), frozenApi(node, key)]
+  expect(await served(api, 'store__read', { arguments: { file: 'notes.txt' } })).toBe(notes.join(''))
+  expect(await served(api, 'licensed__whoami')).toBe('frozen-named-value')
+  expect(await served(agent, 'personal__whoami')).toBe('frozen-personal-value')
+  expect(await api('GET /groups/desk')).toMatchObject({ definition: group.definition })
+  await api('POST /servers/licensed/rollback', {})
+  await waitFor('the first version', async () => (await served(api, 'licensed__whoami')) === 'version one', 90_000)
 
+  if (isRestored) await api(`POST /runs/${run}/resume`, {})
+  await api(`POST /runs/${run}/signal`, { step: 'go' })
+  await waitFor('the run', async () => (await api(`GET /runs/${run}`)).finishedAt)
+  expect(await api(`GET /runs/${run}`)).toMatchObject({
+    inputs: { token: '[redacted]' },
+    outputs: { text: 'in a file', isSecretIntact: true },
+  })
+
+  expect(await call(agent, 'store__pay', payment(1, { idempotencyKey: 'paid-once' }))).toBe(paid)
+  const held = await api(`GET /approvals/${pending}`)
+  expect(held).toMatchObject({ principal: 'key:agent', arguments: { amount: 2 } })
+  // The call may have run after the backup was taken, so a restore ends it.
+  expect(held.status === 'pending').toBe(!isRestored)
+  if (isRestored) return
+  await api(`POST /approvals/${pending}/approve`, {})
+  expect(await call(agent, 'store__pay', payment(2))).toMatch(/^paid 2 /)
+}
+
+describe.each(releases.slice(1))('data of $version', ({ commit, featureLevel }) => {
   /** Starts a node on the release's data, a minute after it was written, so that nothing has expired. */
   async function open(prepare?) {
     const scratch = mkdtempSync(path.join(tmpdir(), 'quorate-frozen-'))
@@ -47,7 +75,7 @@ describe('data of 0.2.0', () => {
     onTestFinished(webhook.close)
     const shift = `const now = Date.now; Date.now = () => now() + ${frozen.time + 60_000 - Date.now()}`
     const nodeArgs = ['--import', `data:text/javascript,${encodeURIComponent(shift)}`]
-    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url), nodeArgs })
+    const cluster = await startLocalCluster({ nodes: 1, config: frozenConfig(webhook.url, featureLevel), nodeArgs })
     onTestFinished(async () => void (await cluster.stop()))
     const node = cluster.node('n1')
     await node.kill('SIGKILL')
@@ -59,7 +87,7 @@ describe('data of 0.2.0', () => {
     return { frozen, webhook, node, api: frozenApi(node) }
   }
 
-  async function expectState({ frozen, node, api }) {
+  async function expectState({ frozen, node, api }, { isRestored = false } = {}) {
     for (const [route, answer] of Object.entries(frozen.state))
       expect(await api(`GET ${route}`), route).toMatchObject(answer)
     expect(await frozenApi(node, frozen.key)('GET /whoami')).toMatchObject({
@@ -67,7 +95,7 @@ describe('data of 0.2.0', () => {
       roles: ['viewer'],
     })
     // The server receives its sealed environment.
-    await waitFor('the registered server', async () => (await api('GET /tools')).tools.length > 0)
+    await waitFor('the registered server', async () => (await api('GET /servers/notes')).tools > 0)
     const { result } = await api('POST /tools/notes__make/call', { arguments: { times: 1 } })
     expect(result.content[0].text).toContain('sealed-value')
     // The waiting run continues, and reads a blob that the release wrote.
@@ -77,6 +105,7 @@ describe('data of 0.2.0', () => {
       return run.finishedAt && run
     })
     expect(finished).toMatchObject({ status: 'succeeded', outputs: frozen.outputs })
+    if (featureLevel >= 3) await expectLevel3(node, frozen.level3, { isRestored })
   }
 
   it('opens as a data directory, with its answers, audit log, history, alerts and rotated secret', async () => {
@@ -102,6 +131,13 @@ describe('data of 0.2.0', () => {
     delete opened.frozen.state['/tokens']
     // A restore pauses unfinished runs.
     await opened.api(`POST /runs/${opened.frozen.waitingRun}/resume`, {})
-    await expectState(opened)
+    await expectState(opened, { isRestored: true })
   })
+})
+
+it('reads the sign-in file of 0.3.0', () => {
+  const file = path.join(path.dirname(releasedBackup('8584ac9')), 'logins.json')
+  const [login] = JSON.parse(readFileSync(file, 'utf8')).logins
+  expect(login.principal).toBe('jwt:ada')
+  expect(new SavedLogins(file).find(login.urls[0])).toEqual(login)
 })

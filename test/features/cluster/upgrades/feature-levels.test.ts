@@ -59,8 +59,8 @@ it('stays held by one node until it is finalized, then tells the watchers of mod
   const { levels, keyring, write } = makeNode()
   const enabled: boolean[] = []
   keyring.watch(() => enabled.push(keyring.isEnabled))
-  levels.peerConnected(n2, { featureLevel: 3 })
-  levels.peerConnected(n3, { featureLevel: 3, featureLevelMax: 1 })
+  levels.peerConnected(n2, { featureLevel: 4 })
+  levels.peerConnected(n3, { featureLevel: 4, featureLevelMax: 1 })
   await levels.reconcile(5000)
   await expect(write()).rejects.toThrow('cluster.featureLevelMax on n3')
   await levels.finalize(5000)
