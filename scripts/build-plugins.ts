@@ -1,4 +1,4 @@
-/** An esbuild plugin that keeps large packages out of a process's start. */
+/** esbuild plugins that keep large packages out of a process's start. */
 import { createRequire } from 'node:module'
 import type { Plugin } from 'esbuild'
 
@@ -30,6 +30,16 @@ export function callOnFirstUse(file: RegExp, name: string, target: string): Plug
     setup(build) {
       build.onResolve({ filter: /\.cjs$/ }, ({ path }) => (path === target ? { external: true } : undefined))
       build.onLoad({ filter: file }, () => ({ contents }))
+    },
+  }
+}
+
+/** Imports a package from the separate bundle `target`. */
+export function loadFrom(name: string, target: string): Plugin {
+  return {
+    name: `separate-${name}`,
+    setup(build) {
+      build.onResolve({ filter: new RegExp(`^${name}$`) }, () => ({ path: target, external: true }))
     },
   }
 }

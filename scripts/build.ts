@@ -2,13 +2,13 @@
  * Bundles `src/` into a few files in `dist/`, because loading a thousand modules would dominate a node's start. Runtime
  * dependencies stay in node_modules. `build.ts [FOLDER]` builds another checkout. Types are not checked here.
  */
-import { readFile, rm } from 'node:fs/promises'
+import { copyFile, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { buildDashboard } from './build-dashboard.ts'
 import { writeInventory } from './build-inventory.ts'
 import { buildNode } from './build-node.ts'
-import { callOnFirstUse, loadOnFirstUse } from './build-plugins.ts'
+import { callOnFirstUse, loadFrom, loadOnFirstUse } from './build-plugins.ts'
 
 /** Output name to source file. Configuration files refer to the `demo/` paths, so those are public. */
 const entryPoints = {
@@ -49,6 +49,7 @@ const modules = {
   alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
   plugins: [
     loadOnFirstUse('undici', '../vendor/undici.cjs'),
+    loadFrom('sql.js', '../vendor/sql.cjs'),
     loadOnFirstUse('ws'),
     loadOnFirstUse('pino'),
     callOnFirstUse(/expressions[/\\]for-config\.ts$/, 'expressionProblem', '../vendor/expressions.cjs'),
@@ -66,9 +67,15 @@ const [dashboard, ...bundles] = await Promise.all([
   build({ ...modules, entryPoints: { 'documents/worker': 'src/config/document/worker.ts' } }),
   build({
     ...common,
-    entryPoints: { 'vendor/undici': 'undici', 'vendor/expressions': 'src/expressions/for-config.ts' },
+    entryPoints: {
+      'vendor/undici': 'undici',
+      'vendor/sql': 'sql.js',
+      'vendor/expressions': 'src/expressions/for-config.ts',
+    },
     format: 'cjs',
     outExtension: { '.js': '.cjs' },
   }),
 ])
+// The demo server needs one of the many builds in sql.js, which loads this file from its own folder.
+await copyFile(path.join(root, 'node_modules/sql.js/dist/sql-wasm.wasm'), path.join(dist, 'vendor/sql-wasm.wasm'))
 await writeInventory(root, [dashboard, ...bundles.map(({ metafile }) => metafile)])
