@@ -1,19 +1,36 @@
+import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
 import { bySuite } from './test/suite.ts'
 
 const soakFiles = bySuite(['**/*.soak.test.ts'], [])
 const tags = [{ name: 'soak', description: 'A long test that only npm run test:soak runs.' }]
 
-/** Tests of single modules, which need no build and start no node. */
+/** Tests of single modules. They share their worker's modules, so one that calls `vi.mock` is named `*.isolated.test.ts`. */
 const unitFiles = [
-  'test/*.test.ts',
-  'test/{std,model,config,expressions,state,blobs,operations,features,dashboard}/**/*.test.ts',
-  'test/cluster/{raft,autopilot}/**/*.test.ts',
-  'test/mcp/{protocol,routing,calls}/**/*.test.ts',
-  'test/net/{wire,identity}/**/*.test.ts',
-]
+  'test',
+  'test/{std,model,config,expressions,state,blobs,operations,features,dashboard,simulation}/**',
+  'test/cluster/{raft,autopilot,gossip}/**',
+  'test/mcp/{protocol,routing,calls}/**',
+  'test/net/{wire,identity}/**',
+].map((folder) => `${folder}/!(*.isolated).test.ts`)
 
-// `unit` and `core` use every CPU. `process` runs after them and starts real clusters, two files at a time.
+/** The product's main job on real nodes. */
+const mainFiles = [
+  'package/tutorial',
+  'cluster/three-nodes',
+  'cluster/released-data',
+  'clients/eras',
+  'servers/update',
+  'servers/volumes',
+  'security/access',
+  'workflows/workflows',
+].map((name) => `test/e2e/${name}.test.ts`)
+
+const processFiles = ['test/e2e/**/*.test.ts', 'test/demo/**/*.test.ts']
+const inProcess = { tags, setupFiles: ['test/setup.ts'], testTimeout: 60_000, hookTimeout: 60_000 }
+const onNodes = { tags, maxWorkers: 2, testTimeout: 180_000, hookTimeout: 180_000 }
+
+// The projects run one after another. `npm test` runs the first three, and `npm run test:e2e` the last.
 export default defineConfig({
   test: {
     tags,
@@ -21,36 +38,34 @@ export default defineConfig({
     projects: [
       {
         test: {
+          ...inProcess,
           name: 'unit',
-          tags,
           include: unitFiles,
           exclude: soakFiles,
+          isolate: false,
           maxWorkers: '100%',
-          testTimeout: 60_000,
-          hookTimeout: 60_000,
-        },
-      },
-      {
-        test: {
-          name: 'core',
-          tags,
-          include: ['test/**/*.test.ts'],
-          exclude: ['test/e2e/**', 'test/demo/**', 'test/browser/**', 'test/sandbox/**', ...unitFiles, ...soakFiles],
-          maxWorkers: '100%',
-          testTimeout: 60_000,
-          hookTimeout: 60_000,
-        },
-      },
-      {
-        test: {
-          name: 'process',
-          tags,
-          include: ['test/e2e/**/*.test.ts', 'test/demo/**/*.test.ts'],
-          exclude: soakFiles,
-          maxWorkers: 2,
           sequence: { groupOrder: 1 },
-          testTimeout: 180_000,
-          hookTimeout: 180_000,
+        },
+      },
+      {
+        test: {
+          ...inProcess,
+          name: 'core',
+          include: ['test/**/*.test.ts'],
+          exclude: ['test/browser/**', 'test/sandbox/**', ...processFiles, ...unitFiles, ...soakFiles],
+          // These tests spend about half of their time waiting for sockets, timers and child processes.
+          maxWorkers: availableParallelism() + 2,
+          sequence: { groupOrder: 2 },
+        },
+      },
+      { test: { ...onNodes, name: 'main', include: mainFiles, maxWorkers: 3, sequence: { groupOrder: 3 } } },
+      {
+        test: {
+          ...onNodes,
+          name: 'e2e',
+          include: processFiles,
+          exclude: [...mainFiles, ...soakFiles],
+          sequence: { groupOrder: 4 },
         },
       },
     ],

@@ -16,7 +16,9 @@ import { repositoryRoot } from './lib/node-process.ts'
 import { lastRelease, releasedBuild } from './lib/released-build.ts'
 
 /** Its one tool returns a different text each time. */
-const notesServer = inlineServer({ make: `({ times }) => (process.env.NOTE + ' ' + Math.random() + ' ').repeat(times)` })
+const notesServer = inlineServer({
+  make: `({ times }) => (process.env.NOTE + ' ' + Math.random() + ' ').repeat(times)`,
+})
 
 const workflow = {
   name: 'report',
@@ -88,7 +90,18 @@ try {
     if (entry.isFile() && !entry.name.startsWith('LOG'))
       stored[path.relative(node.dataDir, file)] = await readFile(file, 'hex')
   }
-  const reported = { time: Date.now(), secret, key, state, local: files, keyedCall, waitingRun, outputs, notification, level3 }
+  const reported = {
+    time: Date.now(),
+    secret,
+    key,
+    state,
+    local: files,
+    keyedCall,
+    waitingRun,
+    outputs,
+    notification,
+    level3,
+  }
   await writeFile(path.join(target, 'data-directory.json.gz'), gzipSync(JSON.stringify({ files: stored, ...reported })))
   await writeFile(path.join(target, 'logins.json'), await signInFile(cli))
   console.log(Object.keys(stored).join('\n'))

@@ -255,6 +255,9 @@ describe('source layout', () => {
         ...['test', 'scripts', 'examples'].flatMap((folder) => sourceFiles(path.join(root, folder))),
       ].map((file) => [file, readFileSync(file, 'utf8')]),
     )
+    const users = new Map<string, number>()
+    for (const text of texts.values())
+      for (const word of new Set(text.match(/\w+/g))) users.set(word, (users.get(word) ?? 0) + 1)
     const dead: string[] = []
     for (const file of files) {
       for (const match of (texts.get(file) ?? '').matchAll(
@@ -262,7 +265,7 @@ describe('source layout', () => {
       )) {
         const name = match[1] ?? ''
         const word = new RegExp(`\\b${name}\\b`)
-        const usedElsewhere = [...texts].some(([other, text]) => other !== file && word.test(text))
+        const usedElsewhere = (users.get(name) ?? 0) > 1
         const usedInSignature = (texts.get(file) ?? '').split(word).length > 2
         if (!usedElsewhere && !usedInSignature) dead.push(`${path.relative(root, file)}: ${name}`)
       }

@@ -28,6 +28,8 @@ export type LocalClusterOptions = {
   /** Kept on stop; without it a temporary folder is used, and removed on stop. */
   dir?: string
   env?: Readonly<Record<string, string>>
+  /** Further variables for one node. */
+  envOf?: (id: string) => Readonly<Record<string, string>>
   config?: Readonly<Record<string, object>>
   cli?: string
   /** Arguments for Node.js itself, on every node. */
@@ -58,7 +60,9 @@ export async function startLocalCluster(options: LocalClusterOptions): Promise<L
     labels,
     config,
   })
-  const all = planned.map((plan) => new LocalNode(plan, { cli, env, nodeArgs, detached: false }))
+  const all = planned.map(
+    (plan) => new LocalNode(plan, { cli, env: { ...env, ...options.envOf?.(plan.id) }, nodeArgs, detached: false }),
+  )
   const nodes = all.slice(0, count)
   const plans = planned.slice(0, count)
   const endAll = (): void => {

@@ -13,7 +13,7 @@ import { bySuite } from '../suite.ts'
 import { expensiveExpressions, expensiveVariables } from './expensive.ts'
 
 const evaluate = (source, variables) => compileExpression(source).evaluate(variables)
-const seeded = { seed: 32, numRuns: bySuite(300, 20_000) }
+const seeded = { seed: 32, numRuns: bySuite(100, 20_000) }
 
 describe('the cost of expressions', () => {
   const x = expensiveVariables()

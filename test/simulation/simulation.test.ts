@@ -9,7 +9,7 @@ import { bySuite } from '../suite.ts'
 
 // SIMULATION_SEEDS=2000 plays more fixed seeds, SIMULATION_FRESH_MS=600000 fresh ones for longer. To look into one that
 // failed: node --import tsx scripts/simulate.ts --seed 17, then --shrink 17.
-const fixedSeeds = Number(process.env['SIMULATION_SEEDS'] ?? bySuite(60, 200))
+const fixedSeeds = Number(process.env['SIMULATION_SEEDS'] ?? bySuite(30, 200))
 const freshMs = Number(process.env['SIMULATION_FRESH_MS'] ?? '20000')
 
 async function play(seed: number): Promise<Outcome> {

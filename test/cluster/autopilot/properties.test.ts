@@ -1,5 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { bySuite } from '../../suite.ts'
 import { Autopilot } from '../../../src/cluster/autopilot/autopilot.ts'
 import { votersLeftMin } from '../../../src/cluster/autopilot/limits.ts'
 import type { Decision, Verdict } from '../../../src/cluster/autopilot/observation.ts'
@@ -157,7 +158,7 @@ describe('for any cluster history, autopilot', () => {
           expect(voterTarget).toBeGreaterThanOrEqual(present)
         }
       }),
-      { numRuns: 600 },
+      { numRuns: bySuite(200, 600) },
     )
   })
 
@@ -181,7 +182,7 @@ describe('for any cluster history, autopilot', () => {
         const isStuck = voters.length === votersLeftMin && couldVote.length === 0
         expect(isStuck || !voters.some((voter) => world.isDead(voter)), 'a dead voter stays').toBe(true)
       }),
-      { numRuns: 400 },
+      { numRuns: bySuite(150, 400) },
     )
   })
 })

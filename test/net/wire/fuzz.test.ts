@@ -47,7 +47,7 @@ import { bySuite } from '../../suite.ts'
 // Any input is either decoded or reported as malformed, in time and memory proportional to its size. Set `FUZZ_SEED`
 // and `FUZZ_ROUNDS` to search further.
 const seed = Number(process.env['FUZZ_SEED'] ?? 1)
-const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(4000, 20_000))
+const rounds = Number(process.env['FUZZ_ROUNDS'] ?? bySuite(1500, 20_000))
 
 /** Tolerance for garbage collection and machine load. Quadratic time would be 16 times worse. */
 const slack = 8
@@ -227,7 +227,7 @@ describe('a payload', () => {
         expect(cut.length).toBeLessThanOrEqual(charsMax)
         expect(unpack(pack([cut, text.replaceAll(/\p{Cs}/gu, '?')]))).toEqual([cut, text.replaceAll(/\p{Cs}/gu, '?')])
       }),
-      { seed, numRuns: 2000 },
+      { seed, numRuns: bySuite(400, 2000) },
     )
   })
 
