@@ -1,11 +1,67 @@
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
-import { expect, it } from 'vitest'
-import { referencePages } from '../scripts/lib/references.ts'
+import { Command } from 'commander'
+import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { cliReference } from '../scripts/lib/references/cli.ts'
+import { configurationReference } from '../scripts/lib/references/configuration.ts'
+import { declaredOperations, routeOf } from '../scripts/lib/references/http-api.ts'
+import { currentPage, generators } from '../scripts/lib/references/pages.ts'
+import { filled, flag, requiredText, structure } from '../src/config/keys.ts'
+import { configKeys } from '../src/config/schema.ts'
 
 /** Ignores the formatter's table padding and escapes. */
 const lines = (text: string) => text.replaceAll('\\', '').replaceAll(/ +/g, ' ').replaceAll(/-+/g, '-').split('\n')
 
-it.each(Object.entries(referencePages()))('%s matches the source; update it with "npm run docs"', (file, text) => {
-  expect(lines(readFileSync(path.join(import.meta.dirname, '..', file), 'utf8'))).toEqual(lines(text))
+it.each(Object.keys(generators))('%s matches the source; update it with "npm run docs"', async (file) => {
+  const text = readFileSync(path.join(import.meta.dirname, '..', file), 'utf8')
+  expect(lines(text)).toEqual(lines(await currentPage(file)))
+})
+
+describe('the configuration reference', () => {
+  it('has every key that a node reads', () => {
+    const page = configurationReference()
+    const names = configKeys.map((key) => key.path.join('.').replaceAll('*', 'NAME'))
+    expect(names.filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([])
+  })
+
+  it('gives the meaning, type and default of the keys inside a list', () => {
+    const rule = z.strictObject({
+      name: requiredText({ ...filled, about: 'name of the rule' }),
+      strict: flag({ default: true, about: 'refuse a | b' }),
+    })
+    const rules = structure(z.array(rule).default([]), { about: 'the rules', expected: 'a list' })
+    expect(configurationReference(z.strictObject({ rules })).split('\n').slice(4)).toEqual([
+      '| `rules` | The rules. | a list | `[]` |',
+      '| `rules[].name` | Name of the rule. | a non-empty string | required |',
+      '| `rules[].strict` | Refuse a \\| b. | true or false | `true` |',
+    ])
+  })
+
+  it('names a key that has no description', () => {
+    const schema = z.strictObject({ cache: z.strictObject({ size: z.int() }).nullable() })
+    expect(() => configurationReference(schema)).toThrow('configuration key cache.size has no description; give it')
+  })
+})
+
+describe('the CLI reference', () => {
+  it('names a command or an option that has no description', () => {
+    const program = new Command('quorate')
+    const command = program.command('tidy').option('--all')
+    expect(() => cliReference(program)).toThrow('command "quorate tidy" has no description')
+    command.description('tidy up')
+    expect(() => cliReference(program)).toThrow('--all of "quorate tidy" has no description')
+  })
+})
+
+describe('the HTTP API reference', () => {
+  it('finds operations that are declared alone, by a function and outside the features', async () => {
+    const names = (await declaredOperations()).map(({ name }) => name)
+    expect(names).toEqual(expect.arrayContaining(['workflow.run', 'run.pause', 'api.describe']))
+  })
+
+  it('names an operation that has no summary', async () => {
+    const [operation] = await declaredOperations()
+    expect(() => routeOf({ ...operation, summary: '' })).toThrow(`operation ${operation.name} has no description`)
+  })
 })

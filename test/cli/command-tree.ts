@@ -1,29 +1,6 @@
-import { addCommands } from '../../src/cli/commands.ts'
-import { addGuidance } from '../../src/cli/help/guidance.ts'
-import { makeProgram } from '../../src/cli/program.ts'
+import { commandTree } from '../../scripts/lib/command-tree.ts'
 
-/** Every command, with work that is recorded instead of run. */
-export function commandTree() {
-  const works: unknown[] = []
-  const said: string[] = []
-  const write = (text: string): void => void said.push(text)
-  const never = new AbortController().signal
-  const terminal = {
-    stdout: { write },
-    stderr: { write },
-    stdin: (async function* () {})(),
-    env: {},
-    self: 'quorate',
-    unread: never,
-    interrupted: never,
-    insisted: never,
-  }
-  const context = { terminal, version: '1', run: (work: unknown) => void works.push(work) }
-  const program = makeProgram(context)
-  addCommands(program, context, () => Promise.reject(new Error('not asked for')))
-  addGuidance(program, context)
-  return { program, works, said }
-}
+export { commandTree }
 
 /** Shell words up to a comment, pipe or redirection. */
 export function argumentsOf(line: string) {

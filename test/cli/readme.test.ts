@@ -2,11 +2,15 @@ import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { repositoryRoot } from '../../scripts/lib/node-process.ts'
+import { marker } from '../../scripts/lib/references/pages.ts'
 import { captures, isBroken, linksOf, pagesIn } from '../markdown.ts'
 import { parse } from './command-tree.ts'
 
 const resolve = (file: string) => path.join(repositoryRoot, file)
 const read = (file: string) => readFileSync(resolve(file), 'utf8')
+/** Without what `npm run docs` generates, whose sources have tests of their own. */
+const written = (page: string) => read(page).split(marker)[0] ?? ''
+
 const pages = pagesIn(repositoryRoot)
 
 /** A test may be named without its suffix, as on the command line of vitest. */
@@ -34,6 +38,18 @@ it('reaches every page from the README', () => {
   expect(pages.filter((page) => page.startsWith('docs/') && !reached.has(page))).toEqual([])
 })
 
+/** The two internal pages tell contributors how to add a level and how to test against a release. */
+const pagesOnReleases = ['docs/operate/upgrade.md', 'docs/internals/state.md', 'docs/internals/testing.md']
+const releaseMention =
+  /feature[\s-]+levels?\b|\blevel\s+\d|(?<![\w.-])0\.[1-9]\.0\b(?!\.\d)|\b(?:older|earlier|first|previous)\s+release|\b(?:older|upgraded)\s+node/gi
+
+it('mentions feature levels and older releases only on the upgrade page', () => {
+  const mentionsIn = (page: string) => [...written(page).matchAll(releaseMention)].map(([found]) => `${page}: ${found}`)
+  expect(mentionsIn('docs/operate/upgrade.md').length).toBeGreaterThan(10)
+  const others = ['README.md', ...pages.filter((page) => page.startsWith('docs/') && !pagesOnReleases.includes(page))]
+  expect(others.flatMap(mentionsIn)).toEqual([])
+})
+
 it('has every page and heading that messages, help, the dashboard, comments and examples refer to', () => {
   const files = ['src', 'scripts', 'examples'].flatMap((folder) =>
     readdirSync(resolve(folder), { recursive: true, encoding: 'utf8' }).map((name) => `${folder}/${name}`),
@@ -51,7 +67,7 @@ it('has every page and heading that messages, help, the dashboard, comments and 
 
 /** Skips synopses, which have [optional] parts or a|b alternatives. */
 function commands(pattern: RegExp) {
-  const lines = pages.flatMap((page) => captures(read(page).replaceAll(/\\\n\s*/g, ''), pattern))
+  const lines = pages.flatMap((page) => captures(written(page).replaceAll(/\\\n\s*/g, ''), pattern))
   return [...new Set(lines.map((line) => line.split(/ {2,}/)[0] ?? ''))].filter(
     (line) => !/ \[[-A-Z]|\S\||--help|--version/.test(line),
   )

@@ -11,7 +11,7 @@ import { byteStream, eventStream } from '../../operations/streams.ts'
 import { hasBody, locationOf } from './field-location.ts'
 import { timeoutMaxMs } from './request-input.ts'
 
-const apiDescribe = defineOperation({
+export const apiDescribe = defineOperation({
   name: 'api.describe',
   summary: 'Describe this API in OpenAPI 3.1',
   method: 'GET',

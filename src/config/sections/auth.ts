@@ -36,9 +36,11 @@ const apiKey = z.strictObject({
 
 const jwt = z.strictObject({
   issuer: requiredText({ ...filled, about: 'the iss claim of accepted tokens' }),
-  audience: z.union([z.string().min(1), z.array(z.string().min(1)).min(1)], {
-    error: 'expected the aud claim of accepted tokens: a string or a list, for example https://mcp.example.org/mcp',
-  }),
+  audience: z
+    .union([z.string().min(1), z.array(z.string().min(1)).min(1)], {
+      error: 'expected the aud claim of accepted tokens: a string or a list, for example https://mcp.example.org/mcp',
+    })
+    .describe('the aud claim of accepted tokens'),
   audienceClaim: optionalText({ ...filled, about: 'the claim that holds the audience; aud if omitted' }),
   jwksUrl: optionalText({ ...secureUrl, about: "the issuer's public keys; discovered if omitted" }),
   rolesClaim: text({ ...filled, default: 'roles', about: 'the claim that lists roles' }),

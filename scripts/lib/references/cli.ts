@@ -1,0 +1,76 @@
+/** Every command with its arguments, options and examples, from the tree that `--help` prints. */
+import type { Argument, Command, Option } from 'commander'
+import { examplesOf } from '../../../src/cli/help/examples.ts'
+import { commandTree } from '../command-tree.ts'
+import { blocks, code, described, list } from './markdown.ts'
+
+/** Nearly every command has these, and the written part of the page explains them. */
+const commonOptions = ['--url', '--json']
+
+export function cliReference(program: Command = commandTree().program): string {
+  const commands = subcommandsOf(program)
+  const index = commands.map(
+    (command) => `[${code(command.name())}](#quorate-${command.name()}): ${purposeOf(command)}`,
+  )
+  return blocks('## Commands', list(index), ...commands.map((command) => sectionOf(command, 2)))
+}
+
+const subcommandsOf = (command: Command): Command[] =>
+  command
+    .createHelp()
+    .visibleCommands(command)
+    .filter((each) => command.commands.includes(each))
+const nameOf = (command: Command): string => `${command.parent ? `${nameOf(command.parent)} ` : ''}${command.name()}`
+const purposeOf = (command: Command): string =>
+  described(command.description(), `command "${nameOf(command)}"`, 'one with .description()')
+
+function sectionOf(command: Command, level: number): string {
+  const subcommands = subcommandsOf(command)
+  return blocks(
+    `${'#'.repeat(level)} ${nameOf(command)}`,
+    purposeOf(command),
+    subcommands.length === 0 ? usageOf(command) : '',
+    ...subcommands.map((each) => sectionOf(each, level + 1)),
+  )
+}
+
+function usageOf(command: Command): string {
+  const { registeredArguments: operands } = command
+  const options = command.options.filter(({ hidden }) => !hidden)
+  const common = commonOptions.filter((flag) => options.some(({ long }) => long === flag))
+  const examples = examplesOf(command).map((example) => `quorate ${example}`)
+  return blocks(
+    `Usage: ${code([nameOf(command), '[OPTIONS]', ...operands.map(placeholderOf)].join(' '))}`,
+    list([
+      // The usage line is enough for an argument such as NAME.
+      ...operands
+        .filter(({ description }) => description !== '')
+        .map((operand) => itemOf(command, placeholderOf(operand), operand)),
+      ...options
+        .filter(({ long }) => !common.includes(long ?? ''))
+        .map((option) => itemOf(command, option.flags, option)),
+      ...(common.length === 0 ? [] : [`The [common options](#common-options) ${common.map(code).join(' and ')}`]),
+    ]),
+    examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
+  )
+}
+
+function placeholderOf(operand: Argument): string {
+  const name = `${operand.name().toUpperCase()}${operand.variadic ? '...' : ''}`
+  return operand.required ? name : `[${name}]`
+}
+
+function itemOf(command: Command, label: string, item: Argument | Option): string {
+  const { description, argChoices, defaultValueDescription } = item
+  const value: unknown = item.defaultValue
+  const isShown = typeof value === 'number' || (typeof value === 'string' && value !== '')
+  const standard = defaultValueDescription ?? (isShown ? code(String(value)) : undefined)
+  const parts = [
+    described(description, `${label} of "${nameOf(command)}"`, 'one where it is declared'),
+    'mandatory' in item && item.mandatory ? 'Required.' : '',
+    argChoices === undefined ? '' : `One of ${argChoices.map(code).join(', ')}.`,
+    standard === undefined ? '' : `Default: ${standard}.`,
+    'envVar' in item && item.envVar !== undefined ? `Variable: ${code(item.envVar)}.` : '',
+  ]
+  return `${code(label)}: ${parts.filter((part) => part !== '').join(' ')}`
+}

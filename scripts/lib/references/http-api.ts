@@ -1,0 +1,85 @@
+/** Every route of the HTTP API, from the operations that the source declares. */
+import { pathToFileURL } from 'node:url'
+import { locationOf } from '../../../src/api/http/field-location.ts'
+import { jsonSchemaOf } from '../../../src/operations/json-schema.ts'
+import type { Operation } from '../../../src/operations/operation.ts'
+import { byteStream, eventStream } from '../../../src/operations/streams.ts'
+import { isObject } from '../../../src/std/is-object.ts'
+import { blocks, code, described, list, sections, sentence, source, sourceFiles, sourcePath } from './markdown.ts'
+import { typeOf } from './schema-types.ts'
+
+export async function httpApiReference(): Promise<string> {
+  const operations = (await declaredOperations()).toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  return blocks(
+    '## Routes',
+    'Routes are grouped by the first word of their operation. A [role](../security/roles.md) grants a permission, or single operations by name.',
+    sections(
+      operations,
+      ({ name }) => `### ${code(`${name.split('.')[0]}.*`)}`,
+      (members) => blocks(...members.map(routeOf)),
+    ),
+  )
+}
+
+/** The operations that files export, alone or in a map or list. One that is declared but not exported is an error. */
+export async function declaredOperations(): Promise<Operation[]> {
+  const found = new Set<Operation>()
+  for (const file of sourceFiles()) {
+    const text = source(file)
+    if (!text.includes('defineOperation(')) continue
+    const exports = Object.values((await import(pathToFileURL(sourcePath(file)).href)) as object) as unknown[]
+    const members = exports.flatMap((value) => (typeof value === 'object' ? Object.values(value ?? {}) : []))
+    const operations = [...exports, ...members].filter(isOperation)
+    for (const [, name] of text.matchAll(/defineOperation\(\{[^{}]*?\bname: '([^']+)'/g))
+      if (!operations.some((operation) => operation.name === name))
+        throw new Error(`export the operation ${name} from src/${file}, so that the reference can list it`)
+    for (const operation of operations) found.add(operation)
+  }
+  return [...found]
+}
+
+const isOperation = (value: unknown): value is Operation =>
+  isObject(value) && ['name', 'method', 'path', 'permission'].every((key) => typeof value[key] === 'string')
+
+export function routeOf(operation: Operation): string {
+  const { name, method, path, selectedBy, summary, description, permission } = operation
+  const notes = [
+    `Operation ${code(name)}, permission ${code(permission)}.`,
+    responseOf(operation),
+    operation.idempotencyKey === true ? 'Takes an `Idempotency-Key`.' : '',
+    operation.deadline === true ? 'Takes `X-Request-Timeout-Ms`.' : '',
+  ]
+  return blocks(
+    `#### ${code(`${method} ${path}${selectedBy === undefined ? '' : `?${selectedBy}`}`)}`,
+    [described(summary, `operation ${name}`, 'a summary'), ...(description ? [sentence(description)] : [])].join(' '),
+    notes.filter((note) => note !== '').join(' '),
+    list(fieldsOf(operation)),
+  )
+}
+
+function responseOf({ output, status = 200, contentType }: Operation): string {
+  if (output === eventStream) return 'Streams server-sent events.'
+  if (output === byteStream) return 'Streams bytes.'
+  if (contentType !== undefined) return `Returns ${code(contentType)}.`
+  const fields = status === 204 ? [] : Object.keys(jsonSchemaOf(output).properties ?? {})
+  if (fields.length === 0) return status === 200 ? '' : `Returns ${status}.`
+  return `Returns ${status === 200 ? '' : `${status} with `}${code(`{${fields.join(', ')}}`)}.`
+}
+
+function fieldsOf(operation: Operation): string[] {
+  const { properties = {}, required = [] } = jsonSchemaOf(operation.input)
+  return Object.entries(properties).flatMap(([field, schema]) => {
+    const location = locationOf(operation, field)
+    const { description, default: standard } = typeof schema === 'object' ? schema : {}
+    if (location === 'path' && description === undefined) return []
+    const traits = [
+      operation.body?.field === field
+        ? `the whole body, as ${operation.body.format}`
+        : `${location}, ${typeOf(schema)}`,
+      ...(required.includes(field) ? ['required'] : []),
+      ...(standard === undefined ? [] : [`default ${code(JSON.stringify(standard))}`]),
+    ]
+    const meaning = description === undefined ? '' : `: ${sentence(description)}`
+    return `${code(operation.headers?.[field] ?? field)} (${traits.join(', ')})${meaning}`
+  })
+}
